@@ -1,15 +1,15 @@
-"""The simulator: the engine of `protocol`, unchanged, in a world whose clock, network and faults are simulated.
+"""The simulator runs the unmodified `protocol` engine against a simulated clock, network and faults.
 
 Reading order:
 
-* `world`: nodes, a network that can be broken, a virtual clock; every draw from one seed.
-* `faults`: what can be done to a world, as data. `plan`: a run's faults and conditions, by which it can be repeated.
-* `scenario`: how a plan is drawn from a seed, and what must hold; `scenarios` are all of them.
-* `run`: a plan carried out under `checkers`, recorded by `recorder` as a `result`. `replay` composes the command that
-  repeats a run, `tracer` writes it line by line.
-* `campaign`: many runs on all cores, or on many machines. `shrink`: a smaller plan that still fails.
-* `report`: a page with plots. `experiments`: those of papers. `processes`: real agents under the same promises.
-* `cli`: all of it from the command line, `python -m simulations`.
+* `world`: nodes, a faulty network and a virtual clock. All randomness comes from one seed.
+* `faults`: actions on a world, as data. `plan`: the faults and conditions that make a run reproducible.
+* `scenario`: generates a plan from a seed and states what must hold. `scenarios` is the catalog.
+* `run`: executes a plan under `checkers`, while `recorder` builds a `result`. `replay` builds the command that repeats
+  a run, and `tracer` logs it line by line.
+* `campaign`: many runs across cores or machines. `shrink`: minimizes a failing plan.
+* `report`: an HTML page with plots. `experiments`: reproductions of papers. `processes`: scenarios with real agents.
+* `cli`: the command line, `python -m simulations`.
 
-Nouns: a world has nodes; a plan has faults; a run has a result with a digest, counts and violations.
+A world has nodes, a plan has faults, and a run has a result with a digest, counts and violations.
 """

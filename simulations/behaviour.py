@@ -1,7 +1,7 @@
-"""What engines do, as one number for each run: a change that is to change nothing leaves all of them equal.
+"""Behavior hashes, one per run, which a refactoring must leave unchanged.
 
-A run's number is a hash over each step: its time, its node, and the kinds of its effects in their order; where messages
-are sealed, also over all bytes that nodes send. There is no text in it: names and sentences may change.
+The hash covers each step's time, node and sequence of effect types. In encrypted runs it also covers all bytes sent. It
+includes no text, so names and messages may change.
 """
 
 from array import array
@@ -27,9 +27,9 @@ from shoal.simulations.world.sealed_transport import SealedTransport
 
 FILE = Path(__file__).with_name("behaviour.json")
 SEEDS = range(1, 21)
-"""Those whose numbers are kept."""
+"""The seeds whose hashes are stored."""
 HASH_SIZE = 6
-"""Bytes: no two of some thousand runs are equal by chance."""
+"""In bytes. Enough to avoid collisions among a few thousand runs."""
 FLUSH_NUMBERS = 4_096
 
 Profile = Literal["lan", "wan", "local"]
@@ -73,7 +73,7 @@ KINDS: dict[type[Effect], int] = {
     delivery.QueryResponded: 35,
     delivery.QueryEnded: 36,
 }
-"""The number of each kind, for good: it stays when a class gets another name."""
+"""A stable number for each effect type, which survives renaming the class."""
 
 
 class BehaviourHash:
@@ -95,7 +95,7 @@ class BehaviourHash:
             self._flush()
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Ignore what is done to the world: its text may change."""
+        """Ignore faults, because their descriptions may change."""
 
     def see_bytes(self, source: Node, target: Node, data: bytes) -> None:
         """Add what one node sends to another."""
@@ -108,14 +108,14 @@ class BehaviourHash:
         self._numbers.clear()
 
     def hexdigest(self) -> str:
-        """Return the number of the run so far, as 12 hex letters."""
+        """Return the hash so far, as 12 hex digits."""
         self._flush()
         return self._hash.hexdigest()
 
 
 @dataclass(frozen=True, slots=True)
 class BehaviourCase:
-    """One run whose number is kept."""
+    """A run whose hash is stored."""
 
     scenario: str
     profile: Profile
@@ -124,12 +124,12 @@ class BehaviourCase:
 
     @property
     def row(self) -> str:
-        """The line in the file that has it, with those of the other seeds."""
+        """The key of this case's line in the file, which it shares with the other seeds."""
         return f"{self.scenario} {self.profile} {'sealed' if self.encode else 'objects'}"
 
 
 def cases(scenarios: Iterable[Scenario], seeds: Iterable[int]) -> list[BehaviourCase]:
-    """Return the runs of some scenarios, in each profile, with messages as objects and sealed."""
+    """Return the cases for the given scenarios, in every profile and with both transports."""
     kept = list(seeds)
     return [
         BehaviourCase(scenario.name, profile, encode, seed)
@@ -141,7 +141,7 @@ def cases(scenarios: Iterable[Scenario], seeds: Iterable[int]) -> list[Behaviour
 
 
 def hash_run(case: BehaviourCase) -> str:
-    """Carry out a run of as few nodes as its scenario has, and return its number."""
+    """Run a case at its scenario's minimum size, and return its hash."""
     scenario = SCENARIOS[case.scenario]
     plan = replace(scenario.plan(case.seed, scenario.sizes[0]), profile=case.profile, encode=case.encode)
     run, behaviour = Run(plan, scenario, checkers=()), BehaviourHash()
@@ -153,7 +153,7 @@ def hash_run(case: BehaviourCase) -> str:
 
 
 def hash_all(chosen: list[BehaviourCase], jobs: int | None = None) -> dict[str, dict[int, str]]:
-    """Return the numbers of some runs, by row and seed."""
+    """Return the hashes of the given cases, by row and seed."""
     rows: dict[str, dict[int, str]] = {}
     for case, number in zip(chosen, compute_all(hash_run, chosen, "behaviour", jobs), strict=True):
         rows.setdefault(case.row, {})[case.seed] = number
@@ -161,10 +161,10 @@ def hash_all(chosen: list[BehaviourCase], jobs: int | None = None) -> dict[str, 
 
 
 def read_kept(file: Path = FILE) -> dict[str, dict[int, str]]:
-    """Return the numbers that are kept.
+    """Return the stored hashes.
 
     Raises:
-        InvalidRequest: there is no such file, or it holds something else.
+        InvalidRequest: the file is missing or malformed.
     """
     try:
         kept = msgspec.json.decode(file.read_bytes(), type=dict[str, list[str]])
@@ -174,7 +174,7 @@ def read_kept(file: Path = FILE) -> dict[str, dict[int, str]]:
 
 
 def write_kept(rows: dict[str, dict[int, str]], file: Path = FILE) -> None:
-    """Write the numbers of all seeds in SEEDS, a line for each row."""
+    """Write the hashes of all seeds in SEEDS, one line per row."""
     lines = ",\n".join(
         f'"{row}": {msgspec.json.encode([rows[row][seed] for seed in SEEDS]).decode()}' for row in sorted(rows)
     )

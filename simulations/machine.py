@@ -1,4 +1,4 @@
-"""On what a figure was measured; a number without it is not worth writing down."""
+"""Describes the machine on which a measurement was taken."""
 
 import os
 import platform
@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-"""The repository, where the project is run from one."""
+"""The repository root, when running from a checkout."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,15 +23,15 @@ class Machine:
 
     @property
     def hardware(self) -> str:
-        """Return what is there whatever runs on it: processor, cores, operating system."""
+        """The processor, core count and operating system."""
         return f"{self.cpu}, {self.core_count} cores, {self.system}"
 
     def as_line(self) -> str:
-        """Format it in one line."""
+        """Return a one-line description."""
         return f"{self.hardware}; {self.python}; commit {self.commit}"
 
     def as_json(self) -> dict[str, object]:
-        """Return it for a machine to read."""
+        """Return a machine-readable description."""
         return asdict(self)
 
 
@@ -49,7 +49,7 @@ def this_machine(ignoring: Iterable[str] = ()) -> Machine:
 def core_count() -> int:
     """Return how many processes can run at once, at least 1."""
     try:
-        return len(os.sched_getaffinity(0))  # what this process may use, not what there is
+        return len(os.sched_getaffinity(0))  # only the cores that this process may use
     except AttributeError:  # not on macOS
         return os.cpu_count() or 1
 
@@ -66,7 +66,7 @@ def _cpu_model() -> str:
 
 
 def _commit(ignoring: Iterable[str]) -> str:
-    """Name the commit, with a plus where the tree differs from it; `unknown` outside a repository."""
+    """Return the commit, with a plus sign if the tree is modified, or `unknown` outside a repository."""
     try:
         name = _git("rev-parse", "--short", "HEAD")
         changes = _git("status", "--porcelain", "--", *(f":(exclude){file}" for file in ignoring))

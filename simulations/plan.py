@@ -1,4 +1,4 @@
-"""A plan: all that a run needs to be repeated, as data. The same plan gives the same run."""
+"""A plan is all the data needed to reproduce a run. The same plan always gives the same run."""
 
 from typing import Literal
 
@@ -7,44 +7,44 @@ import msgspec
 from shoal.simulations.faults import AnyFault
 
 Beginning = Literal["joined", "settled", "alone"]
-"""How a run begins: nodes that joined one by one, nodes that know each other from a shared view, or none at all."""
+"""The initial state: nodes that joined one by one, nodes that start from a shared view, or no cluster at all."""
 
 
 class Planned(msgspec.Struct, frozen=True):
-    """A fault and its moment, virtual seconds after the beginning is over."""
+    """A fault and its time, in virtual seconds after setup."""
 
     at: float
     fault: AnyFault
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
-    """One run. What is left out was not drawn."""
+    """The description of one run. Fields that the scenario does not set keep their defaults."""
 
     scenario: str
     seed: int
     nodes: int
-    """With which the run begins."""
+    """The initial number of nodes."""
     profile: Literal["lan", "wan", "local"] = "lan"
     settings: dict[str, float | int | bool] = {}
     """Settings that differ from the profile's."""
     options: dict[str, str] = {}
-    """What was asked of the scenario beside its seed."""
+    """The options that were passed to the scenario."""
     beginning: Beginning = "joined"
     encode: bool = False
     """Whether messages travel as sealed bytes."""
     typical_s: float = 0.0008
     """Typical one-way delay."""
     longest_s: float = 0.02
-    """One in a hundred is between three times the typical delay and this."""
+    """The maximum delay. One packet in a hundred takes between three times the typical delay and this."""
     drift: float = 0.0
     """Each node's clock runs at a rate within 1 plus or minus this."""
     faults: tuple[Planned, ...] = ()
     lasts_s: float = 60.0
-    """Until the faults are undone and calm begins; at least until the last fault is over."""
+    """The time until faults are cleared. It is extended to the end of the last fault if necessary."""
 
     @property
     def troubled_s(self) -> float:
-        """When the last fault is over, seconds after the beginning."""
+        """When the last fault ends, in seconds after setup."""
         return max([self.lasts_s, *(planned.at + planned.fault.lasts_s for planned in self.faults)])
 
 

@@ -1,4 +1,4 @@
-"""Many runs on all cores of one machine, and the progress bar that a terminal shows meanwhile."""
+"""Runs work on all local cores, with a progress bar on the terminal."""
 
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
@@ -22,13 +22,13 @@ T = TypeVar("T")
 R = TypeVar("R")
 
 IN_FLIGHT_PER_JOB = 4
-"""Items handed out and not yet back, per worker: keeps all busy, and a list of millions out of the pipes."""
+"""Items in flight per worker. This keeps workers busy without pushing millions of items into the pipes."""
 
 
 def compute(function: Callable[[T], R], items: Sequence[T], jobs: int | None = None) -> Iterator[tuple[int, R]]:
-    """Yield (place, result) of each item as it is done, in no order; with one job in this process, in order.
+    """Yield (index, result) as items complete. With one job, items run in order in this process.
 
-    `function` and the items must be picklable. An exception of the function ends the iteration with it.
+    `function` and the items must be picklable. An exception from the function propagates and ends the iteration.
     """
     jobs = core_count() if jobs is None else jobs
     if jobs <= 1:
@@ -51,7 +51,7 @@ def compute(function: Callable[[T], R], items: Sequence[T], jobs: int | None = N
 
 
 def compute_all(function: Callable[[T], R], items: Sequence[T], label: str, jobs: int | None = None) -> list[R]:
-    """Return all results in the order of the items; show how far it is, on stderr if that is a terminal."""
+    """Return all results in item order, showing progress on stderr if it is a terminal."""
     results: dict[int, R] = {}
     with progress(MofNCompleteColumn()) as bar:
         task = bar.add_task(label, total=len(items))
@@ -62,13 +62,13 @@ def compute_all(function: Callable[[T], R], items: Sequence[T], label: str, jobs
 
 
 BAR_WIDTH = 16
-"""So that what stands beside it fits 80 columns."""
+"""Leaves room for the other columns in an 80-column terminal."""
 
 
 def progress(*columns: ProgressColumn) -> Progress:
-    """Return a bar on stderr, if that is a terminal; it is gone when the work is done.
+    """Return a transient progress bar that is shown on stderr if it is a terminal.
 
-    `columns` stand between the bar and the times.
+    `columns` go between the bar and the times.
     """
     console = Console(stderr=True)
     return Progress(

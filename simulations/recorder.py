@@ -25,9 +25,9 @@ from shoal.simulations.result import Detection, Moment, NodeTraffic, Result, Vie
 from shoal.simulations.world import Node, Step, World
 
 MOMENTS_MAX = 2_000
-"""Lines of a timeline: more cannot be read, and a campaign keeps many."""
+"""Maximum timeline length. Longer ones are unreadable, and a campaign keeps many."""
 VIEWS_MAX = 240
-"""Points of the curve of view sizes."""
+"""Number of points in the plot of view sizes."""
 DETECTIONS_MAX = 20_000
 COUNTED = {
     ChangeKind.SUSPECT: "suspicions",
@@ -43,7 +43,7 @@ COUNTED = {
 
 
 class Recorder:
-    """A watcher that writes down."""
+    """A watcher that collects a run's statistics."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -62,20 +62,20 @@ class Recorder:
         self._next_view_at = 0.0
 
     def begin(self) -> None:
-        """Count traffic from here on: the beginning is over."""
+        """Start counting traffic, once setup is complete."""
         self._sent_before = {node.index: (node.sent, node.streams_dialled) for node in self._world.nodes}
 
     # --- watching -------------------------------------------------------------------------------
 
     def see_fault(self, fault: Fault) -> None:
-        """Write down what is done."""
+        """Add a fault to the timeline."""
         self.counts[f"fault_{type(fault).__name__.lower()}"] += 1
         concerned = fault.concerns
         node = self._world.nodes[concerned[0]].name if len(concerned) == 1 else ""
         self._add(Moment(self._world.now, node, "fault", fault.text()))
 
     def see_step(self, step: Step) -> None:
-        """Write down changes, and now and then how large the views are."""
+        """Record changes, and periodically sample the view sizes."""
         for effect in step.effects:
             if isinstance(effect, Send):  # by far the most frequent
                 continue
@@ -122,7 +122,7 @@ class Recorder:
             self.fact_delays_s.setdefault(step.node.index, []).append(step.at - published_at)
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Write down when processes end."""
+        """Record process exits."""
         self.counts[kind] += 1
         if node is not None and kind == "crash":
             self._died_at[node.index] = at
@@ -144,10 +144,10 @@ class Recorder:
         if len(self._moments) < MOMENTS_MAX:
             self._moments.append(moment)
 
-    # --- the end --------------------------------------------------------------------------------
+    # --- results --------------------------------------------------------------------------------
 
     def finish(self) -> None:
-        """Add up what the engines and the network counted themselves."""
+        """Add the counters of the engines and the network."""
         world = self._world
         self._measure(world.now)
         for node in world.nodes:

@@ -1,4 +1,4 @@
-"""The one command that does a run again."""
+"""Builds the command that reproduces a run."""
 
 import shlex
 
@@ -17,10 +17,10 @@ def local_command(command: str) -> str:
 
 
 def replay_command(plan: Plan, scenario: Scenario) -> str:
-    """Return the command that draws this plan again and carries it out.
+    """Return the command that regenerates and runs this plan.
 
-    What the scenario draws for the same seed, nodes and options is left out; what differs is an option of the command.
-    A plan that was changed beyond that has to be stored: `stored_command`.
+    The command has options only for what differs from the plan generated for the same seed, nodes and options. A plan
+    with other changes must be stored in a file; see `stored_command`.
     """
     words = ["run", scenario.name, "--nodes", str(plan.nodes), "--seed", str(plan.seed)]
     for name, value in plan.options.items():
@@ -29,7 +29,7 @@ def replay_command(plan: Plan, scenario: Scenario) -> str:
 
 
 def stored_command(plan: Plan, stored: Plan, file: str) -> str:
-    """Return the command that carries out the plan stored in `file`, with what was changed of it since it was read."""
+    """Return the command that runs the plan stored in `file`, including any overrides applied after loading it."""
     words = ["run", plan.scenario, "--plan", file]
     if plan.nodes != stored.nodes:
         words += ["--nodes", str(plan.nodes)]
@@ -39,7 +39,7 @@ def stored_command(plan: Plan, stored: Plan, file: str) -> str:
 
 
 def _drawn(plan: Plan, scenario: Scenario) -> Plan | None:
-    """Draw the plan again; None where that cannot be done, as for the plan of a scenario that cannot draw it."""
+    """Regenerate the plan, or return None if its scenario cannot."""
     try:
         return scenario.plan(plan.seed, plan.nodes, plan.options)
     except (InvalidRequest, IndexError, ValueError):
@@ -58,7 +58,7 @@ def _differences(plan: Plan, base: Plan | None) -> list[str]:
 
 
 def write_number(value: float) -> str:
-    """Write a number so that it is read as the same one, without ".0"."""
+    """Format a number so that it round-trips, without a trailing ".0"."""
     return str(int(value)) if value.is_integer() else repr(value)
 
 

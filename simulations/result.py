@@ -1,24 +1,24 @@
-"""The result of one run: printed, written as JSON, summed up by campaigns and drawn by reports."""
+"""The result of one run: printed, written as JSON, aggregated by campaigns and plotted by reports."""
 
 from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """Something that must always hold, and did not."""
+    """A violation of an invariant."""
 
     checker: str
     at: float
     """Virtual seconds."""
     node: str
-    """Name of the node at which it was seen; empty where it concerns all."""
+    """The name of the node where it was observed, or empty if it is cluster-wide."""
     text: str
-    """One sentence: what was seen, and what should have been."""
+    """What was observed and what was expected."""
 
 
 @dataclass(frozen=True, slots=True)
 class Detection:
-    """How long one observer took to hold a dead member failed."""
+    """How long one observer took to declare a dead member failed."""
 
     subject: str
     observer: str
@@ -28,7 +28,7 @@ class Detection:
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """One line of a run's timeline: a fault that was done to it, or a change at a node."""
+    """One timeline entry: a fault, or a change at a node."""
 
     at: float
     node: str
@@ -42,7 +42,7 @@ class Moment:
 
 @dataclass(frozen=True, slots=True)
 class ViewSizes:
-    """How many members the running nodes hold alive, at one moment."""
+    """A sample of how many members the running nodes list as alive."""
 
     at: float
     running: int
@@ -69,17 +69,17 @@ class Result:
     nodes: int
     profile: str
     digest: str
-    """32 hex letters over every event, effect and change of the run, in order."""
+    """A hash of every event, effect and change in order, as 32 hex digits."""
     violations: tuple[Violation, ...]
     counts: dict[str, int]
-    """What the run reached: suspicions, failures, refutations, cuts, drops, restarts, ..."""
+    """Coverage counters: suspicions, failures, refutations, cuts, drops, restarts, ..."""
     virtual_s: float
     wall_s: float
     events: int
     command: str
-    """The one command that replays this run."""
+    """The command that replays this run."""
     encode: bool = False
-    """Whether messages travelled as sealed bytes, not as objects."""
+    """Whether messages traveled as sealed bytes, not as objects."""
     options: dict[str, str] = field(default_factory=dict)
     detections: tuple[Detection, ...] = ()
     views: tuple[ViewSizes, ...] = ()

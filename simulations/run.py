@@ -1,4 +1,4 @@
-"""One run: a world is started, the plan's faults are applied, all are undone, and all that must hold is checked."""
+"""Executes a run: starts a world, applies the plan's faults, clears them, and checks the outcome."""
 
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -26,15 +26,15 @@ from shoal.simulations.world.object_transport import ObjectTransport
 from shoal.simulations.world.transport import Transport
 
 BEGIN_LONGEST_S = 60.0
-"""Within this a few dozen nodes that join through one know each other."""
+"""Enough time for a few dozen nodes to converge after joining through one seed."""
 JOINS_AT_ONCE = 60
-"""A node serves 64 streams; who is refused at the beginning does not try again."""
+"""A node serves at most 64 streams, and a join that is rejected during setup is not retried."""
 CALM_STEP_S = 0.5
 COMPARED_MAX = 1_000
 ROUNDS_MAX = 8
-"""Rounds of finding out who is revoked: one is enough, unless revoked members revoked others in a partition."""
+"""Iterations to determine who is revoked. One suffices unless revoked members revoked others in a partition."""
 COMPARED_OF_MANY = 10
-"""Lists compared row by row: of 10,000 members all would be 100 million rows, each half second."""
+"""Limits the lists compared in full. With 10,000 members, comparing all means 100 million entries twice a second."""
 
 
 def profile_settings(plan: Plan) -> Settings:
@@ -44,12 +44,12 @@ def profile_settings(plan: Plan) -> Settings:
 
 
 def convergence_bound_s(settings: Settings, nodes: int) -> float:
-    """Return how long after the last fault all views may differ, derived from the protocol.
+    """Return how long views may take to converge after the last fault, derived from the protocol.
 
-    A dead member nobody suspects yet: 2n - 1 probe intervals until its turn (SWIM 4.3) and the longest suspicion.
-    A live one held failed: its turn in the slowest decay of retries. Both may need one round of slow syncs for
-    the last observer, which starts within 1.5 periods, and log2 n gossip rounds on the way. Twice, for each may
-    have to wait for the other; awareness, which stretches all by up to 8, is healthy again after as many probes.
+    An unsuspected dead member needs 2n - 1 probe intervals to be probed (SWIM 4.3), plus the maximum suspicion timeout.
+    A live member that was declared failed waits for a retry at the longest backoff. Both may need a slow sync, which
+    starts within 1.5 periods, and log2 n gossip rounds to reach the last observer. The sum is doubled, because one case
+    may wait for the other. Awareness stretches timeouts by up to 8, and recovers after as many probes.
     """
     interval_s = settings.probe_interval_s
     suspicion_s = suspicion_shortest_s(settings.suspicion_alpha, nodes, interval_s) * settings.suspicion_beta
@@ -61,19 +61,19 @@ def convergence_bound_s(settings: Settings, nodes: int) -> float:
 
 
 class Promises(Protocol):
-    """What must hold of a run beside the laws that hold for all; a `Scenario` has it."""
+    """Scenario-specific guarantees, in addition to the laws. `Scenario` implements this."""
 
     @property
     def false_positives(self) -> FalsePositivePolicy:
-        """Which members must not be held failed while they run."""
+        """Which running members must not be declared failed."""
 
     @property
     def judge(self) -> "Callable[[Run], Iterator[str]] | None":
-        """Checks a run that is over, and returns a sentence for each broken promise."""
+        """Checks a finished run, and yields a message for each broken promise."""
 
 
 class Run:
-    """A plan that is carried out, and its findings."""
+    """The execution of a plan, and its findings."""
 
     def __init__(
         self,
@@ -83,7 +83,7 @@ class Run:
         checkers: Sequence[type[Checker]] = ALL_CHECKERS,
         report_progress: Callable[[float, float], None] | None = None,
     ) -> None:
-        """Prepare a run; `report_progress` gets the virtual seconds done, and all, as far as is known."""
+        """`report_progress` receives the elapsed virtual seconds and the estimated total."""
         self.plan, self._promises = plan, promises
         self.settings = profile_settings(plan)
         latency = Latency.tail(plan.typical_s, plan.longest_s)
@@ -95,7 +95,7 @@ class Run:
         self.world.watch(self.watch)
         self.world.watch(self.recorder)
         self.began_at = 0.0
-        """Virtual time at which the beginning was over: the plan's moments count from here."""
+        """Virtual time at which setup ended. The plan's times are relative to this."""
         self.calm_at = 0.0
         """Virtual time at which all faults were undone."""
         self.converged_s: float | None = None
@@ -120,7 +120,7 @@ class Run:
         return self.result(violations, time.perf_counter() - began, command)
 
     def result(self, violations: list[Violation], wall_s: float, command: str) -> Result:
-        """Return what is known of the run now, also after an error."""
+        """Return the result so far, even after an error."""
         counts = {
             "false_alarms": self.false_positives.false_alarms,
             "healthy_false_alarms": self.false_positives.healthy_false_alarms,
@@ -131,7 +131,7 @@ class Run:
         self.recorder.counts.update(counts)
         return self.recorder.result(self.plan, violations, wall_s, command)
 
-    # --- beginning ------------------------------------------------------------------------------
+    # --- setup ----------------------------------------------------------------------------------
 
     def _begin(self) -> None:
         world, plan = self.world, self.plan
@@ -162,7 +162,7 @@ class Run:
     def _starter(self, clock: Clock) -> Callable[[], None]:
         return lambda: _start(self.world, clock)
 
-    # --- trouble --------------------------------------------------------------------------------
+    # --- faults ---------------------------------------------------------------------------------
 
     def _trouble(self) -> None:
         world = self.world
@@ -178,10 +178,10 @@ class Run:
     def _applier(self, fault: Fault) -> Callable[[], None]:
         return _FaultApplier(self, fault)
 
-    # --- calm -----------------------------------------------------------------------------------
+    # --- recovery -------------------------------------------------------------------------------
 
     def _calm_down(self) -> None:
-        """Undo what is wrong with the network, and wait until all agree."""
+        """Clear all network faults and wait for the views to converge."""
         world = self.world
         world.network.calm()
         self.calm_at = world.now
@@ -205,16 +205,16 @@ class Run:
         if world.run_until(lambda: defect() is None, bound_s, CALM_STEP_S) is None:
             self.watch.report(WatchRing.name, world.now, None, f"{bound_s:.0f} s after the views agreed: {defect()}")
 
-    # --- what must hold in the end --------------------------------------------------------------
+    # --- final checks ---------------------------------------------------------------------------
 
     @property
     def members(self) -> list[Node]:
-        """The nodes that run, have not left, and are not revoked by another of them."""
+        """The running nodes that have not left and were not revoked by another member."""
         standing = [node for node in self.world.nodes if node.running and not node.engine.local.has_left]
         return _without_revoked(standing) if len(self.world.revocations) else standing
 
     def is_one_view(self) -> bool:
-        """Return whether all who should be members hold each other alive."""
+        """Return whether all expected members list each other as alive."""
         members = self.members
         roots = {node.engine.membership.hash.digest for node in members}
         return len(roots) <= 1 and all(node.engine.membership.live_count == len(members) for node in members)
@@ -224,11 +224,11 @@ class Run:
         return self.is_one_view() and next(self.disagreements(), None) is None
 
     def disagreement(self) -> str:
-        """Return in a sentence where views still differ."""
+        """Describe one remaining difference between views."""
         return next(self.disagreements(), "the view hashes differ although the member lists are equal")
 
     def disagreements(self) -> Iterator[str]:
-        """Compare lists with what is so: all, or of very many a few, for equal view hashes are equal statements."""
+        """Compare member lists with the ground truth. Large clusters are sampled, as equal hashes imply equal views."""
         members = self.members
         for observer in members if len(members) <= COMPARED_MAX else members[:COMPARED_OF_MANY]:
             membership = observer.engine.membership
@@ -247,7 +247,7 @@ class Run:
         yield from self.world.messaging.outstanding(members)
 
     def _other_facts(self, observer: Node, members: list[Node]) -> Iterator[str]:
-        """Compare the held facts of members with those that they were to publish; attackers are left out."""
+        """Compare stored facts with those that their owners published, ignoring attackers."""
         facts = observer.engine.membership.facts
         for subject in members:
             if not subject.disk.facts and not facts.of(subject.id):
@@ -261,7 +261,7 @@ class Run:
 
 
 class _FaultApplier:
-    """Applies one fault when its time has come, and marks the nodes that it harms."""
+    """Applies a fault at its scheduled time, and marks the affected nodes as unhealthy."""
 
     def __init__(self, run: Run, fault: Fault) -> None:
         self._run, self._fault = run, fault
@@ -275,9 +275,9 @@ class _FaultApplier:
 
 
 def _without_revoked(standing: list[Node]) -> list[Node]:
-    """Return the nodes without those that another of them has revoked: revocations by revoked nodes do not count.
+    """Filter out revoked nodes, ignoring revocations issued by nodes that are themselves revoked.
 
-    A revoked node that does not know it may revoke others, and nobody else may ever receive that, hence the rounds.
+    This iterates, because a node unaware of its own revocation may issue revocations that no other node receives.
     """
     members = standing
     for _ in range(ROUNDS_MAX):
@@ -295,7 +295,7 @@ def _without_revoked(standing: list[Node]) -> list[Node]:
 
 
 def _different_revocations(one: Node, other: Node) -> str:
-    """Return where two members hold different revocations."""
+    """Describe a difference between two members' revocations."""
     words, others = ({w.subject: w for w in node.engine.membership.revocations.listing()} for node in (one, other))
     for id in sorted(words.keys() | others.keys()):
         held, there = words.get(id), others.get(id)

@@ -1,4 +1,4 @@
-"""A scenario: how it draws its plan from a seed, and what must hold of a run."""
+"""A scenario generates a plan from a seed, and states what must hold for the run."""
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
@@ -13,7 +13,7 @@ from shoal.simulations.run import Run
 
 
 class Draft:
-    """A plan while it is drawn. All chance is from `rng`, which the seed and the scenario's name decide."""
+    """A plan under construction. All randomness comes from `rng`, seeded by the scenario's name and the seed."""
 
     def __init__(self, scenario: str, seed: int, nodes: int, options: dict[str, str]) -> None:
         self.rng = Random(f"{scenario} {seed}")
@@ -29,24 +29,24 @@ class Draft:
         self._used: set[str] = set()
 
     def at(self, at: float, fault: AnyFault) -> None:
-        """Add a fault, virtual seconds after the beginning."""
+        """Add a fault at a time in virtual seconds after setup."""
         self._faults.append(Planned(at, fault))
 
     def choose(self, count: int, *without: int) -> tuple[int, ...]:
-        """Draw different nodes, at most all."""
+        """Sample up to `count` distinct nodes."""
         others = [index for index in range(self.nodes) if index not in without]
         return tuple(self.rng.sample(others, min(count, len(others))))
 
     def one(self, *without: int) -> int:
-        """Draw a node."""
+        """Pick a random node."""
         return self.choose(1, *without)[0]
 
     def between(self, low: float, high: float) -> float:
-        """Draw a number, with three digits so that commands and timelines can be read."""
+        """Pick a random number, rounded to three decimals to keep commands and timelines readable."""
         return round(low + (high - low) * self.rng.random(), 3)
 
     def option(self, name: str, drawn: float) -> float:
-        """Return what was asked for with `--set name=number`, else what was drawn.
+        """Return the value of `--set name=number`, or `drawn` if it is not set.
 
         Raises:
             InvalidRequest: not a number.
@@ -58,10 +58,10 @@ class Draft:
             raise InvalidRequest(f"{name} must be a number, not {self.options[name]!r}") from None
 
     def choice(self, name: str, drawn: str, allowed: Iterable[str]) -> str:
-        """Return the value of `--set name=value`, else the drawn one.
+        """Return the value of `--set name=value`, or `drawn` if it is not set.
 
         Raises:
-            InvalidRequest: none of those allowed.
+            InvalidRequest: the value is not allowed.
         """
         self._used.add(name)
         word, known = self.options.get(name, drawn), sorted(allowed)
@@ -98,30 +98,30 @@ class Draft:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """One kind of trouble."""
+    """A family of runs that exercises one kind of failure."""
 
     name: str
     summary: str
     promises: tuple[str, ...]
-    """What must hold, beside what every run is checked for."""
+    """What must hold in addition to the laws."""
     draw: Callable[[Draft], None]
     false_positives: FalsePositivePolicy = FalsePositivePolicy.UNHARMED
     sizes: tuple[int, int] = (5, 30)
-    """The least and the most nodes in a campaign."""
+    """The minimum and maximum cluster size in a campaign."""
     reached: tuple[str, ...] = ()
-    """Counts that must be above 0 in each run of a campaign, or it proved nothing: the plan sees to it."""
+    """Coverage counters that every plan must drive above 0. Otherwise the run proves nothing."""
     judge: Callable[[Run], Iterator[str]] | None = None
-    """Checks a run that is over, and returns a sentence for each broken promise."""
+    """Checks a finished run, and yields a message for each broken promise."""
     options: dict[str, str] = field(default_factory=dict)
-    """What `--set` takes, and what it means."""
+    """The options that `--set` accepts, with their descriptions."""
     needs_seals: bool = False
-    """Whether there is nothing to see where messages travel as objects: they never do here."""
+    """Whether the scenario is meaningful only with encryption, and so always uses the sealed transport."""
 
     def plan(self, seed: int, nodes: int, options: dict[str, str] | None = None) -> Plan:
-        """Draw the plan of one run.
+        """Generate the plan of one run.
 
         Raises:
-            InvalidRequest: an option it does not have, or too few nodes.
+            InvalidRequest: an unknown option, or too few nodes.
         """
         if nodes < 1:
             raise InvalidRequest(f"a run needs at least 1 node, not {nodes}")
@@ -131,5 +131,5 @@ class Scenario:
         return draft.finish()
 
     def size(self, seed: int) -> int:
-        """Draw how many nodes a campaign's run with this seed has."""
+        """Return the cluster size that a campaign uses for this seed."""
         return Random(f"{self.name} size {seed}").randint(*self.sizes)

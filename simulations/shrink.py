@@ -1,8 +1,8 @@
-"""From a plan that fails to the least that still fails: delta debugging over its faults and their numbers.
+"""Minimizes a failing plan by delta debugging over its faults and their parameters.
 
-Every proposal removes something; it is accepted if the plan then still fails. Rounds of proposals go on until a whole
-round changed nothing, so that nothing that is left can be removed by itself. (Zeller and Hildebrandt: Simplifying and
-Isolating Failure-Inducing Input, 2002; theirs are subsets of one list, these also shorten what stays.)
+Each candidate removes something, and is accepted if the plan still fails. Rounds repeat until one changes nothing, so
+no single remaining part can be removed. See Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input"
+(2002). They take subsets of one list; this also shortens the faults that remain.
 """
 
 import re
@@ -16,26 +16,26 @@ from shoal.simulations.plan import Plan, Planned, encode_plan
 from shoal.simulations.result import Violation
 
 ATTEMPTS_MAX = 400
-"""Runs at most, by default: at a tenth of a second each, and rarely are more needed."""
+"""The default limit on runs. Each takes about 0.1 s, and more are rarely needed."""
 SHORTEST_S = 0.5
-"""Durations are halved down to this; half a probe interval of the lan profile explains no less than less."""
+"""Durations are halved down to this. Going below half a lan probe interval makes a plan no clearer."""
 
 NUMBER = re.compile(r"\d[\d,.]*")
 WORDED = ("promise", "exception")
-"""Checkers with many laws: there the sentence identifies the law, once its numbers are left out."""
+"""Checkers that cover many properties. The message, without its numbers, identifies the property."""
 
 Fails = Callable[[Plan], bool]
 
 
 @dataclass(frozen=True, slots=True)
 class Shrunk:
-    """What is left."""
+    """The result of shrinking."""
 
     plan: Plan
     attempts: int
-    """Runs it took."""
+    """The number of runs used."""
     is_least: bool
-    """Whether every proposal was tried on it; else the attempts were used up."""
+    """Whether every candidate was tried before the attempts ran out."""
 
 
 class Shrinker:
@@ -49,14 +49,14 @@ class Shrinker:
         attempts_max: int = ATTEMPTS_MAX,
         on_attempt: Callable[[int, Plan], None] | None = None,
     ) -> None:
-        """Begin with a plan that fails; `on_attempt` gets the number of each attempt, and the least plan so far."""
+        """Start from a failing plan. `on_attempt` receives each attempt's number and the smallest plan so far."""
         self._plan, self._fails = plan, fails
         self._attempts_max, self._on_attempt = attempts_max, on_attempt
         self._attempts = 0
         self._tried = {encode_plan(plan)}
 
     def shrink(self) -> Shrunk:
-        """Remove parts until none can be, or the attempts are used up."""
+        """Remove parts until the plan is minimal or the attempts run out."""
         passes = (fewer_faults, sooner, shorter, fewer_concerned, fewer_nodes, plainer)
         changed = True
         while changed and not self._is_over:
@@ -70,7 +70,7 @@ class Shrinker:
         return self._attempts >= self._attempts_max
 
     def _pass(self, propose: Callable[[Plan], Iterator[Plan]]) -> bool:
-        """Accept the first proposal that still fails, and propose again, until none does."""
+        """Keep accepting the first candidate that still fails, until none does."""
         changed = False
         while not self._is_over:
             kept = next((plan for plan in propose(self._plan) if self._try(plan)), None)
@@ -97,7 +97,7 @@ def shrink(plan: Plan, fails: Fails, *, attempts_max: int = ATTEMPTS_MAX) -> Shr
     return Shrinker(plan, fails, attempts_max=attempts_max).shrink()
 
 
-# --- proposals: each gives plans with less in them, the boldest first ---------------------------
+# --- candidates: each function yields smaller plans, the most aggressive first ------------------
 
 
 def fewer_faults(plan: Plan) -> Iterator[Plan]:
@@ -124,7 +124,7 @@ def sooner(plan: Plan) -> Iterator[Plan]:
 
 
 def shorter(plan: Plan) -> Iterator[Plan]:
-    """Halve the time until calm, and how long each fault lasts."""
+    """Halve the length of the run and the duration of each fault."""
     if plan.lasts_s > 0.0:
         yield replace(plan, lasts_s=0.0)
     if plan.lasts_s >= 2 * SHORTEST_S:
@@ -147,7 +147,7 @@ def fewer_concerned(plan: Plan) -> Iterator[Plan]:
 
 
 def fewer_nodes(plan: Plan) -> Iterator[Plan]:
-    """Remove the nodes of the highest numbers, as far as no fault names them."""
+    """Remove the highest-numbered nodes that no fault refers to."""
     least = max([1, *(index + 1 for index in _named(plan))])
     tried = least
     while tried < plan.nodes:
@@ -156,7 +156,7 @@ def fewer_nodes(plan: Plan) -> Iterator[Plan]:
 
 
 def plainer(plan: Plan) -> Iterator[Plan]:
-    """Remove drift, the tail of the latency, and sealing; begin with nodes that know each other."""
+    """Remove drift, tail latency and encryption, and start from a converged cluster."""
     if plan.drift:
         yield replace(plan, drift=0.0)
     if plan.longest_s > plan.typical_s * 3:
@@ -176,7 +176,7 @@ def _with(plan: Plan, place: int, fault: AnyFault) -> Plan:
 
 
 def _named(plan: Plan) -> Iterator[int]:
-    """Return every whole number in the faults: the nodes they name, and perhaps a count, which does no harm."""
+    """Return every integer in the faults. These are node indexes, plus the occasional harmless count."""
     for planned in plan.faults:
         for value in asdict(planned.fault).values():
             for number in value if isinstance(value, tuple) else (value,):
@@ -193,18 +193,18 @@ def _is_index(value: object) -> bool:
 
 
 def _round(seconds: float) -> float:
-    """Round to three digits, as plans have them."""
+    """Round to three decimals, as plans do."""
     return round(max(0.0, seconds), 3)
 
 
 def kind_of(violation: Violation) -> str:
-    """Return what was violated, such that a smaller plan may show it at other nodes and other moments."""
+    """Identify a violation independently of its nodes and times, which may differ in a smaller plan."""
     words = NUMBER.sub("#", violation.text) if violation.checker in WORDED else ""
     return f"{violation.checker} {words}".rstrip()
 
 
 def describe(plan: Plan) -> list[str]:
-    """Return a plan as lines for a person: its beginning, and each fault at its moment."""
+    """Return a human-readable description of a plan's setup and faults."""
     about = [f"{plan.nodes} nodes", f"profile {plan.profile}", f"begins {plan.beginning}", f"seed {plan.seed}"]
     about += [f"clocks drift by up to {plan.drift:g}"] if plan.drift else []
     about += ["sealed"] if plan.encode else []

@@ -1,7 +1,6 @@
-"""A run written line by line, with a legend, for reading with grep and diff.
+"""Writes a line-by-line trace of a run, with a legend, for use with grep and diff.
 
-The idea is TigerBeetle's: terse columns that line up, so that an eye finds what differs. The same plan gives the same
-lines.
+As in TigerBeetle, terse aligned columns make differences easy to spot. The same plan always gives the same trace.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -62,14 +61,14 @@ from shoal.simulations.world.messaging import MessagingEffect
 from shoal.simulations.world.stream import claims_of
 
 LINES_MAX = 200_000
-"""Some 20 MB: what is longer is not read from top to bottom; a shorter run, or fewer nodes, is."""
+"""About 20 MB. For anything longer, trace a shorter run or fewer nodes."""
 REMEMBERED_MAX = 4_096
-"""Datagrams under way whose senders are remembered; an arrival does not have its sender."""
+"""The number of in-flight datagrams whose sender is remembered, because an arrival does not identify it."""
 CLAIMS_SHOWN = 6
-"""Of one datagram or stream message; a sync may carry hundreds."""
+"""Claims shown per datagram or stream message. A sync may carry hundreds."""
 IN_WIDTH = 34
 OUT_WIDTH = 44
-"""What is wider pushes what follows to the right, and loses nothing."""
+"""Column widths. Longer text shifts the following columns instead of being truncated."""
 
 OF_ITSELF: dict[type[Effect], str] = {
     LeaveEnded: "left",
@@ -101,14 +100,14 @@ class Tracer:
     """A watcher that writes lines."""
 
     def __init__(self, world: World, write: Callable[[str], object]) -> None:
-        """Write through `write`, which gets whole lines without their end."""
+        """`write` receives complete lines without a trailing newline."""
         self._world, self._write = world, write
         self._lines = 0
         self._first: dict[MemberId, int] = {}
         self._senders: dict[tuple[MemberId, Packet], str] = {}
 
     def begin(self, plan: Plan, command: str) -> None:
-        """Write the head: what this is, how to have it again, and the legend."""
+        """Write the header: the run's description, its replay command and the legend."""
         self._write(f"# {plan.scenario}: {plan.nodes} nodes, seed {plan.seed}, profile {plan.profile}")
         self._write(f"# {command}")
         for line in LEGEND.splitlines():
@@ -129,11 +128,11 @@ class Tracer:
         self._line("", f"** {fault.text()}")
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Write down what is done to a process or to the network."""
+        """Write an action on a process or the network."""
         self._line(node.name if node else "", f"** {kind} {text}".rstrip())
 
     def see_step(self, step: Step) -> None:
-        """Write down a step of which anything came, or in which anything came."""
+        """Write a step that had any input or output."""
         came = self._came(step)
         went = " | ".join(self._sent(step.node, step.effects))
         changes = " ".join(self._changes(step.effects))
@@ -147,7 +146,7 @@ class Tracer:
         elif self._lines == LINES_MAX:
             self._write(f"# trace truncated at {LINES_MAX} lines")
 
-    # --- what came in ---------------------------------------------------------------------------
+    # --- inputs ---------------------------------------------------------------------------------
 
     def _came(self, step: Step) -> str:
         detail = step.detail
@@ -173,7 +172,7 @@ class Tracer:
         return type(message).__name__.lower()
 
     def _claims(self, claims: Sequence[Claim]) -> list[str]:
-        """Return nothing, or one word in brackets."""
+        """Return the claims in brackets, or nothing if there are none."""
         shown = [self._claim(claim) for claim in claims[:CLAIMS_SHOWN]]
         if len(claims) > CLAIMS_SHOWN:
             shown.append(f"and {len(claims) - CLAIMS_SHOWN} more")
@@ -203,7 +202,7 @@ class Tracer:
         node = self._world.find(id)
         return node.name if node else format_ulid(id)[-4:]
 
-    # --- what came of it ------------------------------------------------------------------------
+    # --- effects --------------------------------------------------------------------------------
 
     def _sent(self, node: Node, effects: Sequence[Effect]) -> Iterator[str]:
         for effect in effects:
@@ -225,7 +224,7 @@ class Tracer:
                     continue
 
     def _remember(self, node: Node, effect: Send) -> None:
-        """Store the sender; where two sent the same to one receiver, both."""
+        """Record a packet's sender, or all of them if several sent the same packet to one receiver."""
         key = (effect.to, effect.packet)
         known = self._senders.pop(key, node.name)
         self._senders[key] = known if node.name in known.split("/") else f"{known}/{node.name}"
@@ -300,7 +299,7 @@ class Tracer:
 
 
 class TracedRun(Run):
-    """A run that is written down; who carries it out begins and ends the trace."""
+    """A run with a tracer. The caller begins and ends the trace."""
 
     def __init__(
         self,
@@ -310,7 +309,7 @@ class TracedRun(Run):
         checkers: Sequence[type[Checker]] = ALL_CHECKERS,
         report_progress: Callable[[float, float], None] | None = None,
     ) -> None:
-        """Prepare it; `write` gets the lines, the rest is as Run takes it."""
+        """`write` receives the lines. The other arguments are those of `Run`."""
         super().__init__(plan, scenario, checkers=checkers, report_progress=report_progress)
         self.tracer = Tracer(self.world, write)
         self.world.watch(self.tracer, routine=True)

@@ -1,7 +1,7 @@
-"""Attackers: members that hold the cluster key and send what no honest member would, under their own or made-up ids.
+"""Insider attackers: members that have the cluster key and send malicious traffic under real or fake IDs.
 
-Read `attacker` (what all share), `malicious_engine` (how an attacker's engine is filtered), `signer` (identities that
-it signs with), then one file for each kind. `impact` measures what the attacks reached.
+Read `attacker` (the base class), `malicious_engine` (traffic filtering) and `signer` (identities) first. Each kind of
+attacker has its own file, and `impact` measures the damage.
 """
 
 from shoal.simulations.attackers.attacker import Attacker
@@ -32,6 +32,6 @@ ATTACKERS: dict[str, type[Attacker]] = {
         RevocationEvader,
     )
 }
-"""By kind."""
+"""Attacker classes by kind."""
 
 __all__ = ["ATTACKERS", "Attacker", "Impact"]

@@ -1,4 +1,4 @@
-"""What all attackers share: a process with the cluster key, a pace, targets, and its own datagrams and streams."""
+"""The base class of attackers: rate limiting, target selection, and raw datagrams and streams."""
 
 from collections import Counter, deque
 from random import Random
@@ -14,28 +14,28 @@ from shoal.simulations.attackers.signer import Signer, made_up_signer, own_signe
 from shoal.simulations.world import Node, Step, World
 
 TURN_S = 0.05
-"""Seconds between two turns; in each it sends as many datagrams as its pace allows."""
+"""Seconds between bursts. Each burst has as many datagrams as the rate allows."""
 ROOM = 780
-"""Bytes of claims in one of its datagrams: what an introduction leaves, sealed, with the largest record."""
+"""Bytes available for claims in an encrypted datagram that also introduces the largest possible record."""
 CLAIMS_MAX = 40
 FOCUS = 12
-"""Members that are attacked at a time: each then gets several accusations a second, and cannot refute them all."""
+"""Number of simultaneous victims. Each gets several accusations per second and cannot refute them all."""
 FOCUS_S = 15.0
-"""Seconds until other members are attacked: longer than any suspicion among ten."""
+"""Seconds before switching victims, which is longer than any suspicion in a cluster of ten."""
 HEARD_MAX = 4_000
-"""Statements of others that it keeps for later; the oldest goes first."""
+"""Maximum number of captured statements. The oldest is evicted first."""
 
 
 class Attacker:
-    """One process that attacks for a time. Subclasses send in `send_next`; `kind` names them in plans.
+    """A process that attacks for a limited time. Subclasses implement `send_next`; `kind` names them in plans.
 
-    It watches the run as any watcher does, but only its own node, and keeps the statements that arrive there.
+    An attacker is also a watcher of its own node, and captures the statements that arrive there.
     """
 
     kind = ""
 
     def __init__(self, world: World, node: Node, for_s: float, pace: float, focus: int = FOCUS) -> None:
-        """Prepare; `pace` is datagrams a second, `focus` how many others it is after at a time."""
+        """`pace` is in datagrams per second, and `focus` is the number of simultaneous victims."""
         self.world, self.node = world, node
         self.rng = Random(world.rng.getrandbits(64))
         self.pace = pace
@@ -43,7 +43,7 @@ class Attacker:
         self.signers: list[Signer] = [self.own_signer]
         self.ends_at = world.now + for_s
         self.forged: set[bytes] = set()
-        """Raw bytes of statements under which its author's name stands wrongly."""
+        """Raw bytes of the statements that it forged."""
         self.counts: Counter[str] = Counter()
         """What it sent: `datagrams`, `accusations`, `evictions`, `records`, `streams`, ..."""
         self.received_claims: deque[Claim] = deque(maxlen=HEARD_MAX)
@@ -57,24 +57,24 @@ class Attacker:
         self._streams: dict[int, bool] = {}
         self._honest = node.engine
 
-    # --- life -----------------------------------------------------------------------------------
+    # --- lifecycle ------------------------------------------------------------------------------
 
     def begin(self) -> None:
-        """Replace the node's engine, and send for the first time."""
+        """Replace the node's engine and send the first burst."""
         self.node.engine = MaliciousEngine(self._honest, self)
         self.world.watch(self, routine=True)
         self.prepare()
         self._turn(None)
 
     def prepare(self) -> None:
-        """Prepare what is needed once."""
+        """Perform one-time setup."""
 
     def send_next(self) -> None:
-        """Send one datagram, or open one stream; called as often as the pace allows."""
+        """Send one datagram, or open one stream; called as often as the rate allows."""
 
     @property
     def is_active(self) -> bool:
-        """Whether the process that began still runs, and the attack's time is not over."""
+        """Whether the attacking process is still running and the attack has time left."""
         return self.node.running and self.node.life == self._life and self.world.now < self.ends_at
 
     def _turn(self, _: object) -> None:
@@ -88,20 +88,20 @@ class Attacker:
         self.world.schedule.plan(self.world.now + TURN_S, self._turn)
 
     def _end(self) -> None:
-        """Put the honest engine back, if the process still runs."""
+        """Restore the honest engine if the process is still running."""
         if isinstance(self.node.engine, MaliciousEngine) and self.node.life == self._life:
             for stream in list(self._streams):
                 self.close(stream)
             self.node.engine = self._honest
 
-    # --- others ---------------------------------------------------------------------------------
+    # --- targets --------------------------------------------------------------------------------
 
     def others(self) -> list[Node]:
-        """Return all other processes that run."""
+        """Return all other running nodes."""
         return [node for node in self.world.nodes if node.running and node is not self.node]
 
     def next_target(self) -> Node | None:
-        """Return the next receiver: each once, in an order drawn anew each round."""
+        """Return the next receiver, in round-robin order that is reshuffled each round."""
         while self._round:
             target = self._round.pop()
             if target.running:
@@ -111,7 +111,7 @@ class Attacker:
         return self._round.pop() if self._round else None
 
     def victims(self, count: int) -> list[Node]:
-        """Draw up to some of those it is after just now."""
+        """Return a random sample of the current victims."""
         if self.world.now >= self._group_until:
             others = self.others()
             self._group = self.rng.sample(others, min(self._focus, len(others)))
@@ -120,20 +120,20 @@ class Attacker:
         return self.rng.sample(choice, min(count, len(choice)))
 
     def held_incarnation(self, target: Node, subject: Node) -> int:
-        """Return the incarnation at which a claim about a member counts at its receiver: it always knows that."""
+        """Return the incarnation that a receiver stores for a member. Attackers are assumed to know it."""
         held = target.engine.membership.get(subject.id)
         return subject.engine.local.incarnation if held is None else held.record.incarnation
 
     # --- datagrams --------------------------------------------------------------------------------
 
     def make_signer(self, serial: int, **how: object) -> Signer:
-        """Make an identity up that no other attacker of this world has."""
+        """Create a fake identity that is unique in this world."""
         return made_up_signer(self.world, self.node, self.node.index * 100_000 + serial, **how)  # type: ignore[arg-type]
 
     def send_claims(
         self, target: Node, claims: list[Claim], messages: tuple[Message, ...] = (), signer: Signer | None = None
     ) -> None:
-        """Send a datagram, or as many as the claims need; a made-up author introduces itself."""
+        """Send claims in as many datagrams as needed. A fake author introduces itself."""
         author = signer or self.own_signer
         introduction = None if author is self.own_signer else author.record(author.incarnation)
         for part in in_datagrams(claims) or [()]:
@@ -150,7 +150,7 @@ class Attacker:
     # --- its own streams --------------------------------------------------------------------------
 
     def dial(self, target: Node, purpose: Purpose) -> int:
-        """Open a stream of which the node's engine does not know."""
+        """Open a stream that bypasses the node's engine."""
         stream = self.node.engine.new_stream()
         self._streams[stream] = False
         self.counts["streams"] += 1
@@ -158,17 +158,17 @@ class Attacker:
         return stream
 
     def send_on_stream(self, stream: int, message: StreamMessage) -> None:
-        """Send any message on a stream of the attacker."""
+        """Send an arbitrary message on one of the attacker's streams."""
         self.world.transport.send_on_stream(self.node, StreamSend(stream, message))
 
     def close(self, stream: int) -> None:
-        """Hang up."""
+        """Close one of the attacker's streams."""
         self._streams.pop(stream, None)
         self.world.transport.close_stream(self.node, StreamClose(stream))
 
     @property
     def open_count(self) -> int:
-        """How many streams of the attacker are open."""
+        """The number of streams that the attacker has open."""
         return sum(self._streams.values())
 
     # --- what its engine receives and sends -------------------------------------------------------
@@ -204,7 +204,7 @@ class Attacker:
     # --- watching its own node ------------------------------------------------------------------
 
     def see_step(self, step: Step) -> None:
-        """Keep statements of others that arrive at the attacker's node."""
+        """Capture other members' statements as they arrive at the attacker's node."""
         if step.node is not self.node or not self.is_active:
             return
         for claim in step.claims:
@@ -214,11 +214,11 @@ class Attacker:
                 self.received_claims.append(claim)
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Events are no news to it."""
+        """Ignore faults."""
 
 
 def in_datagrams(claims: list[Claim]) -> list[tuple[Claim, ...]]:
-    """Cut claims into datagrams that can be sent."""
+    """Split claims into batches that each fit in a datagram."""
     parts: list[tuple[Claim, ...]] = []
     part: list[Claim] = []
     room = ROOM

@@ -1,4 +1,4 @@
-"""A crowd: members that one attacker makes up, by the hundred. They answer every ping, and send nothing else."""
+"""A Sybil attack: one attacker creates hundreds of fake members that answer every ping and send nothing else."""
 
 from collections import deque
 
@@ -10,11 +10,11 @@ from shoal.simulations.attackers.signer import Signer
 from shoal.simulations.world import Node, Step
 
 REST_S = 2.0
-"""Between the last leave of its members and the attack's end."""
+"""Time from the last fake member's leave to the end of the attack."""
 
 
 class Crowd(Attacker):
-    """Announces its members, answers pings to them, and has them leave at the end. `focus` is how many there are."""
+    """Announces `focus` fake members, answers pings for them, and makes them leave at the end."""
 
     kind = "crowd"
 
@@ -31,7 +31,7 @@ class Crowd(Attacker):
         return deque((target, part) for part in in_datagrams(claims) for target in self.others())
 
     def send_next(self) -> None:
-        """Send one node the records of some that come, or, when it is time, that leave."""
+        """Send one node a batch of joining records, or leave records near the end of the attack."""
         if self._crowd and self.world.now >= self._parts_at:
             leaves = [Claim(signer.record(signer.incarnation + 1, has_left=True)) for signer in self._crowd.values()]
             self._crowd = {}
@@ -41,7 +41,7 @@ class Crowd(Attacker):
             self.send_claims(target, list(claims))
 
     def see_step(self, step: Step) -> None:
-        """Answer what anybody sends to one of them: it is there, and of the sender's view."""
+        """Answer on behalf of a fake member, claiming to share the sender's view."""
         super().see_step(step)
         for effect in step.effects:
             if isinstance(effect, Send) and (signer := self._crowd.get(effect.to)) is not None and self.is_active:

@@ -1,4 +1,4 @@
-"""The equivocator: signs two records of itself with one incarnation, and sends one to each half of the members."""
+"""The equivocator signs two records with the same incarnation, and sends one to each half of the cluster."""
 
 from dataclasses import replace
 
@@ -9,21 +9,21 @@ from shoal.protocol.wire.statement import statement_subject
 from shoal.simulations.attackers.attacker import Attacker
 
 PAIR_S = 2.0
-"""Seconds in which one pair is sent again and again, before the next is signed: a sync fits in."""
+"""Seconds for which each pair of records is repeated, which is long enough for a sync."""
 
 
 class Equivocator(Attacker):
-    """Its engine runs on, but does not receive records of itself: it would refute both."""
+    """Keeps its engine running, but hides its own records from it, because it would refute both."""
 
     kind = "equivocator"
 
     def prepare(self) -> None:
-        """Mark the node as one that signs more than one record of an incarnation."""
+        """Mark the node as one that signs more than one record per incarnation."""
         self.world.equivocators.add(self.node.index)
         self._next_pair_at = self.world.now
 
     def send_next(self) -> None:
-        """Send each half its record at one moment, before either receives the other's."""
+        """Send both records at once, so that neither half sees the other's first."""
         if self.world.now >= self._next_pair_at:
             self._next_pair_at = self.world.now + PAIR_S
             self._sign_pair()
@@ -40,12 +40,12 @@ class Equivocator(Attacker):
         )
 
     def filter_packet(self, now: float, sender: MemberId, packet: Packet) -> tuple[Packet, list[Effect]]:
-        """Remove what others hold about this node."""
+        """Remove claims about this node."""
         del now, sender
         return replace(packet, claims=self._about_others(packet.claims)), []
 
     def filter_stream_message(self, message: StreamMessage) -> StreamMessage:
-        """Remove what a sync brings about this node."""
+        """Remove claims about this node from a sync."""
         return (
             replace(message, claims=self._about_others(message.claims)) if isinstance(message, SyncClaims) else message
         )

@@ -14,16 +14,16 @@ KEY_SIZE = 40
 EACH = 4
 """Facts in one datagram."""
 FORGED_EACH = 20
-"""One datagram in so many holds a forged fact of another member; its made-up author is then muted."""
+"""One in this many datagrams has a forged fact of another member, which gets its fake sender muted."""
 
 
 class FactFlooder(Attacker):
-    """Its engine runs on, but does not receive its own facts: it would remove them."""
+    """Keeps its engine running, but hides its own facts from it, because it would remove them."""
 
     kind = "boaster"
 
     def prepare(self) -> None:
-        """Mark the node as one that signs more than one value of a version."""
+        """Mark the node as one that signs more than one value per version."""
         self.world.equivocators.add(self.node.index)
         self._serial = 0
         self._version = EPOCH_MS + int(self.world.now * 1_000) + 1
@@ -41,7 +41,7 @@ class FactFlooder(Attacker):
             self._equivocate()
 
     def _boast(self, target: Node) -> None:
-        """Publish facts under keys never used before, without end."""
+        """Publish facts under an endless series of new keys."""
         claims = []
         for _ in range(EACH):
             self._version += 1
@@ -51,7 +51,7 @@ class FactFlooder(Attacker):
         self.send_claims(target, claims)
 
     def _equivocate(self) -> None:
-        """Send each half another value of one key and version, at one moment."""
+        """Send each half of the cluster a different value for the same key and version."""
         self._version += 1
         pair = [Claim(self.own_signer.fact(b"pair", self._version, half)) for half in (b"one", b"other")]
         self.counts["pairs_of_facts"] += 1
@@ -59,7 +59,7 @@ class FactFlooder(Attacker):
             self.send_claims(target, [pair[target.index % 2]])
 
     def _forge(self, target: Node) -> None:
-        """Send a forged fact of another member, under a made-up id that its receiver then mutes."""
+        """Send a forged fact of another member, under a fake ID that its receiver then mutes."""
         victims = self.victims(1)
         if not victims:
             return

@@ -1,4 +1,4 @@
-"""The flooder: nothing that it sends is false, but it sends without end."""
+"""The flooder sends an endless stream of validly signed messages."""
 
 from collections import deque
 from collections.abc import Callable
@@ -12,21 +12,23 @@ from shoal.simulations.attackers.signer import Signer
 from shoal.simulations.world import EPOCH_MS, Node
 
 CROWD_MAX = 12
-"""Made-up members that are alive at once. None answers, and none is a relay: probes slow down to an eighth among
-them, and four nodes that were left with 48 of them took over five minutes to clear them away."""
+"""Maximum number of live fake members.
+
+They neither answer nor relay, which slows probing eightfold: four nodes need over five minutes to clear 48 of them.
+"""
 PINGS_EACH = 8
-"""In one packet, where an honest node sends one."""
+"""Messages per packet. An honest node sends one."""
 REVOCATIONS_EACH = 4
 """Revocations in one datagram."""
 
 
 class Flooder(Attacker):
-    """Pings, relays, ever new members, ever new records of itself, accusations, keys and revocations, in turn."""
+    """Cycles through pings, relay requests, new members, record updates, accusations, keys and revocations."""
 
     kind = "flooder"
 
     def prepare(self) -> None:
-        """Begin without a crowd, but with one made-up member that stays, and changes its record all the time."""
+        """Create one permanent fake member, which keeps changing its record."""
         self._serial = 0
         self._talker = self.make_signer(0)
         self._crowd: deque[Signer] = deque()
@@ -46,7 +48,7 @@ class Flooder(Attacker):
             self.rng.choice(self._kinds)(target)
 
     def _ping(self, target: Node) -> None:
-        """Send many pings at once, under its own id or a made-up one."""
+        """Send many pings at once, under its own ID or a fake one."""
         self.counts["pings"] += PINGS_EACH
         pings: tuple[Message, ...] = tuple(Ping(self.rng.getrandbits(32)) for _ in range(PINGS_EACH))
         self.send_claims(target, [], pings, self.rng.choice(self._crowd) if self._crowd else None)
@@ -58,7 +60,7 @@ class Flooder(Attacker):
             self.send_claims(target, [], (PingReq(self.rng.getrandbits(32), victim.id, 60_000),))
 
     def _introduce(self, target: Node) -> None:
-        """Announce one more made-up member; above the limit, the oldest leaves."""
+        """Announce one more fake member; above the limit, the oldest leaves."""
         self._serial += 1
         newcomer = self.make_signer(self._serial)
         self.signers.append(newcomer)
@@ -70,21 +72,21 @@ class Flooder(Attacker):
         self.send_claims(target, claims, signer=newcomer)
 
     def _rename(self, target: Node) -> None:
-        """Publish ever new records of one member, as long as a record may be."""
+        """Publish another maximum-size record for the same member."""
         talker = self._talker
         talker.incarnation += 1
         tags = {"serial": f"{talker.incarnation:0>{TAG_VALUE_LENGTH_MAX}}"}
         self.send_claims(target, [Claim(talker.record(talker.incarnation, tags=tags))])
 
     def _accuse(self, target: Node) -> None:
-        """Accuse as many as one datagram takes, in its own name or another."""
+        """Fill a datagram with accusations, under its own ID or a fake one."""
         signer = self.own_signer if self.rng.random() < 0.5 else self.rng.choice(self.signers)
         victims = self.victims(FOCUS)
         claims = [Claim(signer.accuse(victim.id, self.held_incarnation(target, victim))) for victim in victims]
         self.send_claims(target, claims)
 
     def _add_keys(self, target: Node) -> None:
-        """Add keys to the cluster's, in its own name or another, as many as one datagram takes."""
+        """Fill a datagram with new cluster keys, under its own ID or a fake one."""
         signer = self.own_signer if self.rng.random() < 0.5 else self.rng.choice(self.signers)
         version = EPOCH_MS + int(self.world.now * 1000)
         keys = [
@@ -95,9 +97,9 @@ class Flooder(Attacker):
         self.send_claims(target, [Claim(key) for key in keys])
 
     def _revoke(self, target: Node) -> None:
-        """Revoke and reinstate ids that nobody has, as many as one datagram takes.
+        """Fill a datagram with revocations and reinstatements of unused IDs.
 
-        It could revoke members as well: any member may, where no operator's key is set.
+        It could also revoke real members, as any member may unless an operator key is set.
         """
         version = EPOCH_MS + int(self.world.now * 1000)
         words = [

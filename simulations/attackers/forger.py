@@ -1,4 +1,4 @@
-"""The forger: writes what others did not sign, under their names."""
+"""The forger sends statements in the names of members that did not sign them."""
 
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.ulid import MemberId
@@ -16,13 +16,13 @@ from shoal.simulations.attackers.signer import Signer, false_signature, read_rec
 from shoal.simulations.world import Node
 
 AHEAD = 1_000
-"""Incarnations above the victim's: if a forgery were accepted, the victim could not refute it."""
+"""How far a forged incarnation exceeds the victim's, so that an accepted forgery could not be refuted."""
 STREAM_EACH = 10
-"""One in so many forgeries goes over a stream."""
+"""One in this many forgeries goes over a stream."""
 
 
 class Forger(Attacker):
-    """Sends each node in turn a false statement about another; where it is muted, it goes on under a new id."""
+    """Sends each node in turn a forged statement about another member, and switches to a new ID when muted."""
 
     kind = "forger"
 
@@ -42,7 +42,7 @@ class Forger(Attacker):
         self.send_claims(target, [claim], signer=self._choose_signer())
 
     def _choose_signer(self) -> Signer:
-        """Return its own id, or half of the time one just made up."""
+        """Return its own identity or, half of the time, a new fake one."""
         if self.rng.random() < 0.5:
             return self.own_signer
         self._serial += 1
@@ -59,7 +59,7 @@ class Forger(Attacker):
         return forged
 
     def _sign_falsely(self, body: bytes) -> bytes:
-        """Sign with the attacker's own key, or not at all, where the author's signature belongs."""
+        """Replace the author's signature with the attacker's, or with garbage."""
         return (
             self.own_signer.sign(body) if self.rng.random() < 0.5 else false_signature(self.rng.randbytes(1))
         ) + body
@@ -88,7 +88,7 @@ class Forger(Attacker):
         return read_record(self._sign_falsely(self._body(victim, incarnation, has_left=True)))
 
     def _own_key(self, victim: Node, incarnation: int, author: MemberId) -> Statement:
-        """Sign well, with the attacker's key in the victim's record: the id does not commit to it."""
+        """Put the attacker's key in the victim's record. The signature is valid, but the ID does not match the key."""
         del author
         body = self._body(victim, incarnation, has_left=False, key=self.node.profile.public_key)
         return read_record(self.own_signer.sign(body) + body)
@@ -102,7 +102,7 @@ class Forger(Attacker):
         return Eviction(raw, author, victim.id, incarnation, prune=True)
 
     def _bent(self, victim: Node, incarnation: int, author: MemberId) -> Statement:
-        """Put the victim's own signature over other content."""
+        """Reuse the victim's signature with different content."""
         del author
         signature = victim.engine.local.record.raw[:SIGNATURE_SIZE]
         return read_record(signature + self._body(victim, incarnation, has_left=True))
@@ -114,7 +114,7 @@ class Forger(Attacker):
         self.send_on_stream(stream, SyncRoot(self.rng.randbytes(16), bytes(16)))
 
     def handle_message(self, stream: int, message: StreamMessage) -> None:
-        """Answer whatever comes with a forgery, in a message that may be out of turn."""
+        """Reply to every message with a forgery, possibly out of sequence."""
         victim = self._pending.pop(stream, None)
         if victim is not None:
             claim = Claim(self.forge(victim, victim))

@@ -1,4 +1,4 @@
-"""What an attack reached: who was suspected, removed or hijacked among those that nobody harmed, and at what cost."""
+"""Measures the impact of attacks: which healthy members were suspected, removed or hijacked, and at what cost."""
 
 from typing import Self
 
@@ -9,33 +9,32 @@ from shoal.simulations.world import Node, Step, World
 
 SAMPLE_S = 1.0
 HARMS_MAX = 20
-"""Kept, and counts: the first explains."""
+"""Maximum number of descriptions kept. The first is usually enough."""
 GONE = (ChangeKind.FAILED, ChangeKind.LEAVE, ChangeKind.REAP)
 
 
 class Impact:
-    """A watcher, one for a world, which all its attackers share. Healthy is a node that runs and attacks nobody."""
+    """A watcher shared by all attackers in a world. A node is healthy if it is running and not attacking."""
 
     def __init__(self, world: World) -> None:
-        """Begin with no attacker."""
         self._world = world
         self.attackers: list[Attacker] = []
         self.harms: list[str] = []
-        """A sentence for each healthy member that was removed or hijacked at a healthy one."""
+        """A message for each healthy member that was removed or hijacked at a healthy node."""
         self.suspicions = 0
-        """Of healthy members at healthy ones, from the first attack on."""
+        """Suspicions of healthy members at healthy nodes since the first attack."""
         self.unprovoked = 0
-        """Of these, such as a healthy member's own accusation began."""
+        """The subset of those suspicions that a healthy member raised."""
         self.suspects_most = 0
-        """Healthy members that one healthy node held suspect at one moment, at most."""
+        """Peak number of healthy members that one healthy node suspected at once."""
         self.broadcasts_most = 0
-        """Broadcasts that waited at one healthy node."""
+        """Peak length of a healthy node's broadcast queue."""
         self.awareness_most = 0
         """The worst awareness of a healthy node."""
         self.streams_most = 0
-        """Streams that were held open at one healthy node."""
+        """Peak number of open streams at a healthy node."""
         self.sent_per_node_s = 0.0
-        """Datagrams of a healthy node, a second, while attacks went on."""
+        """Datagrams per second sent by a healthy node during attacks."""
         self._departed: set[int] = set()
         self._began_at = world.now
         self._sent_before = {node.index: node.sent for node in world.nodes}
@@ -43,7 +42,7 @@ class Impact:
 
     @classmethod
     def of(cls, world: World) -> Self:
-        """Find the world's gauge, or begin one."""
+        """Return the world's instance, creating it if necessary."""
         for watcher in world.watchers:
             if isinstance(watcher, cls):
                 return watcher
@@ -58,23 +57,23 @@ class Impact:
 
     @property
     def forged(self) -> set[bytes]:
-        """All that was forged."""
+        """All forged statements."""
         return set().union(*(attacker.forged for attacker in self.attackers))
 
     def is_healthy(self, node: Node) -> bool:
-        """Return whether a node runs, and neither attacked nor crashed nor left since the attack began."""
+        """Return whether a node is running and has not attacked, crashed or left since the attack began."""
         return node.running and node.index not in self._departed and not node.engine.local.has_left
 
     # --- watching -------------------------------------------------------------------------------
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Stop counting a node as healthy when the plan does something to it."""
+        """Stop counting a node as healthy when a fault affects it."""
         if node is not None and kind in ("crash", "restart", "leave", "pause", "block"):
             self._departed.add(node.index)
         del at, text
 
     def see_step(self, step: Step) -> None:
-        """Count what changed at a healthy node about a healthy one."""
+        """Count changes to healthy members at healthy nodes."""
         for effect in step.effects:
             if isinstance(effect, Changed) and self.is_healthy(step.node):
                 self._see_change(step, effect)
@@ -115,10 +114,10 @@ class Impact:
             sent = sum(node.sent - self._sent_before.get(node.index, 0) for node in healthy)
             self.sent_per_node_s = sent / len(healthy) / took_s
 
-    # --- the end --------------------------------------------------------------------------------
+    # --- results --------------------------------------------------------------------------------
 
     def counts(self) -> dict[str, int]:
-        """Return what was reached, for a result."""
+        """Return the counters for the run's result."""
         counts = {f"attack_{what}": 0 for what in ("datagrams",)}
         for attacker in self.attackers:
             for what, count in attacker.counts.items():

@@ -1,4 +1,4 @@
-"""The lying member: signs everything that a member may sign, and nothing of it is true."""
+"""The lying member sends validly signed statements, all of which are false."""
 
 from dataclasses import replace
 
@@ -25,19 +25,19 @@ from shoal.simulations.attackers.signer import Signer
 from shoal.simulations.world import Node
 
 CROWD = 8
-"""Members it makes up: more accusers than any suspicion counts."""
+"""Number of fake accusers, which exceeds the confirmations that any suspicion counts."""
 VICTIMS_EACH = 5
 """Members accused in one datagram."""
 AGES_S = (0, 0, 30, 3_600, 86_000, 10**9)
-"""Of its accusations: fresh ones, and such as claim that the victim failed long ago."""
+"""Ages of its accusations: some are fresh, and some claim that the victim failed long ago."""
 CROWD_RETURNS_S = 10.0
-"""So often the made-up refute what others rightly think of them."""
+"""How often the fake members refute the justified suspicions against them."""
 EVICTED_EACH = 4
-"""One in so many accusations comes with an eviction."""
+"""One in this many accusations comes with an eviction."""
 
 
 class LyingMember(Attacker):
-    """Accuses and evicts everybody without pause, answers for others falsely, passes nothing on."""
+    """Constantly accuses and evicts members, lies as a relay, and forwards no gossip."""
 
     kind = "liar"
 
@@ -48,7 +48,7 @@ class LyingMember(Attacker):
         self._return_to: list[Node] = []
 
     def send_next(self) -> None:
-        """Accuse some members to one node, under one id, and now and then claim that the node itself was pruned."""
+        """Send one node a batch of accusations under one ID, and occasionally claim that the node was pruned."""
         if self.world.now >= self._next_return_at:
             self._next_return_at = self.world.now + CROWD_RETURNS_S
             self._return_to = self.others()
@@ -81,7 +81,7 @@ class LyingMember(Attacker):
     # --- what its engine sends --------------------------------------------------------------------
 
     def filter_packet(self, now: float, sender: MemberId, packet: Packet) -> tuple[Packet, list[Effect]]:
-        """Answer what others are to be asked without asking them: ack for the dead, nack for the living."""
+        """Answer relay requests without probing: ack for dead members and nack for live ones."""
         del now
         asked = [message for message in packet.messages if isinstance(message, PingReq)]
         if not asked:
@@ -105,7 +105,7 @@ class LyingMember(Attacker):
         return self.rng.getrandbits(64)
 
     def alter_effects(self, effects: list[Effect]) -> list[Effect]:
-        """Pass nothing on that others signed, and show wrong hashes."""
+        """Drop statements signed by others, and report wrong hashes."""
         altered: list[Effect] = []
         for effect in effects:
             if isinstance(effect, Send):
@@ -127,7 +127,7 @@ class LyingMember(Attacker):
         return Ack(message.number, self._number()) if isinstance(message, Ack) else message
 
     def _alter_stream_message(self, message: StreamMessage) -> StreamMessage:
-        """Lie in a sync: wrong sums, nobody's statements, and all of the dead forgotten for a day."""
+        """Lie in a sync: wrong digests, no statements, and all dead members reported as forgotten for a day."""
         if isinstance(message, StreamPong):
             return replace(message, view_hash=self._number())
         if isinstance(message, SyncRoot):

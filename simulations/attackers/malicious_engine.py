@@ -1,4 +1,4 @@
-"""An attacker's engine: it receives only what its attacker lets through, and the attacker alters what it sends."""
+"""An engine wrapper that lets an attacker filter its inputs and alter its outputs."""
 
 from typing import Protocol
 
@@ -15,7 +15,7 @@ class TrafficFilter(Protocol):
     """Decides what an attacker's engine receives, and what is sent in place of its effects."""
 
     def filter_packet(self, now: float, sender: MemberId, packet: Packet) -> tuple[Packet, list[Effect]]:
-        """Return the part of a packet that the engine receives, and answers to the rest."""
+        """Return the part of a packet that the engine receives, and the attacker's replies to the rest."""
 
     def filter_stream_message(self, message: StreamMessage) -> StreamMessage:
         """Return what the engine receives in place of a stream's message."""
@@ -24,7 +24,7 @@ class TrafficFilter(Protocol):
         """Return the effects that are carried out instead."""
 
     def owns_stream(self, stream: int) -> bool:
-        """Return whether the attacker opened this stream behind its engine's back."""
+        """Return whether the attacker opened this stream, bypassing its engine."""
 
     def handle_opened(self, stream: int) -> None:
         """Handle the end of a handshake on a stream of the attacker."""
@@ -37,10 +37,10 @@ class TrafficFilter(Protocol):
 
 
 class MaliciousEngine(Engine):
-    """Shares all parts with the honest engine that it replaces; its inputs are handled by the production code."""
+    """Shares its state with the honest engine that it replaces, and handles inputs with the production code."""
 
     def __init__(self, honest: Engine, traffic_filter: TrafficFilter) -> None:
-        """Share an engine's state; the engine goes on with it when it is put back."""
+        """Share an engine's state, so that the engine can continue from it when restored."""
         vars(self).update(vars(honest))
         self._filter = traffic_filter
 
@@ -61,7 +61,7 @@ class MaliciousEngine(Engine):
         return self._filter.alter_effects(super().handle_stream_opened(now, stream, peer, purpose))
 
     def handle_stream_message(self, now: float, stream: int, message: StreamMessage) -> list[Effect]:
-        """Pass the attacker's own streams to it; ignore a message that is out of turn because of an earlier lie."""
+        """Pass the attacker's own streams to it; ignore a message that is out of sequence because of an earlier lie."""
         if self._filter.owns_stream(stream):
             self._filter.handle_message(stream, message)
             return []

@@ -1,4 +1,4 @@
-"""The replayer: sends statements of others again that are true no longer."""
+"""The replayer resends other members' outdated statements."""
 
 from shoal.protocol.wire.message import Claim
 from shoal.simulations.attackers.attacker import Attacker
@@ -8,7 +8,7 @@ AGES_S = (0, 1, 60, 3_600, 86_399)
 
 
 class Replayer(Attacker):
-    """Keeps every record, accusation and eviction that it ever received, and sends them again without end."""
+    """Captures the records, accusations and evictions that it receives, and keeps resending them."""
 
     kind = "replayer"
 
@@ -17,7 +17,7 @@ class Replayer(Attacker):
             self.received_claims.append(Claim(member.record))
 
     def send_next(self) -> None:
-        """Send one node some old statements, with any age."""
+        """Send one node some old statements, with arbitrary ages."""
         target = self.next_target()
         if target is None or not self.received_claims:
             return

@@ -26,11 +26,11 @@ from shoal.simulations.attackers.attacker import Attacker
 from shoal.simulations.world import Node
 
 STREAM_EACH = 4
-"""One turn in so many it opens a stream, to join or to sync."""
+"""One in this many sends opens a stream to join or sync."""
 
 
 class RevocationEvader(Attacker):
-    """Its engine goes on as a member's, and it sends everybody the records of all revoked members."""
+    """Keeps acting as a member, and sends every node the records of all revoked members."""
 
     kind = "stubborn"
 
@@ -51,9 +51,9 @@ class RevocationEvader(Attacker):
         self.send_claims(target, claims, (Ping(self.rng.getrandbits(32)),))
 
     def _records_of_the_barred(self, target: Node) -> list[Claim]:
-        """Return the held records of members that a node holds revoked, as much as one datagram takes.
+        """Return stored records of the members that a node has revoked, up to one datagram's worth.
 
-        The attacker's own cipher still bounds what it sends to an address that is not proven.
+        The attacker's own cipher still limits what it sends to an unverified address.
         """
         is_revoked, engine = target.engine.membership.revocations.is_revoked, self.node.engine
         room = engine.gossip.room(target.id, False) - 2 * MESSAGE_SIZE_MAX
@@ -82,7 +82,7 @@ class RevocationEvader(Attacker):
     # --- its own streams --------------------------------------------------------------------------
 
     def handle_opened(self, stream: int) -> None:
-        """Ask at once to join, or to compare lists."""
+        """Request a join or a sync immediately."""
         super().handle_opened(stream)
         self.counts["doors_opened"] += 1
         if self._purposes.get(stream) is Purpose.JOIN:

@@ -1,4 +1,4 @@
-"""Identities that an attacker signs with: its own, and made-up ones, which the cluster key makes possible."""
+"""The identities that an attacker signs with: its own, and fake ones that the cluster key lets it create."""
 
 from dataclasses import dataclass, replace
 
@@ -25,7 +25,7 @@ from shoal.simulations.world import EPOCH_MS, Node, World
 from shoal.simulations.world.node import Disk
 
 MADE_UP_FIRST = 10_000_000
-"""Numbers of made-up members begin here, far above any node's."""
+"""The first number for fake members, far above that of any real node."""
 
 
 @dataclass(slots=True, eq=False)
@@ -33,7 +33,7 @@ class Signer:
     """One identity, and the machine that it sends from."""
 
     node: Node
-    """Its sender; for a made-up one a shape with the attacker's engine, which no world lists."""
+    """The sending node. For a fake identity, an unregistered stub that shares the attacker's engine."""
     sign: Sign
     name: str
     address: Address
@@ -71,13 +71,13 @@ class Signer:
         return Eviction(self.sign(body) + body, self.id, subject, incarnation, prune)
 
     def revoke(self, subject: MemberId, version: int, *, revoked: bool) -> Revocation:
-        """Sign that an id is revoked, or reinstated."""
+        """Sign a revocation or a reinstatement."""
         key = self.node.profile.public_key
         body = encode_revocation(self.id, key, subject, version, revoked)
         return Revocation(self.sign(body) + body, self.id, key, subject, version, revoked)
 
     def change_keys(self, step: KeyStep, version: int, key: bytes, *, rotates: bool = False) -> KeyChange:
-        """Sign a change of the cluster's keys: of a key for ADD, and else of its id."""
+        """Sign a cluster key change, which carries the key for ADD and the key's ID otherwise."""
         public_key = self.node.profile.public_key
         body = encode_key_change(self.id, public_key, step, version, key, rotates=rotates)
         change = decode_statement(self.sign(body) + body)
@@ -86,7 +86,7 @@ class Signer:
         return change
 
     def fact(self, key: bytes, version: int, value: bytes, *, owner: MemberId | None = None) -> Fact:
-        """Sign a fact of this identity, or, falsely, of another."""
+        """Sign a fact of this identity, or forge one for another."""
         body = encode_fact(owner or self.id, key, version, value)
         return Fact(self.sign(body) + body, owner or self.id, key, version, value)
 
@@ -107,7 +107,7 @@ def made_up_signer(
     address: Address | None = None,
     created_ms: int | None = None,
 ) -> Signer:
-    """Make an identity up; `serial` is its own in this world. It can be named, placed and dated as one likes."""
+    """Create a fake identity with any name, address and creation time. `serial` must be unique in this world."""
     number = MADE_UP_FIRST + serial
     made_ms = EPOCH_MS + int(world.now * 1000) if created_ms is None else created_ms
     id, public_key, key = world.transport.make_identity(number, made_ms)
@@ -154,10 +154,10 @@ def record_body(
 
 
 def read_record(raw: bytes) -> Record:
-    """Read back what was encoded.
+    """Decode a record.
 
     Raises:
-        MalformedMessage: it is no record.
+        MalformedMessage: the bytes are not a record.
     """
     record = decode_statement(raw)
     if not isinstance(record, Record):
@@ -166,5 +166,5 @@ def read_record(raw: bytes) -> Record:
 
 
 def false_signature(seed: bytes) -> bytes:
-    """Return 64 bytes that sign nothing."""
+    """Return an invalid 64-byte signature."""
     return (seed * SIGNATURE_SIZE)[:SIGNATURE_SIZE]

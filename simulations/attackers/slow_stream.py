@@ -1,4 +1,4 @@
-"""The slow stream: opens streams to everybody, and holds them, finishing none."""
+"""A slowloris attack: opens streams to every member and never finishes them."""
 
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.sync.listing import END, START
@@ -15,13 +15,13 @@ from shoal.protocol.wire.message import (
 from shoal.simulations.attackers.attacker import Attacker
 
 HELD_MAX = 2_000
-"""Streams it holds at once, over all members: several times what the largest cluster of a campaign takes."""
+"""Maximum number of open streams, which is several times what a campaign's largest cluster accepts."""
 SPEAKS_EACH = 3
-"""One turn in so many it sends a message on an open stream, mostly out of turn."""
+"""One in this many sends is a message on an open stream, usually out of sequence."""
 
 
 class SlowStream(Attacker):
-    """Finishes handshakes, then sends nothing, or begins a sync and does not go on, or sends messages out of turn."""
+    """Completes handshakes, and then stays silent, abandons a sync, or sends messages out of sequence."""
 
     kind = "slow_stream"
 

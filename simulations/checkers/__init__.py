@@ -1,11 +1,10 @@
-"""Laws that hold at every step of every run.
+"""Laws: the invariants that hold at every step of every run.
 
-`checker` defines a checker, `shadow` what each list held a step ago, `watch` how both see a run. The laws:
-`status_history` (one observer and one member over time), `record` (statements are their authors'), `own_record` (a
-node's own record), `verdict` (when a member may be declared failed), `events` (what subscribers get), `consistency`
-(one engine's parts agree), `bound` (every bound holds), `silence` (who has left, and who is dead), `revocation`,
-`removal` (why members leave a list), `license_seats`, `fact`, `user_events`, `transfers` (direct messages and
-queries), `capability`, `watch_ring`. `false_positives` differs from scenario to scenario.
+`checker` is the base class, `shadow` tracks each member list's previous state, and `watch` feeds both. The laws are in
+`status_history` (status transitions), `record` (authenticity), `own_record`, `verdict` (when a member may be declared
+failed), `events` (what subscribers get), `consistency` (an engine's internal state), `bound` (size limits), `silence`
+(traffic after a leave or failure), `revocation`, `removal`, `license_seats`, `fact`, `user_events`, `transfers` (direct
+messages and queries), `capability` and `watch_ring`. Each scenario configures `false_positives`.
 """
 
 from shoal.simulations.checkers.bound import Bounds

@@ -1,4 +1,4 @@
-"""Nothing grows without end: each bound is the product's constant, and named in the report."""
+"""Checks that all state is bounded. Each limit is a constant of the product, which a violation names."""
 
 from collections.abc import Iterator
 
@@ -28,7 +28,7 @@ from shoal.simulations.checkers.shadow import Transition
 from shoal.simulations.world import Node, Step
 
 Measure = tuple[str, int, int]
-"""The bound's name, what is there, and the bound."""
+"""The limit's name, the current value and the limit."""
 
 
 class Bounds(Checker):
@@ -102,7 +102,7 @@ def _measures(node: Node) -> Iterator[Measure]:
 
 
 def _rows(node: Node) -> Iterator[Measure]:
-    """Return the largest of each measure of a row."""
+    """Return the maximum of each per-member measure."""
     evidence = accusations = size = 0
     for member in node.engine.membership:
         entry = member.entry

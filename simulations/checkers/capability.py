@@ -1,4 +1,4 @@
-"""Members of an older release: they get no message that they would not understand."""
+"""Checks that members running an older release receive no message that they would not understand."""
 
 from typing import get_args
 

@@ -1,4 +1,4 @@
-"""What a checker is: one law, and the hooks by which it sees a run. watch.py calls them."""
+"""The base class of checkers. Each checks one law, through hooks that watch.py calls."""
 
 from collections.abc import Callable, Sequence
 
@@ -12,9 +12,9 @@ Report = Callable[[str, float, Node | None, str], None]
 
 
 class Checker:
-    """One law: the first sentence of its docstring. Subclasses override the hooks that they need.
+    """Checks the law stated in the first sentence of its docstring. Subclasses override the hooks that they need.
 
-    A node that attacks, or did, is shown to no hook: its engine is not of the production's own class.
+    Hooks are not called for current or former attackers, whose engine is not the production class.
     """
 
     name = ""
@@ -29,11 +29,11 @@ class Checker:
         self.report(self.name, at, node, text)
 
     def excuse(self, node: Node) -> None:
-        """Check nothing but signatures of a node from now on: an attacker signs what its engine does not."""
+        """Check only signatures for this node, because an attacker signs statements that its engine does not."""
         self._excused.add(node.id)
 
     def is_excused(self, id: MemberId) -> bool:
-        """Return whether a member may sign more than one record of an incarnation, or what its engine did not sign."""
+        """Return whether a member may equivocate, or sign statements that its engine did not."""
         if id in self._excused:
             return True
         node = self.world.find(id)
@@ -51,18 +51,18 @@ class Checker:
         """Check one change that the engine published."""
 
     def see_outcome(self, step: Step, transitions: Sequence[Transition], changes: Sequence[Change]) -> None:
-        """Check all that one step changed and published together, if it did either."""
+        """Check a step's transitions together with its published changes, if it has any."""
 
     def see_own_record(self, step: Step, before: Record | None, now: Record) -> None:
-        """Check a node's new record; `before` is its last one, in this life or an earlier one."""
+        """Check a node's new record. `before` is its previous one, possibly from before a restart."""
 
     # --- between steps --------------------------------------------------------------------------
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Handle what is done to a node or the network."""
+        """Handle an action on a node or the network."""
 
     def see_silent(self, node: Node, transition: Transition) -> None:
-        """Check a member's change that no step was about; found by `audit`."""
+        """Check a change that `audit` found and that no step accounts for."""
 
     def audit(self, node: Node) -> None:
         """Check the whole state of one running node."""
@@ -72,7 +72,7 @@ class Checker:
 
 
 def signs_accusation(step: Step, change: Change) -> bool:
-    """Return whether the step's node itself accuses somebody in a change, and has not only received an accusation."""
+    """Return whether the step's node raised the accusation in a change, rather than just receiving it."""
     if change.kind is not ChangeKind.SUSPECT or change.evidence is None or change.evidence.by != step.node.id:
         return False
     return not any(

@@ -1,4 +1,4 @@
-"""One engine's parts agree: what is kept twice, for speed, is the same in both places."""
+"""Checks that an engine's caches and indexes match the data that they are derived from."""
 
 from collections import defaultdict
 from hashlib import blake2b
@@ -29,10 +29,10 @@ class PartsAgree(Checker):
         self._fact_digests: dict[bytes, tuple[MemberId, bytes]] = {}
         self._buckets: dict[tuple[bytes, ...], bytes] = {}
         self._left_at: dict[tuple[int, int], float] = {}
-        """Own clock at which a node last left, or returned: those suspect before have no timer until accused anew."""
+        """Local time of each node's last leave or rejoin. Earlier suspects have no timer until accused again."""
 
     def see_own_record(self, step: Step, before: Record | None, now: Record) -> None:
-        """Store when a node leaves and returns."""
+        """Record when a node leaves and returns."""
         if now.has_left or (before is not None and before.has_left):
             self._left_at[step.node.index, step.node.life] = step.node.now(step.at)
 
@@ -86,7 +86,7 @@ class PartsAgree(Checker):
         return ""
 
     def _bucket(self, marks: tuple[bytes, ...]) -> bytes:
-        """Make a bucket's digest again, as docs/protocol.md has it."""
+        """Recompute a bucket's digest as specified in docs/protocol.md."""
         digest = self._buckets.get(marks)
         if digest is None:
             if len(self._buckets) >= MARKS_MAX:
@@ -95,7 +95,7 @@ class PartsAgree(Checker):
         return digest
 
     def _revocation_digest(self, revocation: Revocation) -> bytes:
-        """Make a revocation's share again, as docs/protocol.md has it."""
+        """Recompute a revocation's contribution to the digest as specified in docs/protocol.md."""
         mark = self._revocation_digests.get(revocation.raw)
         if mark is None:
             if len(self._revocation_digests) >= MARKS_MAX:
@@ -106,7 +106,7 @@ class PartsAgree(Checker):
         return mark
 
     def _fact_mark(self, fact: Fact) -> tuple[MemberId, bytes]:
-        """Make a fact's id and share again, as docs/protocol.md has them."""
+        """Recompute a fact's ID and contribution to the digest as specified in docs/protocol.md."""
         known = self._fact_digests.get(fact.raw)
         if known is None:
             if len(self._fact_digests) >= MARKS_MAX:

@@ -1,4 +1,4 @@
-"""Published events: all that happened, and nothing else."""
+"""Checks that published events report every change and nothing else."""
 
 from collections.abc import Sequence
 
@@ -23,7 +23,7 @@ FOLLOWS: dict[ChangeKind, tuple[tuple[Status | None, ...], tuple[Status, ...]]] 
     ChangeKind.CONFLICT: (LIVE, LIVE),
     ChangeKind.REAP: ((None, *GONE), GONE),
 }
-"""For each kind, the statuses that it may follow (None: not on the list), and those that it may have."""
+"""For each kind of event, the allowed statuses before it (None if unlisted) and after it."""
 
 
 class PublishedChanges(Checker):
@@ -77,7 +77,7 @@ class PublishedChanges(Checker):
 
 
 def _standing(step: Step, changes: Sequence[Change]) -> Sequence[Change]:
-    """Return the changes that a step published since it last dropped all others from the list, if it did."""
+    """Return the changes that a step published after it last cleared the member list, if it did."""
     drops = [place for place, effect in enumerate(step.effects) if type(effect) is OthersDropped]
     if not drops:
         return changes
@@ -91,7 +91,7 @@ def _unchanged(node: Node, id: MemberId) -> Transition:
 
 
 def _is_as_published(last: Change, now: HeldState) -> bool:
-    """Compare; a member that only rose once more, having been alive, is no news."""
+    """Compare a state with its event. An alive member that only raised its incarnation needs no event."""
     if last.address != now.record.address:
         return False
     return last.incarnation == now.incarnation or (last.incarnation < now.incarnation and now.status is ALIVE)

@@ -10,7 +10,7 @@ from shoal.simulations.world import Node, Step, World
 
 Rank = tuple[int, bytes]
 KEYS_MAX = 200_000
-"""Keys remembered for one process: what watermarks took away is remembered as well."""
+"""Maximum number of keys tracked per process, including those that a watermark removed."""
 
 
 class FactsGenuine(Checker):
@@ -23,7 +23,7 @@ class FactsGenuine(Checker):
         self._said: dict[MemberId, set[bytes]] = {}
 
     def see_step(self, step: Step, touched: tuple[MemberId, ...]) -> None:
-        """Store what owners publish, and compare it with what others merge."""
+        """Record what owners publish, and compare it with what others merge."""
         own = step.node.id
         for effect in step.effects:
             if type(effect) is not FactMerged or effect.fact is None:
@@ -46,7 +46,7 @@ class FactsGrow(Checker):
         self._taken: dict[tuple[int, int], dict[MemberId, dict[bytes, Fact]]] = {}
 
     def merged(self, node: Node) -> dict[MemberId, dict[bytes, Fact]]:
-        """Return the last fact of each owner and key that a process took."""
+        """Return the last fact that a process merged for each owner and key."""
         key = (node.index, node.life)
         taken = self._taken.get(key)
         if taken is None:
@@ -83,7 +83,7 @@ class FactsGrow(Checker):
             of_owner[fact.key] = fact
 
     def audit(self, node: Node) -> None:
-        """Compare the merged facts with those held."""
+        """Compare the merged facts with the stored ones."""
         facts, taken = node.engine.membership.facts, self.merged(node)
         for owner, of_owner in taken.items():
             watermark = of_owner.get(WATERMARK_KEY)
@@ -99,7 +99,7 @@ class FactsGrow(Checker):
 
 
 def _is_saying(step: Step, fact: Fact) -> bool:
-    """Return whether a node signs a fact in this step, or meets one of its earlier lives."""
+    """Return whether a node signs a fact in this step, or receives one of its own from before a restart."""
     return not any(claim.statement.raw == fact.raw for claim in step.claims)
 
 

@@ -1,4 +1,4 @@
-"""Who must not be held failed: the law that differs from scenario to scenario."""
+"""Checks for false positives. Each scenario chooses which members must never be declared failed."""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -13,21 +13,21 @@ from shoal.simulations.world import Node, Step, World
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """A process that ended, and the one that took its place."""
+    """The gap between a process's exit and its restart."""
 
     incarnation: int
-    """The last of the process that ended."""
+    """The last incarnation of the process that exited."""
     exceeded_grace: bool
     """Whether it outlasted the restart grace period. A shorter outage must not be a failure anywhere."""
     over_at: float
 
     def explains(self, change: Change, at: float, news_s: float) -> bool:
-        """Return whether a verdict is right: it is about the process that ended, and comes before news of the next."""
+        """Return whether a verdict is justified: it concerns the old process and precedes news of the restart."""
         return change.incarnation <= self.incarnation and self.exceeded_grace and at < self.over_at + news_s
 
 
 class FalsePositivePolicy(Enum):
-    """Of which members a run must never hold it that they failed, while they run."""
+    """Which running members must never be declared failed."""
 
     ALL = "no running member is declared failed by any node"
     UNHARMED = "no healthy member is declared failed by another healthy member"
@@ -47,20 +47,20 @@ class FalsePositives(Checker):
         self._down_since: dict[int, float] = {}
         self._outages: dict[int, Outage] = {}
         self.false_alarms = 0
-        """Failures of members that ran (the paper's FP)."""
+        """Failures declared for running members (FP in the Lifeguard paper)."""
         self.healthy_false_alarms = 0
-        """Those at observers no fault was done to (the paper's FP-)."""
+        """The subset declared by healthy observers (FP- in the paper)."""
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Keep when a node's process ended, and when it is there again."""
+        """Record exits and restarts."""
         if kind == "crash" and node is not None:
             self._down_since[node.index] = at
-        elif kind == "restart" and node is not None:  # its engine is still the one that ended
+        elif kind == "restart" and node is not None:  # the node still has its old engine
             lasted_s = at - self._down_since.get(node.index, at)
             self._outages[node.index] = Outage(node.engine.local.incarnation, lasted_s > grace_s(node.settings), at)
 
     def see_fault(self, fault: Fault) -> None:
-        """Mark the nodes of a fault as harmed: until it is over, and as long as a suspicion that it caused may run."""
+        """Mark a fault's nodes as unhealthy until the fault and any suspicion that it caused have ended."""
         if not fault.can_cause_false_positives:
             return
         until = self.world.now + fault.lasts_s + self.aftermath_s
@@ -71,19 +71,19 @@ class FalsePositives(Checker):
 
     @property
     def aftermath_s(self) -> float:
-        """The longest suspicion, at the largest awareness."""
+        """The maximum suspicion timeout at the worst awareness."""
         settings = self.world.settings
         return settings.suspicion_alpha * settings.suspicion_beta * settings.probe_interval_s * 2
 
     def is_harmed(self, node: Node) -> bool:
-        """Return whether a fault was done to a node that may still show."""
+        """Return whether a node may still be affected by a fault."""
         return self.world.now < max(self._all_harmed_until, self._harmed_until.get(node.index, 0.0))
 
     def see_change(self, step: Step, change: Change) -> None:
-        """Count failures of members that run, but for revoked ones, whom no member answers.
+        """Count failures of running members, except revoked ones, which get no responses.
 
-        Who is back after an outage may be held failed until the news of its start can have come: what is meant is the
-        process that did end.
+        A restarted member may be declared failed until news of the restart can have arrived, because that verdict is
+        about the old process.
         """
         if change.kind is not ChangeKind.FAILED or change.status is not Status.FAILED:
             return

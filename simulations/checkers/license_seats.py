@@ -1,4 +1,4 @@
-"""Seats of a license: nobody new takes one that there is not, but in a race, or while a partition heals."""
+"""Checks that newcomers exceed the licensed seats only in a race or while a partition heals."""
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.admission import HEAL_INTERVALS, RACE_EXCESS_MAX, RACE_INTERVALS
@@ -14,7 +14,7 @@ Key = tuple[int, int]
 class Seats(Checker):
     """A list exceeds the licensed seats only by a few concurrent joins, or when a partition heals.
 
-    A member that is in the node's contacts returns, and is no newcomer.
+    A member that is in the node's contacts counts as returning, not as a newcomer.
     """
 
     name = "seats"
@@ -22,7 +22,7 @@ class Seats(Checker):
     def __init__(self, world: World, report: Report) -> None:
         super().__init__(world, report)
         self._healed_at: dict[Key, float] = {}
-        """Own clock at which a member last returned, or the node refuted."""
+        """Local time at which a member last returned, or the node refuted."""
         self._refutations: dict[Key, int] = {}
         self._came: dict[Key, dict[MemberId, float]] = {}
 
@@ -66,19 +66,19 @@ class Seats(Checker):
         ]
         admission = node.engine.membership.admission
         for newcomer in newcomers[-excess:]:
-            if admission.was_promised(now, newcomer.id):  # it passed the door here while there was a seat
+            if admission.was_promised(now, newcomer.id):  # this node admitted it while a seat was free
                 continue
             if not any(rival > newcomer.id for rival in rivals):
                 self.violate(step.at, node, f"{newcomer.name} was admitted over the seat limit without a younger rival")
 
 
 def seats_taken(node: Node) -> int:
-    """Count who holds a seat by the rows themselves: the alive, the suspect and the failed."""
+    """Count occupied seats directly from the member list: alive, suspect and failed members."""
     return sum(1 for member in node.engine.membership if _holds_seat(HeldState.of(member)))
 
 
 def _holds_seat(held: HeldState) -> bool:
-    """Return whether a row counts; not a suspect that was force-left: a newcomer has yet to find it gone."""
+    """Return whether a member uses a seat. A force-left suspect does not, though a newcomer has yet to confirm it."""
     if held.status is Status.SUSPECT:
         return held.entry.eviction is None
     return held.status is not Status.LEFT

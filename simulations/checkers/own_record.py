@@ -20,7 +20,7 @@ class OwnIncarnation(Checker):
         self._lost_disk: set[int] = set()
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Store which nodes lost their reserve: they begin by the clock alone."""
+        """Record which nodes lost their reserve, and so derive their incarnation from the clock alone."""
         if node is not None and kind == "restart" and not text.startswith("with its"):
             self._lost_disk.add(node.index)
 
@@ -70,7 +70,7 @@ class PersistedFirst(Checker):
     def see_own_record(self, step: Step, before: Record | None, now: Record) -> None:
         """Follow a step's effects in the order in which they are carried out.
 
-        A start is a return, whatever is on disk: the stored leave stays until the node is among others.
+        Starting always counts as a rejoin, although a stored leave stays on disk until the node has peers.
         """
         disk = step.node.disk
         reserve, left = disk.reserve, disk.left

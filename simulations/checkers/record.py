@@ -1,4 +1,4 @@
-"""Statements are their authors': nobody else signs them, and no incarnation has two records."""
+"""Checks that statements are authentic, and that no incarnation has two records."""
 
 from shoal.protocol.swim.effects import FactMerged, RevocationMerged
 from shoal.protocol.ulid import MemberId
@@ -21,19 +21,19 @@ class OneRecord(Checker):
         self._lost_disk: set[int] = set()
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Store which nodes lost their disk: they cannot know which incarnations they have used."""
+        """Record which nodes lost their disk: they cannot know which incarnations they have used."""
         if node is not None and kind == "restart" and not text.startswith("with its"):
             self._lost_disk.add(node.index)
 
     def see_own_record(self, step: Step, before: Record | None, now: Record) -> None:
-        """Excuse a copied data directory, and one that begins again below what it has used."""
+        """Exempt copied data directories, and nodes that restart below an incarnation that they have used."""
         index = self._index_of.setdefault(step.node.id, step.node.index)
         used = max(self._records.get(now.id, ()), default=-1)
         if index != step.node.index or (step.node.index in self._lost_disk and now.incarnation <= used):
             self.excuse(step.node)
 
     def see_transition(self, step: Step, transition: Transition) -> None:
-        """Compare with the first record that any observer held."""
+        """Compare with the first record that any observer stored."""
         before, now = transition.before, transition.now
         if now is None or (before is not None and before.record is now.record):
             return
@@ -93,7 +93,7 @@ class Genuine(Checker):
                 self._check_signed(step, effect.fact)
 
     def _check_signed(self, step: Step, statement: Statement) -> None:
-        """Check the signature; sealed, nothing comes in whose signature was not checked."""
+        """Check the signature. The sealed transport already verifies every incoming statement."""
         if self._signs_by_hash and not self.world.signatures.is_genuine(statement):
             author = self.world.find(statement_author(statement))
             name = author.name if author else "somebody"
@@ -114,11 +114,11 @@ class Genuine(Checker):
         self.violate(step.at, step.node, text)
 
     def _is_fresh(self, record: Record) -> bool:
-        """Return whether it is the subject's present record, though no step has shown it yet."""
+        """Return whether this is the subject's current record, which no step has reported yet."""
         return any(node.engine.local.record.raw == record.raw for node in self.world.nodes if node.id == record.id)
 
     def _is_between(self, record: Record, signed: dict[int, list[Record]]) -> bool:
-        """Return whether the subject passed it within one step, with the same content before or after."""
+        """Return whether this was an intermediate record within one step, with the same content as its neighbor."""
         below = max((incarnation for incarnation in signed if incarnation < record.incarnation), default=None)
         above = min((incarnation for incarnation in signed if incarnation > record.incarnation), default=None)
         if below is None or above is None:

@@ -1,4 +1,4 @@
-"""Why a row may go: nobody is taken off a list but by a revocation, a force-leave, or the time since it was gone."""
+"""Checks that a member is removed only by revocation, force-leave or reaping."""
 
 from collections.abc import Iterator
 
@@ -61,5 +61,5 @@ class RemovedWithCause(Checker):
         return forgotten is not None and node.now(at) - forgotten[1] >= node.settings.reap_after_s - ROUNDING_S
 
     def _is_crowded(self, node: Node) -> bool:
-        """Return whether more are gone than the list may hold, so that the longest gone go first."""
+        """Return whether the list has too many departed members, so that the oldest are evicted."""
         return len(node.engine.membership._gone) >= LIST_FACTOR_MAX * node.settings.members_max

@@ -19,7 +19,7 @@ class RevocationChecker(Checker):
         self._taken: dict[tuple[int, int], Taken] = {}
 
     def merged(self, node: Node) -> Taken:
-        """Return the last revocation about each id that a process took; at its first step those of its disk."""
+        """Return the last revocation that a process merged for each ID, starting with those on its disk."""
         key = (node.index, node.life)
         taken = self._taken.get(key)
         if taken is None:
@@ -80,7 +80,7 @@ class RevocationsGrow(RevocationChecker):
     name = "words-grow"
 
     def see_revocation(self, step: Step, revocation: Revocation, taken: Taken) -> None:
-        """Compare with the last."""
+        """Compare a revocation with the previous one."""
         last = taken.get(revocation.subject)
         if last is not None and revocation_rank(revocation) <= revocation_rank(last) and not _is_full(step.node):
             text = (
@@ -110,5 +110,5 @@ class RevocationsGrow(RevocationChecker):
 
 
 def _is_full(node: Node) -> bool:
-    """Return whether a node holds as many revocations as it may: the oldest went, or may have."""
+    """Return whether a node's revocation store is full, so that the oldest may have been evicted."""
     return len(node.engine.membership.revocations.shared()) >= REVOCATIONS_MAX

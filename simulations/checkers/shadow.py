@@ -1,4 +1,4 @@
-"""What each engine's list held after its last step, kept once for all checkers."""
+"""A copy of each engine's member list as of its last step, shared by all checkers."""
 
 from collections.abc import Iterator
 
@@ -13,17 +13,17 @@ from shoal.simulations.world import Node
 
 @light_value
 class HeldState:
-    """One row, as it was at one moment."""
+    """A snapshot of one member list entry."""
 
     entry: MemberState
     failed_incarnation: int
     status: Status
     is_announced: bool = True
-    """False for a newcomer that came accused: until it refutes, only the accusation is published."""
+    """False for a newcomer that arrived already accused: until it refutes, only the accusation is published."""
 
     @classmethod
     def of(cls, member: Member) -> "HeldState":
-        """Return a member's present state."""
+        """Return a member's current state."""
         return cls(member.entry, member.failed_incarnation, member.status, not member.listed_accused)
 
     @property
@@ -33,17 +33,17 @@ class HeldState:
 
     @property
     def incarnation(self) -> int:
-        """The incarnation held."""
+        """The stored incarnation."""
         return self.entry.record.incarnation
 
     def text(self) -> str:
-        """Return such as "suspect at 17"."""
+        """Return a description such as "suspect at 17"."""
         return f"{self.status.value} at {self.incarnation}"
 
 
 @light_value
 class Transition:
-    """A row's change: its record, what stands against it, or the verdict. None is not being on the list."""
+    """A change to a member's record, accusation or status. None means that the member is not listed."""
 
     id: MemberId
     before: HeldState | None
@@ -61,13 +61,13 @@ NOTHING: list[Transition] = []
 
 
 class Shadow:
-    """Rows by node and life. Those of a shared view count as held before anything was seen."""
+    """Member states for each process. Entries of a shared view count as present from the start."""
 
     def __init__(self) -> None:
         self._lists: dict[tuple[int, int], Rows] = {}
 
     def compare(self, node: Node, touched: tuple[MemberId, ...]) -> list[Transition]:
-        """Return what changed of the members that a step was about, and remember it."""
+        """Record and return the transitions of the members that a step touched."""
         engine = node.engine
         key = (node.index, node.life)
         rows = self._lists.get(key)
@@ -93,7 +93,7 @@ class Shadow:
         return found
 
     def drop_others(self, node: Node) -> None:
-        """Store that a node that left dropped all others from its list."""
+        """Record that a node cleared its member list after leaving."""
         key = (node.index, node.life)
         rows = self._lists.get(key, {})
         gone: Rows = dict.fromkeys((*node.engine.context.shared_view.rows, *rows))
@@ -101,7 +101,7 @@ class Shadow:
         self._lists[key] = gone
 
     def silent(self, node: Node) -> Iterator[Transition]:
-        """Find rows whose status or incarnation changed though no step was about them, and remember them."""
+        """Record and return changes of status or incarnation that no step accounts for."""
         rows = self._lists.get((node.index, node.life))
         if rows is None:
             return

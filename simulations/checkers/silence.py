@@ -1,4 +1,4 @@
-"""Silence: a node that left sends nothing unasked, and a dead member is not contacted without end."""
+"""Checks that a node that left initiates no traffic, and that traffic to dead members backs off."""
 
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.context import Counters
@@ -10,10 +10,10 @@ from shoal.simulations.checkers.checker import Checker, Report, signs_accusation
 from shoal.simulations.world import Node, Step, World
 
 ACTIVITIES = ("probes", "gossip_rounds", "retries", "syncs", "refutations")
-"""What a node does of itself, as it counts it."""
+"""The counters of activities that a node initiates."""
 UNASKED = ("packet", "timer", "stream")
 SLACK = 1.5
-"""Times as many datagrams as the decay allows: clocks drift, and a retry may fall on either side of an edge."""
+"""Tolerance factor on the datagrams that backoff allows, for clock drift and retries near a boundary."""
 RETRIES_MIN = 3
 
 
@@ -26,10 +26,10 @@ class SilentAfterLeave(Checker):
         super().__init__(world, report)
         self._left: dict[tuple[int, int], tuple[int, ...]] = {}
         self._asking: set[tuple[int, int, int]] = set()
-        """Joins that an operator asked for, before or after it left, and that are not over: (index, life, stream)."""
+        """Pending joins that an operator requested before or after the leave, as (index, life, stream)."""
 
     def see_step(self, step: Step, touched: tuple[MemberId, ...]) -> None:
-        """Compare what a node that left had done before this step with what it has done now."""
+        """Compare a departed node's activity counters before and after this step."""
         self._compare(step)
         self._note_asked(step)
 
@@ -47,7 +47,7 @@ class SilentAfterLeave(Checker):
             self.violate(step.at, node, f"is still active after leaving: {', '.join(done)}")
 
     def _note_asked(self, step: Step) -> None:
-        """Store which joins are under way; a leave takes back those before it."""
+        """Track pending joins. A leave cancels earlier ones."""
         if step.kind in UNASKED and not self._asking:
             return
         node = (step.node.index, step.node.life)
@@ -61,7 +61,7 @@ class SilentAfterLeave(Checker):
                 self._asking.discard((*node, effect.stream))
 
     def _is_asked(self, step: Step) -> bool:
-        """Return whether a node that is back was asked to join, or accepted somebody who invited it."""
+        """Return whether a node that rejoined was asked to, or accepted an invitation."""
         node = step.node
         if isinstance(step.detail, Join) and node.id in self.world.invited:
             return True
@@ -85,14 +85,14 @@ class QuietAboutTheDead(Checker):
         """When a member failed (virtual), and datagrams sent since gossip to it ended."""
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Store which members are dead."""
+        """Record which members are dead."""
         if node is not None and kind == "crash":
             self._dead.add(node.id)
         elif node is not None and kind == "restart":
             self._dead.discard(node.id)
 
     def see_change(self, step: Step, change: Change) -> None:
-        """Begin to count, or end: late news may have it live again, though it is dead."""
+        """Start or stop counting. Delayed gossip can make a dead member appear live again."""
         key = (step.node.index, step.node.life, change.id)
         if change.kind is ChangeKind.FAILED and change.id in self._dead:
             self._sent[key] = [step.at, 0.0]
@@ -119,7 +119,7 @@ class QuietAboutTheDead(Checker):
             subject = self.world.find(id)
             text = f"sent {sent[1]:.0f} datagrams to {subject.name if subject else id.hex()} in {since_s:.1f} s"
             self.violate(step.at, step.node, f"{text}, although it is dead (the limit is {allowed:.0f})")
-            sent[1] = float("-inf")  # once is enough
+            sent[1] = float("-inf")  # report only once
 
     def _gossip_s(self, node: Node) -> float:
         return SLACK * node.settings.gossip_to_failed_s

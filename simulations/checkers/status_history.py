@@ -1,4 +1,4 @@
-"""What one observer holds of one member over time: it goes up, and only in ways that there are."""
+"""Checks that each observer's view of a member only moves forward, through legal transitions."""
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.membership import FORGOTTEN_MAX
@@ -14,7 +14,7 @@ LEGAL: dict[Status, tuple[Status, ...]] = {
     Status.FAILED: (Status.FAILED, Status.LEFT),
     Status.LEFT: (Status.LEFT,),
 }
-"""What may follow at one and the same incarnation. Nobody fails who was not suspect first."""
+"""Legal transitions within one incarnation. A member must be suspect before it fails."""
 
 
 class IncarnationGrows(Checker):
@@ -66,7 +66,7 @@ class LegalStates(Checker):
         before, now = transition.before, transition.now
         if before is None or now is None or now.incarnation != before.incarnation:
             return
-        if before.status in GONE and now.status not in GONE:  # to return is NoResurrection's affair
+        if before.status in GONE and now.status not in GONE:  # NoResurrection checks this case
             return
         if now.status not in LEGAL[before.status]:
             text = f"{transition.name} went from {before.status.value} to {now.text()}"

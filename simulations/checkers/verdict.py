@@ -1,4 +1,4 @@
-"""When a member may be declared failed: not before the shortest suspicion, and not by a node that was stopped."""
+"""Checks the timing of verdicts: none before the minimum suspicion timeout, and none caused by a pause."""
 
 from dataclasses import dataclass
 from math import log10
@@ -15,7 +15,7 @@ from shoal.simulations.world import Node, Step, World
 
 ROUNDING_S = 1e-6
 LATENCY_SHARE_MAX = 0.25
-"""Of the probe timeout: with delays beyond it, silence may be the network's."""
+"""A fraction of the probe timeout. With longer delays, the network may be the cause of a missing ack."""
 
 
 @dataclass(slots=True)
@@ -27,18 +27,18 @@ class OpenSuspicion:
     least_s: float
     longest_s: float
     stalls: int
-    """That the observer had counted when `running_from` was written."""
+    """The observer's stall count when `running_from` was set."""
     running_from: float
-    """Since when it ran without a stall."""
+    """The start of the observer's current period without a stall."""
     since: float
-    """When the probe may have begun by which its observer saw that the process is gone: virtual time."""
+    """The earliest virtual start time of the probe that found the process gone."""
 
 
 class VerdictInTime(Checker):
     """No member is declared failed before the minimum suspicion timeout; no dead one is suspect past the maximum.
 
     A process that has exited gets the restart grace period instead, but a silent host does not. The formulas are
-    written out here again, so that a mistake in the engine's shows.
+    deliberately duplicated here to catch mistakes in the engine.
     """
 
     name = "verdict-in-time"
@@ -50,7 +50,7 @@ class VerdictInTime(Checker):
         self._returned_at: dict[MemberId, float] = {}
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Store when members died, in virtual time."""
+        """Record when members died, in virtual time."""
         if node is not None and kind == "crash":
             self._died_at[node.id] = at
         elif node is not None and kind == "restart":
@@ -58,7 +58,7 @@ class VerdictInTime(Checker):
             self._returned_at[node.id] = at
 
     def see_own_record(self, step: Step, before: Record | None, now: Record) -> None:
-        """Store leaves and returns: a node that left drops its suspicions, and a round of probes finds them anew."""
+        """Record leaves and rejoins. Leaving drops a node's suspicions, and a probe round raises them again."""
         if now.has_left or (before is not None and before.has_left):
             node = step.node
             live_count = node.engine.membership.live_count
@@ -76,7 +76,7 @@ class VerdictInTime(Checker):
             opened = self._opened.get((step.node.index, step.node.life), {}).pop(change.id, None)
             if opened is None or opened.incarnation != change.incarnation:
                 return
-            if step.node.engine.membership.revocations.is_revoked(change.id):  # it was revoked, whatever it answers
+            if step.node.engine.membership.revocations.is_revoked(change.id):  # revoked, so its responses do not matter
                 return
             waited_s, least_s = change.at - opened.at, opened.least_s
             if step.node.settings.corroborate and self._was_down(change.id, opened.since):
@@ -102,7 +102,7 @@ class VerdictInTime(Checker):
         least_s = shortest_s(settings, live - others)
         longest_s = shortest_s(settings, live + others) * (settings.suspicion_beta if settings.lha_suspicion else 1)
         if self._is_old(step, change, least_s * settings.suspicion_beta if settings.lha_suspicion else least_s):
-            least_s = settings.probe_interval_s  # it had its time; one ping decides
+            least_s = settings.probe_interval_s  # the timeout has already passed, so one ping decides
         since = step.at - settings.awareness_max * settings.probe_interval_s
         return OpenSuspicion(
             change.incarnation, change.at, least_s, longest_s, engine.counters.stalls, change.at, since
@@ -141,7 +141,7 @@ class VerdictInTime(Checker):
                 self._check_end(node, id, suspicion, now)
 
     def _check_end(self, node: Node, id: MemberId, suspicion: OpenSuspicion, now: float) -> None:
-        """Allow for the longest wait, an answer just before the end, and two last looks at the worst awareness."""
+        """Allow for the maximum timeout, a last-moment response, and two final probes at the worst awareness."""
         settings, died_at = node.settings, self._died_at.get(id)
         if died_at is None:
             return
@@ -166,11 +166,11 @@ class StalledJudge(Checker):
         super().__init__(world, report)
         self._disturbed_at: dict[int, float] = {}
         self._stood_from: dict[int, float] = {}
-        """Since when a node was stopped, or stopped again and again."""
+        """When each node's pause, or series of pauses, began."""
         self._uncalm_at = float("-inf")
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Store to which nodes something was done, and since when a node was stopped again and again."""
+        """Record which nodes had faults, and when each series of pauses began."""
         if node is None:
             return
         self._disturbed_at[node.index] = at
@@ -178,12 +178,12 @@ class StalledJudge(Checker):
             self._stood_from[node.index] = at
 
     def see_step(self, step: Step, touched: tuple[MemberId, ...]) -> None:
-        """Store until when the network was troubled: whatever is sent is sent in a step."""
+        """Record when the network was last faulty. Checking at each step suffices, because only steps send."""
         if not self.world.network.is_calm:
             self._uncalm_at = step.at
 
     def see_change(self, step: Step, change: Change) -> None:
-        """Check accusations: by whom, of whom, and whether relays that were just asked could have answered."""
+        """Check each accusation's author and subject, and whether the relays had time to respond."""
         node = step.node
         if not signs_accusation(step, change):
             return

@@ -1,4 +1,4 @@
-"""The watcher that shows a run to all checkers, each only the hooks that it has."""
+"""The watcher that dispatches a run's steps to the hooks that each checker implements."""
 
 from collections.abc import Callable
 from typing import Any
@@ -13,35 +13,35 @@ from shoal.simulations.result import Violation
 from shoal.simulations.world import Node, Step, World
 
 VIOLATIONS_MAX = 100
-"""Kept of one run: the first explains; thousands would only repeat it."""
+"""Maximum number of violations kept per run. Later ones usually repeat the first."""
 AUDIT_PERIOD_S = 5.0
-"""Virtual seconds between two looks at whole states; steps are looked at one by one."""
+"""Virtual seconds between audits of the full state. Steps are checked as they happen."""
 AUDIT_ROWS_MAX = 1_000
-"""Rows looked at in one audit: all of thirty nodes; of larger worlds some nodes at a time, in turn."""
+"""Member entries checked per audit. This covers thirty nodes; larger worlds are audited in rotation."""
 FINAL_ROWS_MAX = 100_000
-"""Rows looked at when the run is over."""
+"""Member entries checked in the final audit."""
 ROUTINE = frozenset(("packet", "timer", "stream"))
-"""Steps that are of no interest where they brought no claim and had no effect."""
+"""Kinds of steps that are skipped if they have no claims and no effects."""
 HOOKS = ("see_step", "see_transition", "see_change", "see_outcome", "see_own_record", "see_silent", "audit")
 
 Hook = Callable[..., None]
 
 
 class Watch:
-    """Shows a run to checkers, and collects what they report. More may be appended to `checkers` before the run."""
+    """Feeds a run to the checkers and collects violations. More may be appended to `checkers` before the run."""
 
     def __init__(self, world: World, checkers: tuple[type[Checker], ...]) -> None:
         self._world = world
         self.violations: list[Violation] = []
         self.dropped = 0
-        """Violations beyond those kept."""
+        """The number of violations that were dropped."""
         self.audits = 0
         self.checkers = [checker(world, self.report) for checker in checkers]
         self._shadow = Shadow()
         self._own_records: dict[int, Record] = {}
         """The last record of each node."""
         self._attacking: set[tuple[int, int]] = set()
-        """Nodes that attack, or did, and their lives."""
+        """Current and former attackers, with their `Node.life`."""
         self._hooks: dict[str, list[Hook]] = {}
         self._hooked = -1
         self._audit_at = AUDIT_PERIOD_S
@@ -55,14 +55,14 @@ class Watch:
         self.violations.append(Violation(checker, at, node.name if node else "", text))
 
     def excuse(self, node: Node) -> None:
-        """Excuse a node at all checkers."""
+        """Exempt a node in all checkers."""
         for checker in self.checkers:
             checker.excuse(node)
 
     # --- watching -------------------------------------------------------------------------------
 
     def see_step(self, step: Step) -> None:
-        """Show a step to every checker, and every few seconds whole states."""
+        """Pass a step to every checker, and run an audit every few seconds."""
         if self._hooked != len(self.checkers):
             self._hook()
         if (step.effects or step.claims or step.kind not in ROUTINE) and self.checkers:
@@ -113,10 +113,10 @@ class Watch:
         for checker in self.checkers:
             checker.see_event(at, kind, node, text)
 
-    # --- whole states ---------------------------------------------------------------------------
+    # --- audits ---------------------------------------------------------------------------------
 
     def audit(self, rows_max: int = AUDIT_ROWS_MAX) -> None:
-        """Show running nodes' states to every checker, as many in turn as the bound on members allows."""
+        """Audit running nodes in rotation, up to the limit on member entries."""
         if self._hooked != len(self.checkers):
             self._hook()
         self.audits += 1
@@ -140,14 +140,14 @@ class Watch:
             hook(node)
 
     def finish(self) -> list[Violation]:
-        """Audit a last time, and return all violations."""
+        """Run a final audit and return all violations."""
         self.audit(FINAL_ROWS_MAX)
         for checker in self.checkers:
             checker.finish()
         return self.violations
 
     def _hook(self) -> None:
-        """Find which checkers have which hooks: most have few, and steps are many."""
+        """Index the checkers by hook, so that each step calls only the hooks that are overridden."""
         self._hooked = len(self.checkers)
         for name in HOOKS:
             plain: Any = getattr(Checker, name)
@@ -156,7 +156,7 @@ class Watch:
 
 
 def _touched_by(step: Step, changes: list[Change]) -> tuple[MemberId, ...]:
-    """Return the members that a step's claims and changes are about, each once, in order; the node itself last."""
+    """Return the distinct subjects of a step's claims and changes in order, with the node itself last."""
     ids = [statement_subject(claim.statement) for claim in step.claims]
     ids += [change.id for change in changes]
     return tuple(dict.fromkeys((*ids, step.node.id)))

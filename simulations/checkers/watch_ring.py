@@ -18,7 +18,7 @@ ID_TIME_SIZE = 6
 class WatchRing(Checker):
     """Watch connections are bounded, and in a calm cluster each capable member is watched by its two predecessors.
 
-    The limits and the ring's order are written out here again, so that a mistake in the engine's shows. A run waits for
+    The limits and the ring's order are deliberately duplicated here to catch mistakes in the engine. A run waits for
     the ring after its views have converged, and reports what `ring_defects` still finds.
     """
 

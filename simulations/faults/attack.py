@@ -1,4 +1,4 @@
-"""What a member does that holds the cluster key and means harm."""
+"""The fault that turns a member into an insider attacker."""
 
 from typing import Literal
 
@@ -19,12 +19,12 @@ class Attack(NodeFault, frozen=True):
     kind: AttackKind
     for_s: float
     pace: float = 100.0
-    """Datagrams, or streams, a second."""
+    """Datagrams or streams per second."""
     focus: int = FOCUS
-    """How many others it is after at a time; of a crowd, how many it makes up."""
+    """The number of simultaneous victims, or of fake members in a Sybil attack."""
 
     def apply_to(self, world: World, node: Node) -> None:
-        """Begin, if the process runs and does not attack yet; it ends by itself, or with the process."""
+        """Start the attack unless the process is down or already attacking. It ends on time or with the process."""
         if not node.running or isinstance(node.engine, MaliciousEngine):
             return
         attacker = ATTACKERS[self.kind](world, node, self.for_s, self.pace, self.focus)

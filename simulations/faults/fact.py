@@ -1,4 +1,4 @@
-"""Facts that a member publishes: one or many are put, changed and removed."""
+"""Faults that publish, change and remove a member's facts."""
 
 from typing import ClassVar
 
@@ -9,7 +9,7 @@ from shoal.simulations.world.node import Node
 
 
 class FactFault(NodeFault, frozen=True):
-    """A fault that changes a running node's facts; what is beyond its bounds is refused."""
+    """A fault that changes a running node's facts. Changes that exceed the limits are rejected."""
 
     can_cause_false_positives: ClassVar[bool] = False
 
@@ -31,7 +31,7 @@ class PutFact(FactFault, frozen=True):
 
     key: str
     size: int = 100
-    """Bytes of its value."""
+    """The size of the value, in bytes."""
 
     def change(self, world: World, node: Node) -> None:
         world.put_fact(node, self.key.encode(), _value(world, self.size))
@@ -53,7 +53,7 @@ class RemoveFact(FactFault, frozen=True):
 
 
 class PutFacts(FactFault, frozen=True):
-    """Put many facts at one moment."""
+    """Publish many facts at once."""
 
     count: int
     size: int = 100
@@ -67,7 +67,7 @@ class PutFacts(FactFault, frozen=True):
 
 
 class RemoveFacts(FactFault, frozen=True):
-    """Remove facts of `PutFacts`, those that there are."""
+    """Remove facts published by `PutFacts`, if they exist."""
 
     count: int
 
@@ -84,5 +84,5 @@ def _key(number: int) -> bytes:
 
 
 def _value(world: World, size: int) -> bytes:
-    """Return bytes that differ from moment to moment."""
+    """Return a value that depends on the current time."""
     return f"{world.now:.6f}".encode().ljust(size, b".")[: max(1, size)]

@@ -1,6 +1,6 @@
-"""What can be done to a world, as data: a run's plan is a list of faults, so that it can be stored and shrunk.
+"""The base class of faults. Faults are plain data, so that plans can be stored and shrunk.
 
-A fault that makes no sense any more (a crash of a process that does not run) does nothing: a shrunk plan may hold it.
+A fault that does not apply, such as crashing a stopped process, does nothing. Shrunk plans may contain such faults.
 """
 
 from typing import ClassVar
@@ -11,32 +11,32 @@ from shoal.simulations.world import World
 
 
 class Fault(msgspec.Struct, frozen=True, tag=True):
-    """Something done at one moment, which may last. Nodes are named by their index."""
+    """An action on the world, which may have a duration. Nodes are identified by index."""
 
     can_cause_false_positives: ClassVar[bool] = True
-    """Whether those it concerns may, while it lasts, be wrongly suspected, or wrongly suspect."""
+    """Whether the affected nodes may raise or attract false suspicions while the fault lasts."""
 
     def apply(self, world: World) -> None:
         """Apply the fault now, and schedule its end."""
         raise NotImplementedError
 
     def text(self) -> str:
-        """Return it in a few words, as a timeline shows it."""
+        """Return a short description for the timeline."""
         raise NotImplementedError
 
     @property
     def lasts_s(self) -> float:
-        """Virtual seconds until nothing is left of it; 0 where it is over at once."""
+        """The duration in virtual seconds, or 0 if the fault is instantaneous."""
         return 0.0
 
     @property
     def concerns(self) -> tuple[int, ...]:
-        """The nodes that it is done to."""
+        """The affected nodes."""
         return ()
 
 
 def names(indexes: tuple[int, ...]) -> str:
-    """Write nodes as a timeline shows them: "n1, n2", or how many where there are more than four."""
+    """Format nodes for the timeline: "n1, n2", or a count if there are more than four."""
     if len(indexes) > 4:
         return f"{len(indexes)} nodes"
     return ", ".join(f"n{index}" for index in indexes)

@@ -1,4 +1,4 @@
-"""How a process joins through a seed: again and again until it is in, as node/cluster/seeds.py does."""
+"""Joining through a seed with retries, as node/cluster/seeds.py does."""
 
 from shoal.node.cluster.dialer import RETRY_FIRST_S
 from shoal.node.cluster.seeds import PASSING_REFUSALS_S, RETRY_LONGEST_S
@@ -8,14 +8,14 @@ from shoal.simulations.world import World
 from shoal.simulations.world.node import Node
 
 POLL_S = 0.25
-"""Between two checks whether an attempt has ended."""
+"""The polling interval for an attempt's outcome."""
 
 
 class Attempts:
-    """Dials again and again, until an attempt has ended in a join, or the attempts are over."""
+    """Redials until a join succeeds or the attempts end."""
 
     def __init__(self, world: World, node: Node) -> None:
-        """Prepare the attempts of a process; `attempt` makes the first."""
+        """Set up the retry state. Call `attempt` to start."""
         self.world, self.node = world, node
         self.pause_s = RETRY_FIRST_S
         self._life = node.life
@@ -35,7 +35,7 @@ class Attempts:
         raise NotImplementedError
 
     def attempt(self) -> None:
-        """Dial, unless the process cannot just now."""
+        """Dial, unless the process is currently unable to."""
         if self.is_over:
             return
         if self.node.is_stalled(self.world.now):
@@ -61,10 +61,10 @@ class Attempts:
 
 
 class _Joining(Attempts):
-    """The attempts of one process to join; they end with its life, a leave, or the join."""
+    """One process's join attempts, which end when it joins, leaves or exits."""
 
     def __init__(self, world: World, node: Node, seed: Node, *, stays: bool) -> None:
-        """Prepare; `stays`: the process runs on though it is refused, for its operator wants it to."""
+        """With `stays`, the process keeps running after a rejection."""
         super().__init__(world, node)
         local = node.engine.local
         self._seed, self._stays = seed, stays
@@ -81,7 +81,7 @@ class _Joining(Attempts):
         return self.world.join(self.node, self._seed)
 
     def handle_failure(self, ended: JoinEnded) -> None:
-        """Try again; after a final refusal, the process of a node that lists nobody else ends."""
+        """Retry. After a permanent rejection, a node without peers exits."""
         if ended.own_echo:
             return
         if ended.refusal is None or ended.refusal.finality <= Finality.WATCHED:
@@ -96,9 +96,9 @@ class _Joining(Attempts):
 
 
 def keep_joining(world: World, node: Node, seed: int, *, stays: bool = False) -> None:
-    """Join through a seed, again and again until it has worked; do nothing where the node is its own seed, or has none.
+    """Join through a seed, retrying until it succeeds. Do nothing if the seed is missing or is the node itself.
 
-    Where it is refused for good and lists nobody else its process ends, unless it `stays`.
+    A node without peers exits after a permanent rejection, unless `stays` is set.
     """
     if seed != node.index and seed < len(world.nodes):
         _Joining(world, node, world.nodes[seed], stays=stays).attempt()

@@ -1,4 +1,4 @@
-"""What an operator does to the cluster's keys at one node; does nothing where messages are not sealed."""
+"""Operator actions on the cluster keys. They do nothing unless messages are encrypted."""
 
 from typing import TYPE_CHECKING, ClassVar
 
@@ -13,16 +13,16 @@ if TYPE_CHECKING:
     from shoal.simulations.world.sealed_key import SealedKeys
 
 ASK_AGAIN_S = 1.0
-"""Seconds until an operator tries again who was refused because members do not hold a key yet."""
+"""Seconds before retrying a change that was rejected because some members lack the key."""
 
 
 class KeyFault(NodeFault, frozen=True):
-    """A fault done to the keys. Clocks, and a refusal, make none of it harm."""
+    """A key operation. It must be harmless despite clock skew or rejection."""
 
     can_cause_false_positives: ClassVar[bool] = False
 
     def apply_to(self, world: World, node: Node) -> None:
-        """Apply it, where messages are sealed."""
+        """Apply the fault if messages are encrypted."""
         if world.transport.keyring(node) is not None:
             self.change_keys(world, node)
 
@@ -34,7 +34,7 @@ class AddKey(KeyFault, frozen=True):
     """Add a cluster key, as `shoal keys add` does."""
 
     def change_keys(self, world: World, node: Node) -> None:
-        """Add a drawn key, if the process runs and holds fewer than eight."""
+        """Add a random key if the process is running and has fewer than eight."""
         try:
             _keys_of(world).add(node)
         except InvalidRequest:
@@ -46,13 +46,13 @@ class AddKey(KeyFault, frozen=True):
 
 
 class RetriedKeyFault(KeyFault, frozen=True):
-    """A change of keys that is tried again, for some seconds, until it is accepted."""
+    """A key change that is retried for a few seconds until it is accepted."""
 
     patience_s: float = 20.0
 
     @property
     def lasts_s(self) -> float:
-        """As long as it may be tried."""
+        """The retry period."""
         return self.patience_s
 
     def change_keys(self, world: World, node: Node) -> None:
@@ -72,10 +72,10 @@ class RetriedKeyFault(KeyFault, frozen=True):
 
 
 class UseKey(RetriedKeyFault, frozen=True):
-    """Put the newest key in use, as `shoal keys use` does: refused until every live member has shown it."""
+    """Activate the newest key, as `shoal keys use` does. Rejected until every live member has confirmed the key."""
 
     def attempt(self, world: World, node: Node) -> bool:
-        """Use it; too early while the newest that this node knows is in use already."""
+        """Activate the newest key. If it is already active, the new key has not arrived yet."""
         keyring = world.transport.keyring(node)
         if keyring is None or not node.running or keyring.primary == keyring.newest_key_id:
             return False
@@ -88,10 +88,10 @@ class UseKey(RetriedKeyFault, frozen=True):
 
 
 class RetireKeys(RetriedKeyFault, frozen=True):
-    """Retire all keys but the one in use, once the newest is."""
+    """Retire all other keys once the newest is active."""
 
     def attempt(self, world: World, node: Node) -> bool:
-        """Retire them; too early while the newest is not in use here."""
+        """Retire the old keys, unless the newest is not yet active at this node."""
         keyring = world.transport.keyring(node)
         if keyring is None or not node.running or keyring.primary != keyring.newest_key_id:
             return False
@@ -109,7 +109,7 @@ class ReplaceKey(KeyFault, frozen=True):
 
     @property
     def lasts_s(self) -> float:
-        """As long as it may wait for members."""
+        """The longest time that the rotation waits for members."""
         return CLOSED_S + FOLLOW_LONGEST_S
 
     def change_keys(self, world: World, node: Node) -> None:
@@ -122,7 +122,7 @@ class ReplaceKey(KeyFault, frozen=True):
 
 
 def _keys_of(world: World) -> "SealedKeys":
-    from shoal.simulations.world.sealed_transport import SealedTransport  # loads all of security, for this fault alone
+    from shoal.simulations.world.sealed_transport import SealedTransport  # loads the whole security package
 
     if not isinstance(world.transport, SealedTransport):
         raise InvalidRequest("this world does not encrypt messages")

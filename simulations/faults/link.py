@@ -1,4 +1,4 @@
-"""What is done to the network: cuts, losses, disorder, resets, and links that come and go."""
+"""Network faults: partitions, loss, reordering, connection resets and flapping links."""
 
 from typing import ClassVar
 
@@ -22,7 +22,7 @@ class Cut(NetworkFault, frozen=True):
 
     sources: tuple[int, ...]
     targets: tuple[int, ...]
-    """Empty: everybody else."""
+    """Empty means all other nodes."""
     both_ways: bool = True
 
     def apply(self, world: World) -> None:
@@ -34,7 +34,7 @@ class Cut(NetworkFault, frozen=True):
 
     @property
     def concerns(self) -> tuple[int, ...]:
-        """Both ends; where one end is everybody else, those on the named side."""
+        """Both sides, or only the named side if the other is "all other nodes"."""
         return (*self.sources, *self.targets)
 
     def text(self) -> str:
@@ -63,18 +63,18 @@ class ResetStreams(Fault, frozen=True):
 
 
 class Flap(NetworkFault, frozen=True):
-    """Cut some nodes off again and again, one way or both."""
+    """Repeatedly disconnect some nodes, in one or both directions."""
 
     sources: tuple[int, ...]
     off_s: float
     on_s: float
     arriving: bool = True
-    """Whether what others send them is cut."""
+    """Whether inbound traffic is dropped."""
     leaving: bool = False
-    """Whether what they send is cut."""
+    """Whether outbound traffic is dropped."""
 
     def apply(self, world: World) -> None:
-        """Cut for the first time; each cut plans the next."""
+        """Start the first outage. Each one schedules the next."""
         self._cut(world, world.now + self.for_s)
 
     def _cut(self, world: World, ends_at: float) -> None:
@@ -97,10 +97,10 @@ class Flap(NetworkFault, frozen=True):
 
 
 class Lose(NetworkFault, frozen=True):
-    """Lose a share of what arrives at some nodes, leaves them, or both."""
+    """Drop a fraction of some nodes' inbound traffic, outbound traffic or both."""
 
     nodes: tuple[int, ...]
-    """Empty: everywhere."""
+    """Empty means all links."""
     share: float
     arriving: bool = True
     leaving: bool = True
@@ -126,14 +126,14 @@ class Lose(NetworkFault, frozen=True):
 
 
 class _Undo:
-    """Takes one node's loss back."""
+    """Removes the packet loss at one node."""
 
     def __init__(self, fault: Lose, world: World, node: Node) -> None:
         self._fault, self._world, self._node = fault, world, node
 
     def __call__(self) -> None:
         fault = self._fault
-        if self._world.network.is_calm:  # undone with everything else
+        if self._world.network.is_calm:  # already cleared with all other faults
             return
         self._world.network.lose(self._node, -fault.share, arriving=fault.arriving, leaving=fault.leaving)
 
@@ -157,7 +157,7 @@ class BlockDatagrams(NetworkFault, frozen=True):
 
 
 class Disorder(NetworkFault, frozen=True):
-    """Duplicate and delay shares of all datagrams."""
+    """Duplicate and delay a fraction of all datagrams."""
 
     duplicates: float
     delayed: float
@@ -176,7 +176,7 @@ class Disorder(NetworkFault, frozen=True):
 
 
 def _ends(world: World, sources: tuple[int, ...], targets: tuple[int, ...]) -> tuple[list[Node], list[Node]]:
-    """Find both sides; an empty side is everybody who is not on the other."""
+    """Resolve both sides. An empty side means all nodes that are not on the other."""
     one = _known(world, sources) if sources else [node for node in world.nodes if node.index not in targets]
     other = _known(world, targets) if targets else [node for node in world.nodes if node.index not in sources]
     return one, other

@@ -1,4 +1,4 @@
-"""What is done to one process: it ends, returns, is stopped, leaves, changes its tags."""
+"""Process faults: crashes, restarts, pauses, leaves and tag changes."""
 
 from dataclasses import replace
 from typing import ClassVar
@@ -18,7 +18,7 @@ LEAVE_LOOK_S = 0.1
 
 
 class NodeFault(Fault, frozen=True):
-    """A fault done to one node."""
+    """A fault that affects one node."""
 
     node: int
 
@@ -51,23 +51,23 @@ class Crash(NodeFault, frozen=True):
 
 
 class Restart(NodeFault, frozen=True):
-    """Start a process that had ended, with its identity."""
+    """Restart a stopped process with the same identity."""
 
     can_cause_false_positives: ClassVar[bool] = False
     keep_disk: bool = True
     address: str | None = None
-    """Another IP address to come back at."""
+    """A new IP address to restart at."""
     seed: int | None = None
-    """The node that it joins through; None: it finds its way back by its address book."""
+    """The node to join through. None rejoins through the address book."""
     later: bool | None = None
-    """Whether it runs the next protocol version from now on; None: the one that it ran."""
+    """Whether it runs the next protocol version from now on. None leaves that unchanged."""
     messaging: bool | None = None
     """Whether it supports events, queries and direct messages from now on. None leaves that unchanged."""
     watch: bool | None = None
     """Whether it opens and accepts watch connections from now on. None leaves that unchanged."""
 
     def apply_to(self, world: World, node: Node) -> None:
-        """Start it, if it does not run, and its address is free to be bound."""
+        """Start the process if it is down and its address is free."""
         where = Address(self.address, node.address.port) if self.address else node.address
         if node.running or world.node_at(where) is not None:
             return
@@ -92,13 +92,13 @@ class Restart(NodeFault, frozen=True):
 
 
 class Leave(NodeFault, frozen=True):
-    """Have a member leave; its process ends then, or stays."""
+    """Make a member leave. Its process then exits or keeps running."""
 
     can_cause_false_positives: ClassVar[bool] = False
     stays: bool = False
 
     def apply_to(self, world: World, node: Node) -> None:
-        """Leave, if it runs; the process ends with the leave, after 5 s at most."""
+        """Leave if running. The process exits when the leave completes, within 5 s."""
         if not node.running or node.engine.local.has_left:
             return
         world.leave(node)
@@ -106,7 +106,7 @@ class Leave(NodeFault, frozen=True):
             self._end(world, node, node.life, world.now + LEAVE_LONGEST_S)
 
     def _end(self, world: World, node: Node, life: int, ends_at: float) -> None:
-        if node.life != life or not node.engine.local.has_left:  # it returned
+        if node.life != life or not node.engine.local.has_left:  # it restarted or rejoined
             return
         if node.leave_ended or world.now >= ends_at:
             world.crash(node)
@@ -115,7 +115,7 @@ class Leave(NodeFault, frozen=True):
 
     @property
     def lasts_s(self) -> float:
-        """Until the process has ended."""
+        """The time until the process has exited."""
         return LEAVE_LONGEST_S + LEAVE_LOOK_S
 
     def text(self) -> str:
@@ -142,12 +142,12 @@ class Start(Fault, frozen=True):
     can_cause_false_positives: ClassVar[bool] = False
     seed: int
     name: str | None = None
-    """None for one that no other has."""
+    """None generates a unique name."""
     address_of: int | None = None
     """The node whose address it takes over; None for a new address."""
 
     def apply(self, world: World) -> None:
-        """Start it; at an address that is in use it cannot bind, and does not start."""
+        """Start the node, unless its address is in use."""
         address = None
         if self.address_of is not None:
             if self.address_of >= len(world.nodes) or world.node_at(world.nodes[self.address_of].address):
@@ -179,7 +179,7 @@ class Pause(NodeFault, frozen=True):
 
 
 class Block(NodeFault, frozen=True):
-    """Hold up a process's messages, while its timers run."""
+    """Block a process's messages while its timers keep running."""
 
     for_s: float
 
@@ -196,14 +196,14 @@ class Block(NodeFault, frozen=True):
 
 
 class Stutter(NodeFault, frozen=True):
-    """Stop and continue a process again and again, as a machine without free CPU does."""
+    """Repeatedly pause and resume a process, to simulate CPU starvation."""
 
     stop_s: float
     go_s: float
     for_s: float
 
     def apply_to(self, world: World, node: Node) -> None:
-        """Stop it for the first time; each stop plans the next."""
+        """Start the first pause. Each one schedules the next."""
         self._stop(world, node, world.now + self.for_s)
 
     def _stop(self, world: World, node: Node, ends_at: float) -> None:
@@ -237,7 +237,7 @@ class Retag(NodeFault, frozen=True):
 
 
 class ForceLeave(NodeFault, frozen=True):
-    """Have a member force another to leave, once that has failed."""
+    """Make a member force-leave another member that has failed."""
 
     can_cause_false_positives: ClassVar[bool] = False
     subject: int
@@ -254,7 +254,7 @@ class ForceLeave(NodeFault, frozen=True):
 
 
 class Drift(NodeFault, frozen=True):
-    """Have a machine's clock run faster or slower for good."""
+    """Permanently change the rate of a machine's clock."""
 
     rate: float
 
@@ -288,7 +288,7 @@ class Twin(NodeFault, frozen=True):
     can_cause_false_positives: ClassVar[bool] = False
     address: str
     seed: int | None = None
-    """The node that it joins through; None: it finds its way by its contacts."""
+    """The node to join through. None rejoins through the stored contacts."""
 
     def apply_to(self, world: World, node: Node) -> None:
         try:

@@ -13,13 +13,13 @@ from shoal.simulations.world.node import Node
 
 
 class MemberFault(NodeFault, frozen=True):
-    """A fault that one node does about another."""
+    """An action that one node takes on another."""
 
     can_cause_false_positives: ClassVar[bool] = False
     subject: int
 
     def apply_to(self, world: World, node: Node) -> None:
-        """Apply it, if the node runs and there is another node as its subject."""
+        """Apply the fault if the node is running and the subject is a different, existing node."""
         if node.running and self.subject < len(world.nodes) and world.nodes[self.subject].id != node.id:
             self.decide(world, node, world.nodes[self.subject])
 
@@ -49,10 +49,10 @@ class Revoke(RevocationFault, frozen=True):
 
 
 class Reinstate(RevocationFault, frozen=True):
-    """Have a member reinstate another, which does not return by that."""
+    """Make a member reinstate another. This alone does not make the subject rejoin."""
 
     def decide(self, world: World, node: Node, subject: Node) -> None:
-        """Sign it, also about one that was never out."""
+        """Sign the reinstatement, even if the subject was never revoked."""
         world.revoke(node, subject.id, revoked=False)
 
     def text(self) -> str:
@@ -60,14 +60,14 @@ class Reinstate(RevocationFault, frozen=True):
 
 
 class Invite(MemberFault, frozen=True):
-    """Have a member invite another, as an operator does who adds it: for half a minute, or until it refuses."""
+    """Make a member invite another, as an operator would. Retries for 30 s or until the subject refuses."""
 
     def decide(self, world: World, node: Node, subject: Node) -> None:
         _Inviting(world, node, subject).attempt()
 
     @property
     def lasts_s(self) -> float:
-        """As long as it is tried."""
+        """The retry period."""
         return PASSING_REFUSALS_S
 
     def text(self) -> str:
@@ -75,7 +75,7 @@ class Invite(MemberFault, frozen=True):
 
 
 class Renew(NodeFault, frozen=True):
-    """Return one node another license file of the same license."""
+    """Give one node a renewed file for the same license."""
 
     can_cause_false_positives: ClassVar[bool] = False
     seats: int | None
@@ -93,7 +93,7 @@ class Renew(NodeFault, frozen=True):
 
 
 class _Inviting(Attempts):
-    """The attempts of one operator to invite; they end with the inviter's life, a final refusal, or the join."""
+    """Invitation attempts, which end on success, on a permanent rejection, or when the inviter exits."""
 
     def __init__(self, world: World, node: Node, subject: Node) -> None:
         super().__init__(world, node)

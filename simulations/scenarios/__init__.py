@@ -1,6 +1,6 @@
-"""The scenarios, each a small file that reads like a description, in a package by what they disturb.
+"""The scenario catalog: one file per scenario, grouped by subject.
 
-`environment` draws where a cluster runs; `observations` reads from the nodes what a scenario judges by.
+`environment` picks the conditions that a cluster runs in, and `observations` has helpers for checking outcomes.
 """
 
 from shoal.simulations.scenario import Scenario
@@ -86,4 +86,4 @@ SCENARIOS: dict[str, Scenario] = {
         user_events,
     )
 }
-"""All of them, by name, in the order of the alphabet."""
+"""All scenarios by name, in alphabetical order."""

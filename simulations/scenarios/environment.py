@@ -1,4 +1,4 @@
-"""Where a scenario's cluster runs: profile, delays, drift, and how it begins, drawn from the seed."""
+"""Picks a scenario's environment from the seed: profile, latency, clock drift and initial state."""
 
 from math import isfinite
 from typing import Literal
@@ -9,14 +9,14 @@ from shoal.simulations.scenario import Draft
 ProfileName = Literal["lan", "wan", "local"]
 
 INTERVALS: dict[ProfileName, float] = {"lan": 1.0, "wan": 5.0, "local": 1.0}
-"""Probe intervals, seconds: the unit of a plan's durations."""
+"""Probe intervals in seconds. Plans use them as the unit of duration."""
 DRIFTS = (0.0, 0.00002, 0.0002)
-"""Of a clock without NTP: up to 20 in a million; ten times that is a bad one."""
+"""A clock without NTP drifts by up to 20 ppm, and a bad one by ten times that."""
 GRACE_OPTION = {"grace": "the restart grace period: default or 0 (chosen at random)"}
 
 
 def settle(draft: Draft, least: int = 2) -> float:
-    """Draw where the nodes run, mostly in one data centre; return the probe interval in seconds.
+    """Pick an environment, usually a single data center, and return the probe interval in seconds.
 
     Raises:
         InvalidRequest: fewer nodes than the scenario needs.
@@ -27,7 +27,7 @@ def settle(draft: Draft, least: int = 2) -> float:
 
 
 def settle_in(draft: Draft, profile: ProfileName) -> float:
-    """Draw delays that suit a profile, and the rest; return the probe interval in seconds."""
+    """Pick an environment that suits a profile, and return the probe interval in seconds."""
     rng = draft.rng
     draft.profile = profile
     if profile == "wan":
@@ -42,7 +42,7 @@ def settle_in(draft: Draft, profile: ProfileName) -> float:
 
 
 def choose_grace(draft: Draft) -> None:
-    """Draw the restart grace period: the profile's default, or zero."""
+    """Pick the restart grace period: the profile's default, or zero."""
     choices = ("default", "0")
     if draft.choice("grace", draft.rng.choice(choices), choices) == "0":
         draft.settings["restart_grace_s"] = 0.0
@@ -52,14 +52,14 @@ def need(draft: Draft, least: int) -> None:
     """Check that there are enough nodes.
 
     Raises:
-        InvalidRequest: there are not.
+        InvalidRequest: too few nodes.
     """
     if draft.nodes < least:
         raise InvalidRequest(f"{draft.scenario} needs at least {least} nodes, not {draft.nodes}")
 
 
 def positive(draft: Draft, name: str, drawn: float) -> float:
-    """Return an option that is a duration, or what was drawn.
+    """Return a duration option, or `drawn` if it is not set.
 
     Raises:
         InvalidRequest: not a number above 0.
@@ -71,7 +71,7 @@ def positive(draft: Draft, name: str, drawn: float) -> float:
 
 
 def share(draft: Draft, name: str, drawn: float) -> float:
-    """Return an option that is a share, or what was drawn.
+    """Return a fraction option, or `drawn` if it is not set.
 
     Raises:
         InvalidRequest: not a number above 0 and at most 1.

@@ -1,4 +1,4 @@
-"""What the nodes of a run published and hold: the material of each scenario's `judge`."""
+"""Helpers with which a scenario's `judge` inspects what nodes published and stored."""
 
 from collections.abc import Iterator
 from math import ceil, log2
@@ -11,11 +11,11 @@ from shoal.simulations.run import Run
 from shoal.simulations.world import Node
 
 STEP_S = 1e-6
-"""Clocks that drift round a moment to either side."""
+"""Tolerance for rounding errors in drifting clocks."""
 
 
 def changes_of(run: Run, observer: Node, subject: Node, *kinds: ChangeKind) -> Iterator[Change]:
-    """Return the changes of a subject that an observer published since the beginning was over, in order."""
+    """Return the changes about a subject that an observer published after setup, in order."""
     for change in observer.changes:
         since = run.began_at - STEP_S
         if change.id == subject.id and change.kind in kinds and observer.clock.virtual(change.at) >= since:
@@ -23,25 +23,25 @@ def changes_of(run: Run, observer: Node, subject: Node, *kinds: ChangeKind) -> I
 
 
 def seen_after_s(observer: Node, change: Change, since: float) -> float:
-    """Return how long after a virtual time a change was published; for a clock that did not jump since."""
+    """Return how long after a virtual time a change was published, assuming that the clock did not jump."""
     return observer.clock.virtual(change.at) - since
 
 
 def status_at(observer: Node, subject: Node) -> Status | None:
-    """Return what an observer holds; None if the subject is not on its list."""
+    """Return a subject's status at an observer, or None if it is not listed."""
     member = observer.engine.membership.get(subject.id)
     return None if member is None else member.status
 
 
 def accused(node: Node) -> Iterator[str]:
-    """Return the names of all that this process, since it started, accused of not answering it."""
+    """Yield the names of the members that this process has accused after a failed probe."""
     for member in node.engine.membership:
         if any(evidence.event == "probe-failed" for evidence in member.evidence):
             yield member.record.name
 
 
 def not_renewed(run: Run, subject: Node) -> Iterator[str]:
-    """Return the observers that do not hold the present record of a process that was started again."""
+    """Describe each observer that lacks the current record of a restarted process."""
     record = subject.engine.local.record
     for observer in run.members:
         held = observer.engine.membership.get(subject.id)
@@ -51,22 +51,22 @@ def not_renewed(run: Run, subject: Node) -> Iterator[str]:
 
 
 def faults_of(run: Run, *kinds: type[AnyFault]) -> Iterator[tuple[float, AnyFault]]:
-    """Return the plan's faults of some kinds, with the virtual time of each."""
+    """Return the plan's faults of the given types, with the virtual time of each."""
     for planned in run.plan.faults:
         if isinstance(planned.fault, kinds):
             yield run.began_at + planned.at, planned.fault
 
 
 def shortest_suspicion_s(run: Run, nodes: int) -> float:
-    """Return the shortest time between accusation and verdict among some live members."""
+    """Return the minimum suspicion timeout for a given number of live members."""
     return suspicion_shortest_s(run.settings.suspicion_alpha, nodes, run.settings.probe_interval_s)
 
 
 def first_detection_longest_s(run: Run, nodes: int) -> float:
-    """Return the worst case until one of some observers holds a dead member failed, while nothing else is wrong.
+    """Return the worst-case time until the first observer declares a dead member failed, given no other faults.
 
-    Within 2n - 1 probe intervals each has asked it (SWIM 4.3), and the probe takes one more. By then there are all the
-    confirmations there can be, so no suspicion runs longer than the shortest, but for the time gossip takes.
+    Every observer probes it within 2n - 1 probe intervals (SWIM 4.3), and the probe takes one more. By then all
+    possible confirmations exist, so a suspicion lasts only the minimum timeout plus the gossip delay.
     """
     settings = run.settings
     gossip_s = (ceil(log2(max(2, nodes))) + 1) * settings.gossip_interval_s

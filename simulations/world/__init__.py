@@ -1,10 +1,9 @@
-"""The world: production engines, a virtual clock, and a network that can be broken.
+"""The world: production engines, a virtual clock, and a network with fault injection.
 
 Read `schedule` (time), `node` (a process and its disk), `network` (delays, losses, cuts), `transport` with
-`object_transport` and `stream` (messages travel as objects), then `world`, which joins them. `signature_oracle` knows
-which statements are genuine; `digest` makes one number of a whole run. `sealed_transport`, `sealed_stream` and
-`sealed_key` have everything travel as the bytes of the real node instead. `messaging` plays the programs that use
-events, queries and direct messages.
+`object_transport` and `stream` (messages travel as objects), then `world`, which ties them together. `signature_oracle`
+knows which statements are genuine; `digest` hashes a whole run. `sealed_transport`, `sealed_stream` and `sealed_key`
+use the real wire format instead. `messaging` plays the programs that use events, queries and direct messages.
 """
 
 from shoal.simulations.world.network import Latency, Network

@@ -1,4 +1,4 @@
-"""One number for a whole run: equal numbers mean that each event came at the same moment and did the same."""
+"""The hash of a whole run. Equal digests mean that every event had the same time and outcome."""
 
 from array import array
 from hashlib import blake2b
@@ -43,6 +43,6 @@ class Digest:
         self._numbers.clear()
 
     def hexdigest(self) -> str:
-        """Return 32 hex letters over all so far."""
+        """Return the digest so far, as 32 hex digits."""
         self._flush()
         return self._hash.hexdigest()

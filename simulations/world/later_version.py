@@ -1,6 +1,6 @@
-"""The next protocol version as an upgrade might bring it: fields of a record, a kind of message, a kind of fact.
+"""A hypothetical next protocol version, with new record fields, a new message type and a new kind of fact.
 
-Nodes of today's version carry all of it. docs/protocol.md ("Compatibility") has the rules.
+Nodes of the current version must carry all of these. See "Compatibility" in docs/protocol.md.
 """
 
 from dataclasses import replace
@@ -14,11 +14,11 @@ LATER = ProtocolRange(PROTOCOL.lowest, PROTOCOL.highest + 1, PROTOCOL.highest + 
 LATER_FIELDS = ("later", 7, (b"x", (True, None)))
 LATER_MESSAGE = Unknown(200)
 LATER_FACT = b"\xfflater"
-"""Its key; the value is the name of its owner."""
+"""The key of the new fact. Its value is the owner's name."""
 
 
 def change_version(node: Node, *, later: bool) -> None:
-    """Have a node that is about to start publish what the next version does, or this one again."""
+    """Switch a node that is about to start to the next version, or back to the current one."""
     if later:
         node.profile = replace(node.profile, protocol_range=LATER, later_fields=LATER_FIELDS)
         node.disk.facts[LATER_FACT] = node.name.encode()
@@ -33,5 +33,5 @@ def is_later(profile: Profile) -> bool:
 
 
 def add_message(packet: Packet) -> Packet:
-    """Return a packet as a node of the next version sends it; one that may be full of claims stays as it is."""
+    """Add the next version's message to a packet, unless the packet may already be full of claims."""
     return packet if packet.claims else Packet((LATER_MESSAGE, *packet.messages))

@@ -1,11 +1,11 @@
-"""Probes between calm nodes, settled at once: the answer is known, so no packets are made for it.
+"""A fast path that resolves probes between healthy nodes without creating packets.
 
-In a large steady cluster nearly all events are pings and acks of nodes that agree. The engine asks here before it sends
-a ping. Where both nodes are well and hold the same, and the network loses nothing, the round trip is drawn as for
-packets and the probe has succeeded; the other node is still woken, as it begins its own probe then. Anything else is
-sent as ever.
+In a large steady cluster, nearly all events are pings and acks between nodes that agree. The engine calls this module
+before sending a ping. If both nodes are healthy and share a view, and the network is lossless, the probe succeeds with
+a sampled round-trip time. The target is still woken, because a ping triggers its own probe. All other probes are sent
+normally.
 
-Only for worlds that nobody watches, and that measure time and cost: campaigns send every packet.
+This is only for worlds without watchers that measure time and cost. Campaigns send every packet.
 """
 
 from functools import partial
@@ -17,17 +17,17 @@ from shoal.simulations.world.world import World
 
 
 class LazyProbes:
-    """Settles the probes of one world."""
+    """Resolves the probes of one world."""
 
     def __init__(self, world: World) -> None:
         self._world = world
 
     def of(self, index: int) -> SettleProbe:
-        """Return what the engine of a node asks before it sends a ping."""
+        """Return the callback that a node's engine calls before sending a ping."""
         return partial(self._settle, index)
 
     def _settle(self, index: int, now: float, id: MemberId) -> float | None:
-        """Return the round trip of a probe that succeeds for certain, in seconds; None where it has to be sent."""
+        """Return the round-trip time in seconds of a probe that is sure to succeed, or None if it must be sent."""
         world = self._world
         node, target = world.nodes[index], world.by_id.get(id)
         if target is None or world.watchers or not world.network.is_calm or not _can_agree(node, target):
@@ -52,7 +52,7 @@ class LazyProbes:
 
 
 def _can_agree(node: Node, target: Node) -> bool:
-    """Return whether an ack would hold nothing but the view hash of both, which covers all accusations."""
+    """Return whether an ack would carry only the shared view hash, which covers all accusations."""
     own, other = node.engine, target.engine
     held, theirs = own.membership, other.membership
     return (

@@ -226,7 +226,7 @@ class Messaging:
         effects = node.engine.respond(node.now(self._world.now), received.asker, received.id, answer)
         self._world.perform(node, "respond", effects)
 
-    # --- what must be true in the end -----------------------------------------------------------
+    # --- final checks ---------------------------------------------------------------------------
 
     def outstanding(self, members: Sequence[Node]) -> Iterator[str]:
         """Describe each request without an outcome, and each member that has not accounted for every event.

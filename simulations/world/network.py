@@ -1,7 +1,7 @@
-"""The network: how long what is sent takes in each direction, and whether it arrives.
+"""The network model: the delay and loss of traffic in each direction.
 
-Conditions add up and are taken away one by one: two cuts of one link need two mendings. Chance comes from
-the world's seeded generator, and no draw is made while nothing is wrong but the one for the latency.
+Faults stack, so a link that is cut twice must be mended twice. Randomness comes from the world's seeded generator.
+Without faults, only the latency consumes random numbers.
 """
 
 from collections import Counter
@@ -12,7 +12,7 @@ from random import Random
 from shoal.simulations.world.node import Node
 
 Cut = tuple[frozenset[int], frozenset[int]]
-"""Nothing gets from any node of the first set to any of the second."""
+"""Drops all traffic from the first set of nodes to the second."""
 
 RETRANSMIT_FIRST_S = 0.2
 """TCP's shortest retransmission timeout (Linux); doubles with each loss."""
@@ -21,13 +21,13 @@ RETRANSMITS_MAX = 8
 
 
 class Latency:
-    """A distribution of one-way delays, as points (share of packets, seconds) with straight lines between.
+    """A piecewise linear distribution of one-way delays, given as (quantile, seconds) points.
 
-    No logarithm or exponential is in it, so that it draws the same on every machine.
+    It avoids logarithms and exponentials, so that samples are identical on every machine.
     """
 
     def __init__(self, *points: tuple[float, float]) -> None:
-        """Store points with growing shares, the first at 0.0 and the last at 1.0."""
+        """The quantiles must increase from 0.0 to 1.0."""
         if len(points) < 2 or points[0][0] != 0.0 or points[-1][0] != 1.0:
             raise ValueError("a latency distribution needs points from quantile 0.0 to 1.0")
         self.points = points
@@ -37,16 +37,16 @@ class Latency:
 
     @classmethod
     def uniform(cls, low_s: float, high_s: float) -> "Latency":
-        """Return delays that are equally likely between two bounds."""
+        """Return a uniform distribution between two bounds."""
         return cls((0.0, low_s), (1.0, high_s))
 
     @classmethod
     def tail(cls, typical_s: float, longest_s: float) -> "Latency":
-        """Return delays around a typical one, of which one in a hundred is much longer."""
+        """Return a distribution around a typical delay, with a long tail for 1% of packets."""
         return cls((0.0, typical_s / 2), (0.5, typical_s), (0.99, typical_s * 3), (1.0, longest_s))
 
     def draw(self, rng: Random) -> float:
-        """Draw one delay, seconds."""
+        """Sample one delay, in seconds."""
         share = rng.random()
         for high, begin, slope, low in self._pieces:
             if share <= high:
@@ -55,13 +55,13 @@ class Latency:
 
 
 class Network:
-    """Latency, loss, duplicates, disorder and cuts, per direction."""
+    """Latency, loss, duplication, reordering and partitions, per direction."""
 
     def __init__(self, rng: Random, latency: Latency | None = None) -> None:
         self._rng = rng
         self.latency = latency or Latency.uniform(0.0005, 0.002)
         self.counts: Counter[str] = Counter()
-        """What was done to packets: `cut`, `lost`, `blocked`, `duplicated`, `delayed`."""
+        """Packet counts by outcome: `cut`, `lost`, `blocked`, `duplicated`, `delayed`."""
         self._cuts: list[Cut] = []
         self._blocked: dict[int, float] = {}
         self._loss = 0.0
@@ -73,13 +73,13 @@ class Network:
 
     @property
     def is_calm(self) -> bool:
-        """Whether every packet arrives once, after a draw of the latency."""
+        """Whether every packet arrives exactly once, with normal latency."""
         return self._calm
 
-    # --- what is wrong --------------------------------------------------------------------------
+    # --- faults ---------------------------------------------------------------------------------
 
     def cut(self, sources: Sequence[Node], targets: Sequence[Node], *, both_ways: bool = True) -> None:
-        """Stop everything from each source to each target."""
+        """Drop all traffic from the sources to the targets."""
         self._cuts += _cuts(sources, targets, both_ways)
         self._update_calm()
 
@@ -96,7 +96,7 @@ class Network:
         self._update_calm()
 
     def calm(self) -> None:
-        """Undo everything that is wrong."""
+        """Clear all network faults."""
         self._cuts.clear()
         self._blocked.clear()
         self._loss_from.clear()
@@ -105,7 +105,7 @@ class Network:
 
     @property
     def loss(self) -> float:
-        """The share of datagrams lost everywhere."""
+        """The fraction of datagrams lost everywhere."""
         return self._loss
 
     @loss.setter
@@ -114,7 +114,7 @@ class Network:
         self._update_calm()
 
     def lose(self, node: Node, share: float, *, arriving: bool = True, leaving: bool = True) -> None:
-        """Lose a further share of what arrives at a node, or leaves it; a negative share takes it back."""
+        """Add to a node's inbound or outbound loss rate. A negative value undoes that."""
         change = round(share * 1_000_000)
         for applies, losses in ((arriving, self._loss_to), (leaving, self._loss_from)):
             if applies:
@@ -124,22 +124,22 @@ class Network:
         self._update_calm()
 
     def duplicate(self, share: float) -> None:
-        """Deliver a share of all datagrams twice."""
+        """Deliver a fraction of all datagrams twice."""
         self._duplicates = share
         self._update_calm()
 
     def disorder(self, share: float, longest_s: float) -> None:
-        """Delay a share of all datagrams by up to some seconds, so that later ones overtake them."""
+        """Delay a fraction of all datagrams, so that later ones overtake them."""
         self._disorder = (share, longest_s)
         self._update_calm()
 
     def block_datagrams(self, node: Node, share: float = 1.0) -> None:
-        """Drop all datagrams from and to a node, or a share of them; its streams go on."""
+        """Drop all or a fraction of the datagrams to and from a node. Streams are unaffected."""
         self._blocked[node.index] = share
         self._update_calm()
 
     def unblock_datagrams(self, node: Node) -> None:
-        """Stop dropping them."""
+        """Undo `block_datagrams`."""
         self._blocked.pop(node.index, None)
         self._update_calm()
 
@@ -154,10 +154,10 @@ class Network:
             or self._disorder[0]
         )
 
-    # --- what becomes of what is sent -----------------------------------------------------------
+    # --- delivery -------------------------------------------------------------------------------
 
     def is_cut(self, source: Node, target: Node) -> bool:
-        """Return whether nothing gets from one to the other."""
+        """Return whether the path from one node to another is cut."""
         if source.is_host_down or target.is_host_down:
             return True
         one, other = source.index, target.index
@@ -168,13 +168,13 @@ class Network:
         return share >= 1.0 or (share > 0.0 and self._rng.random() < share)
 
     def loss_between(self, source: Node, target: Node) -> float:
-        """Return the share of datagrams lost on a way, cuts aside."""
+        """Return the loss rate of a path, ignoring cuts."""
         arriving = 1.0 - min(1.0, self._loss_to[target.index] / 1_000_000)
         leaving = 1.0 - min(1.0, self._loss_from[source.index] / 1_000_000)
         return 1.0 - (1.0 - self._loss) * arriving * leaving
 
     def datagram_delays(self, source: Node, target: Node) -> tuple[float, ...]:
-        """Draw when a datagram arrives: not at all, once, or twice; seconds from now."""
+        """Sample a datagram's delays in seconds: none if it is lost, and two if it is duplicated."""
         rng, draw = self._rng, self.latency.draw
         if self._calm:
             return (draw(rng),)
@@ -198,7 +198,7 @@ class Network:
         return (delay_s,)
 
     def stream_delay_s(self, source: Node, target: Node) -> float | None:
-        """Draw how long bytes of a stream take, retransmissions included; None if they never arrive."""
+        """Sample the delay of stream data, including retransmissions. Return None if it never arrives."""
         if self.is_cut(source, target):
             self.counts["cut"] += 1
             return None

@@ -1,4 +1,4 @@
-"""A simulated process: its engine, its disk, its clock, and what befalls it as a whole."""
+"""A simulated process: its engine, disk, clock and run state."""
 
 from collections import deque
 from collections.abc import Callable, MutableMapping
@@ -16,15 +16,17 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Revocation
 
 BACKLOG_MAX = 2_048
-"""Arrivals kept for a process that does not read: a socket buffer of 212,992 bytes holds about as many small
-datagrams; what comes beyond is dropped, as the kernel does."""
+"""The backlog limit of a process that is not reading.
+
+A socket buffer of 212,992 bytes holds about this many small datagrams, and the kernel drops the rest.
+"""
 
 Arrival = tuple[Callable[[Any], None], Any]
 
 
 @dataclass(slots=True)
 class Disk:
-    """What a node finds again after a restart."""
+    """The state that survives a restart."""
 
     reserve: int = 0
     contacts: MutableMapping[MemberId, Contact] = field(default_factory=dict)
@@ -34,7 +36,7 @@ class Disk:
     facts: dict[bytes, bytes] = field(default_factory=dict)
     """Published facts by key: the node publishes them again at each start."""
     keyring: Keyring | None = None
-    """The cluster's keys, where messages are sealed; None until a process has run with this disk."""
+    """The cluster's keys in encrypted runs; None until a process has run with this disk."""
     cursors: dict[tuple[MemberId, int], Cursor] = field(default_factory=dict)
     """How far the node has read each sender's run of user events."""
     created_at: float = 0.0
@@ -47,7 +49,7 @@ class Disk:
         return self.joined_at is not None and fired_at >= self.joined_at
 
     def copy(self) -> "Disk":
-        """Return what a copied data directory holds."""
+        """Return a copy of the data directory."""
         keyring = None if self.keyring is None else self.keyring.copy()
         return replace(
             self,
@@ -62,14 +64,14 @@ class Disk:
 
 @dataclass(slots=True)
 class Clock:
-    """What one machine's clocks make of virtual time: now = offset_s + rate * virtual."""
+    """Maps virtual time to one machine's clocks: now = offset_s + rate * virtual."""
 
     rate: float = 1.0
     """1.0001 gains 8.6 s a day."""
     offset_s: float = 0.0
-    """Of the monotonic clock: how long the machine had run. Jumps go forwards only."""
+    """The monotonic clock's offset, which is the machine's initial uptime. It only jumps forward."""
     wall_offset_s: float = 0.0
-    """Of the wall clock, which may jump either way."""
+    """The wall clock's offset, which may jump either way."""
 
     def local(self, virtual: float) -> float:
         """Return the machine's monotonic time."""
@@ -80,14 +82,14 @@ class Clock:
         return (local - self.offset_s) / self.rate
 
     def drift(self, virtual: float, rate: float) -> None:
-        """Run at another rate from now on; time does not jump."""
+        """Change the clock's rate without making it jump."""
         self.offset_s = self.local(virtual) - virtual * rate
         self.rate = rate
 
 
 @dataclass(slots=True, eq=False)
 class Node:
-    """One simulated process and its disk; a restart keeps the node and makes another engine."""
+    """One simulated process and its disk; a restart keeps the node and creates a new engine."""
 
     index: int
     id: MemberId
@@ -95,7 +97,7 @@ class Node:
     address: Address
     settings: Settings
     key: bytes
-    """The secret that signs; in the world of objects a hash, sealed it is an Ed25519 seed."""
+    """The signing key: a hash with the object transport, or an Ed25519 seed with the sealed one."""
     profile: Profile
     engine: Engine
     disk: Disk
@@ -104,30 +106,30 @@ class Node:
     is_host_down: bool = False
     """Whether the whole machine crashed, so that no kernel closes or refuses connections."""
     life: int = 0
-    """Grows with each crash: what was meant for an earlier process finds another number."""
+    """Incremented on each crash, so that events meant for an earlier process can be discarded."""
     paused_until: float = 0.0
     """The whole process is stopped until then: timers and sockets."""
     blocked_until: float = 0.0
-    """Messages are held up until then, both ways, while timers run (the anomaly of the Lifeguard paper)."""
+    """Messages are blocked until then, both ways, while timers run (the anomaly of the Lifeguard paper)."""
     backlog: deque[Arrival] = field(default_factory=deque)
-    """What waits in the sockets of a paused process, or before a blocked one's message handler."""
+    """Input that is queued while the process is paused or blocked."""
     held: deque[Arrival] = field(default_factory=deque)
-    """What a blocked process wants to send."""
+    """Output that is queued while the process is blocked."""
     armed_at: float | None = None
-    """Virtual time for which the next timer is planned."""
+    """Virtual time for which the next timer is scheduled."""
     changes: list[Change] = field(default_factory=list)
     joins: list[JoinEnded] = field(default_factory=list)
     refusals: list[Expelled | SteppedDown] = field(default_factory=list)
     """Its expulsions, and the seats that it lost to others."""
     leave_ended: bool = False
     cloned: bool = False
-    """Whether this process must end, for another one has its identity."""
+    """Whether this process must exit because another one has its identity."""
     twins_found: int = 0
     sent: int = 0
     """Datagrams."""
     streams_dialled: int = 0
     dropped: int = 0
-    """Arrivals for which the backlog had no room."""
+    """Arrivals dropped because the backlog was full."""
 
     def now(self, virtual: float) -> float:
         """Return the process's monotonic time."""
@@ -147,11 +149,11 @@ class Node:
         )
 
     def is_stalled(self, now: float) -> bool:
-        """Return whether nothing that arrives is handled now."""
+        """Return whether the process is currently unable to handle input."""
         return now < self.paused_until or now < self.blocked_until
 
     def enqueue(self, queue: deque[Arrival], arrival: Arrival) -> None:
-        """Add something to the backlog or to what is held back, if there is room."""
+        """Append to the input or output queue, unless it is full."""
         if len(queue) < BACKLOG_MAX:
             queue.append(arrival)
         else:

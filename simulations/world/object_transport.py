@@ -1,4 +1,4 @@
-"""Datagrams between engines, as objects: what arrives is what was sent, once its signatures are found good."""
+"""Passes datagrams between engines as objects, after checking their signatures."""
 
 from shoal.protocol.swim.context import Sign
 from shoal.protocol.swim.effects import KeyChangeReceived, Send
@@ -18,7 +18,7 @@ Parcel = tuple[Node, MemberId, Packet, Record | None]
 
 
 class ObjectTransport:
-    """The fast way: no bytes are made. Receivers drop what a false signature is under, and mute who sent it."""
+    """The fast transport, which skips encoding. Receivers drop forged statements and mute their sender."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -35,7 +35,7 @@ class ObjectTransport:
     # --- members --------------------------------------------------------------------------------
 
     def make_identity(self, index: int, created_ms: int) -> tuple[MemberId, bytes, bytes]:
-        """Return an id that commits to a key made of the member's number."""
+        """Return an ID that commits to a key derived from the member's number."""
         key = make_key(index)
         return MemberId(compose_ulid(created_ms, make_key(index + 1_000_000)[:10])), key, key
 
@@ -44,18 +44,18 @@ class ObjectTransport:
         return hash_signer(key)
 
     def room(self, index: int) -> None:
-        """Return nothing: the engine's own estimate holds."""
+        """Return None, so that the engine uses its own estimate."""
         del index
 
     def credit(self, index: int) -> None:
-        """As objects messages have no bytes that could be counted."""
+        """Return None, because objects have no size in bytes."""
         del index
 
     def start_process(self, node: Node, start_incarnation: int) -> None:
-        """Store nothing: there is no session."""
+        """Do nothing, because there is no session state."""
 
     def raise_start(self, node: Node, incarnation: int) -> None:
-        """As objects datagrams are not counted."""
+        """Do nothing, because there is no datagram counter."""
 
     def end_process(self, node: Node) -> None:
         """Reset a process's streams."""
@@ -64,7 +64,7 @@ class ObjectTransport:
     # --- datagrams ------------------------------------------------------------------------------
 
     def send(self, node: Node, effect: Send) -> None:
-        """Send to the node that has that id at that address; for any other it would not open."""
+        """Send to the node with that ID at that address. No other node could decrypt a real datagram."""
         world, id = self._world, node.id
         target = world.by_id.get(effect.to)
         if target is None or not target.running or target.address is not effect.address:
@@ -78,7 +78,7 @@ class ObjectTransport:
         else:
             is_stranger = held.record.start != node.engine.local.profile.start
         introduction: Record | None = None
-        if effect.introduce or is_stranger:  # to a stranger the gate introduces us by itself
+        if effect.introduce or is_stranger:  # the gate automatically adds an introduction for unknown peers
             introduction = node.engine.local.record
         network, schedule = world.network, self._schedule
         packet = add_message(effect.packet) if is_later(node.profile) else effect.packet
@@ -90,7 +90,7 @@ class ObjectTransport:
             schedule.plan(schedule.now + delay_s, self._arrive, parcel)
 
     def inject(self, node: Node, target: Node, packet: Packet, introduction: Record | None = None) -> None:
-        """Send what no engine made."""
+        """Send a packet that bypasses the engine."""
         node.sent += 1
         for delay_s in self._world.network.datagram_delays(node, target):
             parcel = (target, node.id, packet, introduction)
@@ -111,7 +111,7 @@ class ObjectTransport:
         if world.muted and world.is_muted(target, sender):
             return
         revocations = target.engine.membership.revocations
-        if len(revocations) and revocations.is_revoked(sender):  # the gate's own first look
+        if len(revocations) and revocations.is_revoked(sender):  # the gate's first check
             return
         if world.messaging.fired and self._has_forged_segment(target, packet):
             world.mute(target, sender)
@@ -144,12 +144,12 @@ class ObjectTransport:
     # --- keys -----------------------------------------------------------------------------------
 
     def keyring(self, node: Node) -> Keyring | None:
-        """Return a node's cluster keys; as objects nothing is sealed."""
+        """Return None, because this transport does not encrypt."""
         del node
         return None
 
     def record_revocation(self, node: Node, revocation: Revocation) -> None:
-        """Ignore it: as objects nothing is sealed."""
+        """Do nothing, because this transport does not encrypt."""
 
     def merge_key_change(self, node: Node, effect: KeyChangeReceived) -> None:
-        """Ignore it: as objects nothing is sealed."""
+        """Do nothing, because this transport does not encrypt."""

@@ -1,4 +1,4 @@
-"""What a node's shell does with effects that are neither sent nor dialled: it writes to the disk, or publishes."""
+"""Handles the effects that do not use the network: disk writes and published changes."""
 
 from typing import assert_never
 
@@ -45,7 +45,7 @@ from shoal.simulations.world.node import Disk, Node
 
 
 def record_effect(node: Node, effect: Effect) -> None:
-    """Store what a shell would write to disk or publish.
+    """Store what a real node would write to disk or publish.
 
     Raises:
         TypeError: the effect is for a transport or a program.
@@ -74,7 +74,7 @@ def record_effect(node: Node, effect: Effect) -> None:
         case Expelled() | SteppedDown():
             node.refusals.append(effect)
         case FactMerged() | FactDropped() | OthersDropped() | Synced() | Traced() | DatagramsBlocked() | Refuted():
-            pass  # the list shows the first four; the next are for logs; here addresses change by a fault alone
+            pass  # the member list reflects the first four, the next are only logged, and only faults change addresses
         case (
             Send()
             | Dial()

@@ -1,4 +1,4 @@
-"""The newest revocation about each id that any node of a world ever took: what nobody in the world can know."""
+"""Ground truth: the newest revocation of each ID that any node has merged. Nodes cannot see it."""
 
 from shoal.protocol.swim.members.revocations import revocation_rank
 from shoal.protocol.ulid import MemberId
@@ -21,10 +21,10 @@ class RevocationTruth:
             self._newest[revocation.subject] = revocation
 
     def get(self, id: MemberId) -> Revocation | None:
-        """Find the newest revocation about an id."""
+        """Return the newest revocation of an ID."""
         return self._newest.get(id)
 
     def is_revoked(self, id: MemberId) -> bool:
-        """Return whether the newest revocation of an id stands."""
+        """Return whether an ID is revoked and has not been reinstated."""
         held = self._newest.get(id)
         return held is not None and held.revoked

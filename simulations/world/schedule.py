@@ -1,4 +1,4 @@
-"""Virtual time: what happens next, in an order that only the seed decides."""
+"""The event queue and virtual clock. The order of events depends only on the seed."""
 
 from collections.abc import Callable
 from heapq import heappop, heappush
@@ -8,7 +8,7 @@ Handler = Callable[[Any], None]
 
 
 class Schedule:
-    """A heap of (time, serial, handler, argument). Times are virtual seconds from 0; ties in the order planned."""
+    """A heap of (time, serial, handler, argument). Times are virtual seconds from 0; ties run in insertion order."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -20,7 +20,7 @@ class Schedule:
         return len(self._heap)
 
     def plan(self, at: float, handler: Handler, argument: object = None) -> None:
-        """Call a handler at a time, or now if that is past."""
+        """Schedule a handler for the given time, or for now if that time has passed."""
         self._serial += 1
         heappush(self._heap, (at if at > self.now else self.now, self._serial, handler, argument))
 
@@ -33,7 +33,7 @@ class Schedule:
         self.plan(self.now + delay_s, _call, action)
 
     def run(self, duration_s: float) -> None:
-        """Run all events of the next seconds."""
+        """Advance virtual time, running all events that are due."""
         end = self.now + duration_s
         heap, pop, count = self._heap, heappop, 0
         try:

@@ -1,4 +1,4 @@
-"""One end of a sealed stream: whose it is, how far it has come, and what arrived and was not read yet."""
+"""One end of a sealed stream: its owner, its state and its unread input."""
 
 from collections import deque
 from dataclasses import dataclass, field
@@ -12,7 +12,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.simulations.world.node import Node
 
 END = b""
-"""What a socket returns behind the last byte."""
+"""What a socket returns at the end of the stream."""
 RESET = None
 """The other process is gone."""
 
@@ -23,32 +23,32 @@ class StreamEnd:
 
     node: Node
     number: int
-    """The node's own for this stream."""
+    """The node's local number for this stream."""
     began_at: float
     dialled: bool
     purpose: Purpose | None = None
-    """What it was dialled for."""
+    """Why the stream was dialed."""
     wanted: MemberId | None = None
-    """Who must answer."""
+    """The expected peer."""
     far: Optional["StreamEnd"] = None
     """The other end; None until it is connected."""
     machine: Initiator | Responder | None = None
     """None until the process knows that it is connected."""
     inbox: deque[bytes | None] = field(default_factory=deque)
     arrives_at: float = 0.0
-    """When the last of what is on its way arrives: bytes keep their order."""
+    """The arrival time of the last data in flight, which keeps delivery in order."""
     due: float = 0.0
-    """How long it waits for what must come next."""
+    """The timeout for the next expected data."""
     received: int = 0
     """Bytes since the handshake."""
     verdict: Refusal | None = None
     is_judged: bool = False
-    """The engine was asked to judge the peer, and has not answered."""
+    """Whether the engine's decision on the peer is pending."""
     is_open: bool = False
     finishing: bool = False
     """The engine closed it."""
     is_cut_off: bool = False
-    """Something on its way here was lost for good; nothing that was sent later can arrive before it."""
+    """Whether inbound data was permanently lost, which blocks everything sent after it."""
 
     @property
     def is_watch(self) -> bool:
@@ -58,5 +58,5 @@ class StreamEnd:
 
     @property
     def channel(self) -> Channel | None:
-        """What seals its messages, once both sides have accepted."""
+        """The encrypted channel, available once both sides have accepted."""
         return self.machine.channel if self.machine is not None else None

@@ -1,4 +1,4 @@
-"""What stands between one process's engine and the bytes: its keys, its gate, and what it has verified."""
+"""The security layer of one process: its keys, its gate and its cache of verified signatures."""
 
 from functools import lru_cache
 
@@ -11,12 +11,12 @@ from shoal.protocol.ulid import MemberId
 from shoal.simulations.world.node import Node
 
 CHECKED_MAX = 16_384
-"""Signatures that are not checked again when another node receives them: each costs 47 us."""
+"""The size of the signature cache that nodes share. Each verification costs 47 us."""
 _is_signed = lru_cache(CHECKED_MAX)(is_signed)
 
 
 class Guard:
-    """Made for each life of a process, as node/startup.py does; only identity and keyring outlive it."""
+    """Created at each process start, as in node/startup.py. Only the identity and keyring outlive it."""
 
     __slots__ = ("_engine", "cipher", "identity", "keyring", "keys", "verifier")
 
@@ -28,7 +28,7 @@ class Guard:
         start_incarnation: int,
         entropy: Entropy,
     ) -> None:
-        """Guard the engine that a node has now."""
+        """Wrap the node's current engine."""
         self._engine = node.engine
         self.identity, self.keyring = identity, keyring
         lookup_key = node.engine.public_key
@@ -41,16 +41,16 @@ class Guard:
         )
 
     def lift_answer_limit(self, peer: MemberId) -> None:
-        """Seal as much to a peer that has only introduced itself as to any other.
+        """Remove the limit on bytes sent to a peer that has only introduced itself.
 
-        To hold back there is the sender's part, and an attacker's code is changed.
+        The sender enforces this limit, so an attacker can ignore it.
         """
         pair = self.cipher._sessions.get(peer)
         if pair is not None:
             pair.introduction_size = 0
 
     def credit(self, peer: MemberId) -> int:
-        """Return how many bytes of payload may answer a peer whose address is not proven."""
+        """Return how many payload bytes may be sent in response to a peer whose address is unverified."""
         return self.cipher.answer_max(peer, len(self._engine.local.record.raw))
 
     def room(self, peer: MemberId, introduce: bool) -> int:

@@ -1,4 +1,4 @@
-"""The cluster's keys in a world of sealed bytes: what an operator does to them, and how a change spreads."""
+"""Cluster keys in encrypted runs: operator actions, and the propagation of changes."""
 
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class RunningRotation(NamedTuple):
-    """One that runs at a node, for as long as its process does."""
+    """A key rotation in progress, which ends if its process exits."""
 
     node: Node
     life: int
@@ -29,7 +29,7 @@ class RunningRotation(NamedTuple):
 
 
 class SealedKeys:
-    """Does at a node what node/cluster/keyring.py does, stamped with that node's wall clock."""
+    """Mirrors node/cluster/keyring.py, timestamping changes with each node's wall clock."""
 
     def __init__(self, world: "World", guard_of: Callable[[Node], Guard], entropy: Entropy) -> None:
         self._world = world
@@ -37,35 +37,35 @@ class SealedKeys:
         self._entropy = entropy
         self._key_file = Keyring.generate(EPOCH_MS, entropy)
         self._asking: dict[tuple[int, int], int] = {}
-        """Rounds of asking done, by node and life: one that added a key wants it shown by all."""
+        """Completed rounds of confirmation requests, by node and life. A node that adds a key asks every member."""
         self.cluster_id = self._key_file.cluster_id
         self.counts: Counter[str] = Counter()
-        """What became of changes that members sent: `merged` or `no news`."""
+        """Outcomes of received key changes: `merged` or `no news`."""
         self.rotations: list[RotationDone | InvalidRequest] = []
         """Results of rotations that ended."""
 
     def copy_key_file(self) -> Keyring:
-        """Return what an operator hands a machine without a data directory: all its rotations are in it."""
+        """Return the key file that an operator would give to a fresh machine, including all rotations."""
         return self._key_file.copy()
 
-    # --- what an operator does ------------------------------------------------------------------
+    # --- operator actions -----------------------------------------------------------------------
 
     def add(self, node: Node, key: bytes | None = None) -> bytes:
-        """Add a cluster key, a drawn one if none is given, and send it to all; return its id.
+        """Add a cluster key, a random one if none is given, and send it to all members. Return its ID.
 
         Raises:
-            InvalidRequest: as ClusterKeys.add, or the process does not run.
+            InvalidRequest: as ClusterKeys.add, or the process is not running.
         """
         change = self._sign(node, KeyStep.ADD, self._entropy(CLUSTER_KEY_SIZE) if key is None else key)
         self._put(node, change)
         return change.key_id
 
     def use(self, node: Node, key_id: bytes, *, force: bool = False) -> None:
-        """Put a key in use everywhere.
+        """Activate a key across the cluster.
 
         Raises:
-            InvalidRequest: not held; without `force`, not shown yet by every live member, who are asked; or the process
-                does not run.
+            InvalidRequest: the key is unknown, the process is not running, or (without `force`) some live members
+                have not confirmed the key. Those members are then asked to.
         """
         change = self._sign(node, KeyStep.USE, key_id)
         missing = self.not_shown_by(node, key_id)
@@ -81,7 +81,7 @@ class SealedKeys:
         """Remove a key from the whole cluster.
 
         Raises:
-            InvalidRequest: not held, the one in use, or the process does not run.
+            InvalidRequest: the key is unknown or active, or the process is not running.
         """
         self._put(node, self._sign(node, KeyStep.RETIRE, key_id))
 
@@ -113,7 +113,7 @@ class SealedKeys:
             self._world.schedule.plan(max(self._world.now + step, node.paused_until), self._go_on, rotation)
 
     def _carry_out(self, node: Node, step: KeyChange | tuple[MemberId, ...]) -> InvalidRequest | None:
-        """Carry out a step of a rotation; return with what a change was refused."""
+        """Perform one step of a rotation, and return the error if a change was rejected."""
         if not isinstance(step, KeyChange):
             self._ask(node, step)
             return None
@@ -123,14 +123,14 @@ class SealedKeys:
             return error
         return None
 
-    # --- what is known of it --------------------------------------------------------------------
+    # --- inspection -----------------------------------------------------------------------------
 
     def not_shown_by(self, node: Node, key_id: bytes) -> list[MemberId]:
-        """Return the live members that have not shown this node a key."""
+        """Return the live members that have not confirmed a key to this node."""
         return node.engine.keys.lacking(key_id)
 
     def holders(self) -> dict[bytes, tuple[int, ...]]:
-        """Return for each key id which running nodes hold it, by index; a node of another cluster too."""
+        """Map each key ID to the indexes of the running nodes that have it, including nodes of other clusters."""
         found: dict[bytes, tuple[int, ...]] = {}
         for node in self._world.nodes:
             if node.running:
@@ -138,7 +138,7 @@ class SealedKeys:
                     found[key_id] = (*found.get(key_id, ()), node.index)
         return found
 
-    # --- how it spreads -------------------------------------------------------------------------
+    # --- propagation ----------------------------------------------------------------------------
 
     def merge(self, node: Node, effect: KeyChangeReceived) -> None:
         """Merge a change that a member sent, as node/transport/driver.py does, and pass on what was new."""
@@ -167,7 +167,7 @@ class SealedKeys:
             self._send(node)
 
     def _send(self, node: Node) -> None:
-        """Send the newest key to the members, round by round, until all have shown it."""
+        """Send the newest key to the members, round by round, until all have confirmed it."""
         life = (node.index, node.life)
         is_asking = life in self._asking
         self._asking[life] = 0

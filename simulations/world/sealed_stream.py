@@ -1,8 +1,8 @@
-"""Streams of bytes: connecting, the real handshake, sealed frames in order, and the ways it ends.
+"""Encrypted byte streams: connection setup, the real handshake, ordered frames and teardown.
 
-What node/transport/connection.py and node/transport/tcp.py do over TCP, without their tasks: what arrives waits in the
-inbox of an end until its process reads it, and one alarm for each end stands for all its timeouts. Left out are
-a peer that does not read (nothing waits to be sent) and the second that a refusal waits for its reader.
+This mirrors node/transport/connection.py and node/transport/tcp.py without their tasks. Incoming data waits in an inbox
+until the process reads it, and one alarm per end implements all timeouts. Send backpressure is not modeled, nor is the
+one-second linger after a rejection.
 
 An open watch connection has no slot, no timeout and no frames. Only its dialing side sends keepalives.
 """
@@ -50,7 +50,7 @@ class SealedStreams:
         self.handshakes: Counter[str] = Counter()
         """How streams ended, at each end: `ok`, a refusal's value, `failed`, `displaced`, `unreachable`."""
         self.tap: Callable[[Node, Node, bytes], None] | None = None
-        """Gets sender, receiver and bytes of all that is sent; an end, or a reset, as no bytes."""
+        """Called with the sender, receiver and bytes of every write. A close or reset has no bytes."""
 
     def count(self, node: Node) -> int:
         """Return how many streams a node has that its engine has not closed, not counting watch connections."""
@@ -93,7 +93,7 @@ class SealedStreams:
         world, ends = self._world, self._ends_of(node)
         node.streams_dialled += 1
         end = StreamEnd(node, effect.stream, world.now, dialled=True, purpose=effect.purpose, wanted=effect.to)
-        is_attacker = type(node.engine) is not Engine  # whose changed code counts nothing
+        is_attacker = type(node.engine) is not Engine  # attackers ignore the stream limit
         count = sum(other.dialled and other.purpose is effect.purpose for other in ends.values())
         is_too_many = not is_attacker and count >= DIALED_MAX[effect.purpose]
         ends[effect.stream] = end
@@ -104,7 +104,7 @@ class SealedStreams:
             self._call_later(0.0, end, lambda it: self._fail(it, "this node dials as many streams as it may already"))
         elif host is None:
             self._call_later(REFUSED_S, end, self._refuse_connection)
-        elif not (world.network.is_cut(node, host) or world.network.is_cut(host, node)):  # else its alarm rings
+        elif not (world.network.is_cut(node, host) or world.network.is_cut(host, node)):  # otherwise it times out
             if world.node_at(effect.address) is None:
                 self._call_later(REFUSED_S, end, self._refuse_connection)
             else:
@@ -113,7 +113,7 @@ class SealedStreams:
                     world.schedule.plan(world.now + delay_s, self._connect, (end, effect))
 
     def _connect(self, arrived: tuple[StreamEnd, Dial]) -> None:
-        """Accept as a kernel does: the process may be stalled, or be gone by now."""
+        """Accept as a kernel would, even though the process may be stalled or gone by now."""
         end, effect = arrived
         world, target = self._world, self._world.node_at(effect.address)
         if not self._holds(end):
@@ -163,7 +163,7 @@ class SealedStreams:
         return places
 
     def _displace(self, node: Node, number: int | None) -> None:
-        """Close an accepted stream whose place another one gets."""
+        """Close an accepted stream to free its slot for another."""
         surplus = None if number is None else self._ends_of(node).get(number)
         if surplus is not None:
             self.handshakes["displaced"] += 1
@@ -172,7 +172,7 @@ class SealedStreams:
     # --- the pipe -------------------------------------------------------------------------------
 
     def _send(self, end: StreamEnd, data: bytes | None) -> None:
-        """Send bytes, an end or a reset, in order; what is lost loses all that follows."""
+        """Send bytes, EOF or a reset in order. After a permanent loss, nothing more arrives."""
         far = end.far
         if far is None or far.is_cut_off:
             return
@@ -193,10 +193,10 @@ class SealedStreams:
             end.inbox.append(data)
             self._call((end, self._read))
         elif data and end.far is not None and self._holds(end.far):
-            self._send(end, RESET)  # nobody is there for it
+            self._send(end, RESET)  # the receiving end is gone
 
     def _call(self, call: Call) -> None:
-        """Have a process act, once it can, if the stream is still there then."""
+        """Call a handler once the process can run, if the stream still exists."""
         end, handler = call
         if self._holds(end):
             if end.node.is_stalled(self._world.now):
@@ -208,7 +208,7 @@ class SealedStreams:
         self._world.schedule.plan(self._world.now + delay_s, self._call, (end, handler))
 
     def _read(self, end: StreamEnd) -> None:
-        """Read what has arrived, in order; while the engine judges the peer nothing is read."""
+        """Read pending input in order, unless the engine's decision on the peer is pending."""
         while end.inbox and end.machine is not None and not end.is_judged and self._holds(end):
             data = end.inbox.popleft()
             if end.is_open and end.is_watch:
@@ -269,7 +269,7 @@ class SealedStreams:
             self._world.perform(end.node, "stream", effects)
 
     def judge_peer(self, node: Node, effect: StreamVerdict) -> None:
-        """Store the engine's verdict; the stream goes on once its effects are carried out."""
+        """Store the engine's verdict; the stream continues once its effects are carried out."""
         end = self._ends_of(node).get(effect.stream)
         if end is not None and end.is_judged and not end.finishing:
             end.verdict = effect.refusal
@@ -301,7 +301,7 @@ class SealedStreams:
         if not end.is_watch:
             self._receive(end, b"")
 
-    # --- talking --------------------------------------------------------------------------------
+    # --- messages -------------------------------------------------------------------------------
 
     def send(self, node: Node, effect: StreamSend) -> None:
         """Seal a message and send it."""
@@ -310,7 +310,7 @@ class SealedStreams:
             self._send(end, end.channel.seal(encode_stream_message(effect.message)))
 
     def _receive(self, end: StreamEnd, data: bytes) -> None:
-        """Handle bytes behind the handshake; the first time none, for some may have come with it."""
+        """Handle data after the handshake. The first call passes none, to drain what arrived with the handshake."""
         channel = end.channel
         if channel is None:
             return
@@ -355,7 +355,7 @@ class SealedStreams:
     # --- ending ---------------------------------------------------------------------------------
 
     def close(self, node: Node, effect: StreamClose) -> None:
-        """Close a stream behind the messages sent before; drop one that is not open yet."""
+        """Close a stream after its pending messages, or drop it if it is not open yet."""
         end = self._ends_of(node).get(effect.stream)
         if end is None or end.finishing:
             return
@@ -394,12 +394,12 @@ class SealedStreams:
             self._forget(end)
 
     def _fail(self, end: StreamEnd, reason: str) -> None:
-        """Return the engine that it could not be connected."""
+        """Tell the engine that the connection failed."""
         self.handshakes["unreachable"] += 1
         self._report(end, reason, None, own_echo=False)
 
     def _fail_refused(self, end: StreamEnd) -> None:
-        """Return the engine that nobody listens there."""
+        """Tell the engine that the connection was refused."""
         self.handshakes["unreachable"] += 1
         node = end.node
         self._forget(end)
@@ -424,11 +424,11 @@ class SealedStreams:
     # --- time -----------------------------------------------------------------------------------
 
     def _set_deadline(self, end: StreamEnd, timeout_s: float) -> None:
-        """Set how long an end waits for the next bytes, within a stream's longest life."""
+        """Set the read deadline, capped by the stream's maximum lifetime."""
         end.due = min(self._world.now + timeout_s, end.began_at + STREAM_LONGEST_S)
 
     def _handle_deadline(self, end: StreamEnd) -> None:
-        """End what waited too long; timers of a process whose messages are blocked run on."""
+        """Close an end that timed out. Timers keep running while a process's messages are blocked."""
         if not self._holds(end) or (end.is_open and end.is_watch):
             return
         now, paused_until = self._world.now, end.node.paused_until

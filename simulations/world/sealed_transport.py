@@ -1,6 +1,6 @@
-"""The exact way: every message goes through codec, sealing and opening, as in node/transport/driver.py.
+"""The faithful transport, which encodes, encrypts and decrypts every message as node/transport/driver.py does.
 
-All bytes that a node would draw from its operating system come from one generator, which the world's seed decides.
+A generator seeded by the world replaces the operating system's randomness.
 """
 
 from collections import Counter
@@ -34,16 +34,16 @@ if TYPE_CHECKING:
     from shoal.simulations.world.world import World
 
 Tap = Callable[[Node, Node, bytes], None]
-"""Gets sender, receiver and bytes of a datagram."""
+"""Called with a datagram's sender, receiver and bytes."""
 NOT_SENT = "not_sent"
-"""Beside the reasons for which an opened datagram is dropped: what its sender could not seal."""
+"""An additional drop reason, for datagrams that the sender could not seal."""
 
 
 class SealedTransport:
-    """Carries bytes. Only the address decides which process gets them; it may be unable to open them."""
+    """Delivers bytes by address alone, so the receiver may be unable to decrypt them."""
 
     def __init__(self, world: "World") -> None:
-        """Draw the cluster's keys, and what all later nonces and ephemeral keys come from."""
+        """Generate the cluster keys, and seed the source of all nonces and ephemeral keys."""
         self._world = world
         self._guards: dict[int, Guard] = {}
         self._identities: dict[bytes, Identity] = {}
@@ -51,7 +51,7 @@ class SealedTransport:
         self.drops: Counter[str] = Counter()
         """Dropped datagrams, by reason."""
         self.tap: Tap | None = None
-        """Called for each datagram to an address where a process listens, before the network loses it."""
+        """Called for each datagram to an address where a process listens, before any packet loss."""
         self.keys = SealedKeys(world, self.guard_of, entropy)
         self.streams = SealedStreams(world, self.guard_of, entropy)
         self.dial, self.judge_peer = self.streams.dial, self.streams.judge_peer
@@ -62,13 +62,13 @@ class SealedTransport:
         self.key_holders = self.keys.holders
 
     def guard_of(self, node: Node) -> Guard:
-        """Return what guards a process that runs, or guarded it last."""
+        """Return a node's current or most recent guard."""
         return self._guards[node.index]
 
     # --- members --------------------------------------------------------------------------------
 
     def make_identity(self, index: int, created_ms: int) -> tuple[MemberId, bytes, bytes]:
-        """Make the identity that a member's number stands for; its secret is the Ed25519 seed."""
+        """Derive an identity from a member's number. Its secret is the Ed25519 seed."""
         identity = Identity.generate(created_ms, lambda size: make_key(index)[:size])
         self._identities[identity.seed] = identity
         return identity.id, identity.public_key, identity.seed
@@ -78,7 +78,7 @@ class SealedTransport:
         return StatementSigner(self._identities[key], self.keys.cluster_id).sign
 
     def room(self, index: int) -> Room:
-        """Ask a node's cipher, once it has one: engines are made first."""
+        """Query the node's cipher lazily, because the engine is created first."""
 
         def room(peer: MemberId, introduce: bool) -> int:
             return self._guards[index].room(peer, introduce)
@@ -86,7 +86,7 @@ class SealedTransport:
         return room
 
     def credit(self, index: int) -> Credit:
-        """Ask a node's cipher, once it has one."""
+        """Query the node's cipher lazily."""
 
         def credit(peer: MemberId) -> int:
             return self._guards[index].credit(peer)
@@ -94,7 +94,7 @@ class SealedTransport:
         return credit
 
     def start_process(self, node: Node, start_incarnation: int) -> None:
-        """Guard a process that starts, with the keys on its disk; an empty disk gets the operator's key file."""
+        """Create a guard from the keys on the node's disk. An empty disk gets the operator's key file."""
         stored = node.disk.keyring
         keyring = node.disk.keyring = self.keys.copy_key_file() if stored is None else stored.copy()
         identity = self._identities[node.key]
@@ -114,11 +114,11 @@ class SealedTransport:
         self.keys.merge(node, effect)
 
     def record_revocation(self, node: Node, revocation: Revocation) -> None:
-        """Drop the cluster keys that one brought who was revoked."""
+        """Drop the cluster keys that a revoked member added."""
         if revocation.revoked:
             self._guards[node.index].keys.drop_keys_of(node.now(self._world.now), revocation.subject)
 
-    # --- leaving --------------------------------------------------------------------------------
+    # --- sending --------------------------------------------------------------------------------
 
     def send(self, node: Node, effect: Send) -> None:
         """Seal a packet for its receiver, and send it to the address where that member should be."""
@@ -141,7 +141,7 @@ class SealedTransport:
         self._carry(node, effect.address, datagram)
 
     def inject(self, node: Node, target: Node, packet: Packet, introduction: Record | None = None) -> None:
-        """Send what no engine made, sealed by its sender; statements in it go as they are, forged or not.
+        """Seal and send a packet that bypasses the engine. Its statements are sent unchanged, even if forged.
 
         Raises:
             InvalidRequest: it is too long for one datagram.
@@ -157,7 +157,7 @@ class SealedTransport:
         )
 
     def inject_bytes(self, source: Node, target: Node, datagram: bytes) -> None:
-        """Send any bytes from one machine to another's address: recorded ones, or noise."""
+        """Send arbitrary bytes, such as a recording or noise, from one machine to another."""
         source.sent += 1
         self._carry(source, target.address, datagram)
 
@@ -171,7 +171,7 @@ class SealedTransport:
         for delay_s in world.network.datagram_delays(source, target):
             world.schedule.plan(world.schedule.now + delay_s, self._arrive, (address, datagram))
 
-    # --- arriving -------------------------------------------------------------------------------
+    # --- receiving ------------------------------------------------------------------------------
 
     def _arrive(self, parcel: tuple[Address, bytes]) -> None:
         world = self._world

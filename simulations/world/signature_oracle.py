@@ -1,4 +1,4 @@
-"""Who signed what, in a world whose signatures are hashes: nobody in it can write another's."""
+"""Verifies simulated signatures, which are keyed hashes that no other node can forge."""
 
 from collections.abc import Callable
 from hashlib import blake2b
@@ -10,7 +10,7 @@ from shoal.simulations.world.node import Node
 
 
 class SignatureOracle:
-    """Every member's key. A statement is genuine if its author's key makes its first 64 bytes."""
+    """Knows every member's key. A statement is genuine if its first 64 bytes match its author's keyed hash."""
 
     def __init__(self) -> None:
         self._keys: dict[MemberId, bytes] = {}
@@ -21,11 +21,11 @@ class SignatureOracle:
         self._keys[id] = key
 
     def accept(self, statement: Statement) -> None:
-        """Accept a statement as genuine whose author is no node of this world."""
+        """Mark a statement as genuine although its author is not a node in this world."""
         self._genuine.add(statement.raw)
 
     def is_genuine(self, statement: Statement) -> bool:
-        """Return whether the author signed these bytes; those found good are recognised."""
+        """Return whether the author signed these bytes. Successful checks are cached."""
         return statement.raw in self._genuine or self.is_signed_by(statement_author(statement), statement.raw)
 
     def is_signed_by(self, author: MemberId, raw: bytes) -> bool:
@@ -49,12 +49,12 @@ def hash_signer(key: bytes) -> Callable[[bytes], bytes]:
 
 
 def make_key(number: int) -> bytes:
-    """Return the 32 bytes that are a member's key where messages are objects."""
+    """Return a member's 32-byte key for the object transport."""
     return blake2b(f"{number}".encode(), digest_size=32).digest()
 
 
 def readable(node: Node, claims: tuple[Claim, ...]) -> tuple[Claim, ...]:
-    """Remove claims that a node could not verify: it neither holds their author's key nor gets it with them."""
+    """Remove claims that a node could not verify, because their author's key is neither stored nor included."""
     key_of = node.engine.public_key
     shown = {claim.statement.id for claim in claims if isinstance(claim.statement, Record)}
     return tuple(

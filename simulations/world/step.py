@@ -24,10 +24,10 @@ class Step:
 
 
 class Watcher(Protocol):
-    """Sees a run from outside; changes nothing in it."""
+    """A read-only observer of a run."""
 
     def see_step(self, step: Step) -> None:
-        """Handle one engine's input and effects, after it and before they are carried out."""
+        """Observe a step after the engine has handled the input, but before its effects are carried out."""
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
-        """Handle what is done to a node or to the network: a crash, a cut, a restart."""
+        """Observe an action on a node or the network, such as a crash, partition or restart."""

@@ -1,4 +1,4 @@
-"""Streams between engines, as objects: dialling, the handshake's time, messages in order, and the ways it ends.
+"""Streams between engines, as objects: dialing, handshake delay, ordered messages and teardown.
 
 A watch connection takes no slot and has no lifetime limit. If its close is lost, the other end stays half-open: the
 dialing side until its next keepalive, and the accepting side, which sends none, until its engine closes it.
@@ -30,7 +30,7 @@ REFUSED_S = 0.001
 
 @dataclass(slots=True, eq=False)
 class End:
-    """One end of a stream: the node, its life then, and its number for the stream."""
+    """One end of a stream: the node, its `life` at the time, and its local stream number."""
 
     node: Node
     life: int
@@ -48,7 +48,7 @@ class End:
 
 @dataclass(slots=True, eq=False)
 class SimulatedStream:
-    """One stream. The first end dialled."""
+    """One stream. The first end is the dialer."""
 
     ends: tuple[End, End]
     purpose: Purpose
@@ -176,12 +176,12 @@ class ObjectStreams:
             world.schedule.after(STREAM_LONGEST_S, lambda: self._time_out(link, "took too long"))
 
     def _answer(self, link: SimulatedStream, back_s: float) -> None:
-        """Have the dialled side introduce itself, which a stopped process does not, and judge the other."""
+        """Make the accepting side identify itself and check the dialer. A paused process does neither."""
         self._world.deliver(link.ends[0].node, back_s, lambda _: self._propose(link, 0))
         self._propose(link, 1)
 
     def _propose(self, link: SimulatedStream, place: int) -> None:
-        """Have one side judge the other, once it knows its id."""
+        """Ask one side to accept or reject the other, once it knows its ID."""
         end, far = link.ends[place], link.ends[1 - place]
         if not self._holds(end, link):
             return
@@ -240,7 +240,7 @@ class ObjectStreams:
 
         world.deliver(end.node, delay_s, handle)
 
-    # --- talking --------------------------------------------------------------------------------
+    # --- messages -------------------------------------------------------------------------------
 
     def send(self, node: Node, effect: StreamSend) -> None:
         """Send a message; it arrives after all that were sent before it."""
@@ -257,7 +257,7 @@ class ObjectStreams:
         world.deliver(far.node, far.arrives_at - world.now, lambda _: self._handle_message(far, node, effect.message))
 
     def _handle_message(self, end: End, sender: Node, message: StreamMessage) -> None:
-        """Hand a message over, if what it brings is genuine and in turn."""
+        """Deliver a message if it is authentic and in sequence."""
         world, node = self._world, end.node
         claims = claims_of(message)
         if isinstance(message, SyncClaims) and len(readable_claims := readable(node, claims)) < len(claims):

@@ -1,7 +1,7 @@
-"""How messages get from one engine to another: the part of the world that can be exchanged.
+"""The interface of the pluggable transports that carry messages between engines.
 
-ObjectTransport passes packets and stream messages as objects and asks the signature oracle. SealedTransport puts every
-message through codec, sealing and opening, as the node does.
+ObjectTransport passes messages as objects and consults the signature oracle. SealedTransport encodes, encrypts and
+decrypts every message, as a real node does.
 """
 
 from typing import Protocol
@@ -19,36 +19,36 @@ from shoal.simulations.world.node import Node
 
 
 class Identities(Protocol):
-    """Makes members: ids, keys, signatures."""
+    """Creates member IDs, keys and signatures."""
 
     def make_identity(self, index: int, created_ms: int) -> tuple[MemberId, bytes, bytes]:
-        """Return id, public key and secret of the member with a number."""
+        """Return the ID, public key and secret for a member number."""
 
     def signer(self, key: bytes) -> Sign:
-        """Return what an engine signs with."""
+        """Return an engine's signing function."""
 
 
 class ProbeSettler(Protocol):
-    """Settles probes whose answers are known, so that no packets are made for them."""
+    """Resolves probes whose outcome is known, without creating packets."""
 
     def of(self, index: int) -> SettleProbe:
-        """Return what the engine of a node asks before it sends a ping."""
+        """Return the callback that a node's engine calls before sending a ping."""
 
 
 class Transport(Identities, Protocol):
-    """Carries datagrams and streams between nodes; faults of the network are its to apply."""
+    """Carries datagrams and streams between nodes, and applies network faults to them."""
 
     def room(self, index: int) -> Room | None:
         """Return how many bytes of payload fit a node's datagrams; None for the engine's own estimate."""
 
     def credit(self, index: int) -> Credit | None:
-        """Return how many bytes may answer an address that is not proven; None where none are counted."""
+        """Return how many bytes may be sent in response to an unverified address, or None if there is no limit."""
 
     def start_process(self, node: Node, start_incarnation: int) -> None:
-        """Begin to carry messages of a process that starts, or starts again."""
+        """Start carrying messages for a process that starts or restarts."""
 
     def raise_start(self, node: Node, incarnation: int) -> None:
-        """Count a node's datagrams anew under a larger incarnation."""
+        """Reset a node's datagram counter under a higher incarnation."""
 
     def end_process(self, node: Node) -> None:
         """Break all streams of a process that ended."""
@@ -57,13 +57,13 @@ class Transport(Identities, Protocol):
         """Send a datagram."""
 
     def inject(self, node: Node, target: Node, packet: Packet, introduction: Record | None = None) -> None:
-        """Send a datagram that no engine made: an attacker's."""
+        """Send an attacker's datagram, bypassing the engine."""
 
     def dial(self, node: Node, effect: Dial) -> None:
-        """Open a stream and shake hands."""
+        """Open a stream and perform the handshake."""
 
     def judge_peer(self, node: Node, effect: StreamVerdict) -> None:
-        """Go on with a handshake, or end it, as the engine decided."""
+        """Continue or abort a handshake, as the engine decided."""
 
     def send_on_stream(self, node: Node, effect: StreamSend) -> None:
         """Send a message on a stream."""
@@ -72,13 +72,13 @@ class Transport(Identities, Protocol):
         """Close one end of a stream."""
 
     def keyring(self, node: Node) -> Keyring | None:
-        """Return a node's cluster keys; None where nothing is sealed."""
+        """Return a node's cluster keys, or None if the transport does not encrypt."""
 
     def merge_key_change(self, node: Node, effect: KeyChangeReceived) -> None:
         """Merge a change of the cluster's keys that a member sent."""
 
     def record_revocation(self, node: Node, revocation: Revocation) -> None:
-        """Drop the cluster keys that one brought who was revoked."""
+        """Drop the cluster keys that a revoked member added."""
 
     def open_streams(self, node: Node) -> int:
         """Return how many streams a node has, not counting watch connections."""

@@ -1,7 +1,7 @@
-"""The world: nodes, their network and the clock, and what can be done to them.
+"""The world: the nodes, their network, the clock, and the operations on them.
 
-Every event is an entry of one schedule, every draw comes from one seeded generator, and nothing depends on the
-order of a set: the same seed gives the same run, to the last event.
+All events share one schedule, all randomness comes from one seeded generator, and nothing depends on set ordering. The
+same seed therefore gives exactly the same run.
 """
 
 from collections.abc import Callable, Sequence
@@ -70,12 +70,12 @@ class World:
         self.nodes: list[Node] = []
         self.watchers: list[Watcher] = []
         self.disturbed = False
-        """Whether anything was ever done to a node or the network."""
+        """Whether any fault has been applied to a node or the network."""
         self._curious = False
         self.mute_count = 0
-        """How often a receiver found a false signature."""
+        """The number of invalid signatures that receivers detected."""
         self.equivocators: set[int] = set()
-        """Nodes, by index, that sign more than one record of an incarnation: asked for membership only."""
+        """Indexes of nodes that sign several records per incarnation. This set is never iterated."""
         self.by_id: dict[MemberId, Node] = {}
         """The first node started with each identity."""
         self.revocations = RevocationTruth()
@@ -86,7 +86,7 @@ class World:
         self._vacated: dict[Address, Node] = {}
         """The last node whose process ended at each address."""
         self.muted: dict[tuple[int, MemberId], float] = {}
-        """Until when a node drops a member's messages."""
+        """When each node's muting of a member expires."""
         self.transport = transport(self)
         self._carry = self.transport.send
         plan = self.schedule
@@ -189,7 +189,7 @@ class World:
         return nodes
 
     def settled(self, size: int, clocks: Sequence[Clock] = ()) -> list[Node]:
-        """Start nodes that know each other from the first moment, from a shared view."""
+        """Start an already converged cluster from a shared view."""
         nodes = [self._make(index, clock=clocks[index] if clocks else None) for index in range(size)]
         shared_view = SharedView.of([node.engine.local.record for node in nodes], self.settings)
         for node in nodes:
@@ -197,12 +197,12 @@ class World:
             node.engine = self._engine(node.profile, node.settings, incarnation, node.key, node.index, shared_view)
             node.disk.contacts = OverlayDict(shared_view.contacts)
             node.disk.joined_at = self.now
-            self.transport.start_process(node, incarnation)  # guards the engine that it finds
+            self.transport.start_process(node, incarnation)  # wraps the node's current engine
         for node in nodes:
             self.perform(node, "start", node.engine.start(node.now(self.now)))
         return nodes
 
-    # --- what is done to nodes ------------------------------------------------------------------
+    # --- node operations ------------------------------------------------------------------------
 
     def join(self, node: Node, seed: Node) -> int:
         """Have a node join through another's address; return the stream's number."""
@@ -232,7 +232,7 @@ class World:
         return EPOCH_MS + int((self.now + node.clock.wall_offset_s) * 1000)
 
     def leave(self, node: Node) -> None:
-        """Have a node leave; its process stays."""
+        """Make a node leave while its process keeps running."""
         self.perform(node, "leave", node.engine.leave(node.now(self.now)))
 
     def crash(self, node: Node, *, host: bool = False) -> None:
@@ -249,7 +249,7 @@ class World:
             del self._at[node.address]
 
     def restart(self, node: Node, *, keep_disk: bool = True, address: Address | None = None) -> None:
-        """Start a crashed process again, with its identity; `keep_disk` keeps reserve and contacts."""
+        """Restart a crashed process with the same identity. `keep_disk` preserves its reserve and contacts."""
         if not keep_disk:
             node.disk = Disk(created_at=self.now)
         self.notify("restart", node, "with its disk" if keep_disk else "without its disk")
@@ -283,19 +283,19 @@ class World:
             self.put_fact(node, key, value)
 
     def pause(self, node: Node, duration_s: float) -> None:
-        """Stop a process as SIGSTOP does: timers pass, packets wait."""
+        """Pause a process as SIGSTOP does: timers become overdue and packets queue up."""
         self.notify("pause", node, f"for {duration_s:g} s")
         node.paused_until = max(node.paused_until, self.now + duration_s)
         self.schedule.plan(node.paused_until, self._wake, node)
 
     def block(self, node: Node, duration_s: float) -> None:
-        """Hold up all messages from and to a process, while its timers run."""
+        """Block all messages to and from a process while its timers keep running."""
         self.notify("block", node, f"for {duration_s:g} s")
         node.blocked_until = max(node.blocked_until, self.now + duration_s)
         self.schedule.plan(node.blocked_until, self._wake, node)
 
     def _wake(self, node: Node) -> None:
-        """Handle what waited, as the node does before it serves a late timer (node/transport/driver.py)."""
+        """Drain the backlog, as a real node does before firing an overdue timer (node/transport/driver.py)."""
         if not node.running or node.is_stalled(self.now):
             return
         while node.held:
@@ -313,29 +313,29 @@ class World:
             self._serve(node)
 
     def perform_request(self, node: Node, effects: list[Effect]) -> None:
-        """Carry out what an engine method, called from outside, gave back."""
+        """Carry out the effects of a direct call to an engine method."""
         self.perform(node, "request", effects)
 
     def watch(self, watcher: Watcher, *, routine: bool = False) -> None:
-        """Add a watcher; with `routine` it sees every step, else not those in which nothing happens."""
+        """Add a watcher. It sees routine steps, in which nothing changes, only if `routine` is set."""
         self.watchers.append(watcher)
         self._curious = self._curious or routine
 
     def notify(self, kind: str, node: Node | None, text: str = "") -> None:
-        """Notify watchers of what is done to a node, or to the network."""
+        """Notify watchers of an action on a node or the network."""
         self.disturbed = True
         self.digest.add_text(f"{kind} {node.index if node else -1} {text}")
         for watcher in self.watchers:
             watcher.see_event(self.now, kind, node, text)
 
-    # --- who is where ---------------------------------------------------------------------------
+    # --- lookup ---------------------------------------------------------------------------------
 
     def node_at(self, address: Address) -> Node | None:
         """Find the running process that listens at an address."""
         return self._at.get(address)
 
     def host_at(self, address: Address) -> Node | None:
-        """Find whose machine an address is, running or not."""
+        """Find the node that owns an address, whether or not it is running."""
         node = self._at.get(address) or self._vacated.get(address)
         return node if node is not None and node.address == address else None
 
@@ -352,10 +352,10 @@ class World:
         """Find the node with an identity."""
         return self.by_id.get(id)
 
-    # --- false statements -----------------------------------------------------------------------
+    # --- forgeries ------------------------------------------------------------------------------
 
     def mute(self, node: Node, sender: MemberId) -> None:
-        """Have a node drop the messages of a member that relayed what it cannot have verified."""
+        """Make a node drop the messages of a member that relayed an invalid statement."""
         self.mute_count += 1
         self.muted[node.index, sender] = self.now + MUTE_S
 
@@ -366,7 +366,7 @@ class World:
     # --- timers ---------------------------------------------------------------------------------
 
     def rearm(self, node: Node) -> None:
-        """Schedule a node's timer anew after its clock was changed."""
+        """Reschedule a node's timer after its clock has changed."""
         node.armed_at = None
         if node.running:
             self._arm(node)
@@ -393,15 +393,15 @@ class World:
         if due is None:
             return
         wanted = (due - clock.offset_s) / clock.rate
-        if wanted > virtual:  # it was moved away
+        if wanted > virtual:  # the timer was postponed
             node.armed_at = wanted
             self.schedule.plan(wanted, self._ring, (node, wanted, life))
-        else:  # a clock's rounding makes none of them early
+        else:  # clock rounding must not make a timer early
             now = virtual * clock.rate + clock.offset_s
             self.perform(node, "timer", node.engine.handle_timer(now if now > due else due))
 
     def _serve(self, node: Node) -> None:
-        """Serve the timers that are due; a clock's rounding makes none of them early."""
+        """Fire the timers that are due, compensating for clock rounding."""
         now, due = node.now(self.schedule.now), node.engine.next_deadline()
         if due is not None and now < due < now + 1e-6:
             now = due
@@ -419,7 +419,7 @@ class World:
     ) -> None:
         """Show a step to the watchers, carry out its effects in order, and schedule the node's timer.
 
-        Until something is done to the world, pings and acks without claims are shown only to watchers added with
+        Until the first fault, pings and acks without claims are shown only to watchers added with
         `routine`: they are all that an idle cluster does.
         """
         self.digest.add(self.schedule.now, node.index, len(effects))
@@ -486,7 +486,7 @@ class World:
         elif type(effect) is RevocationMerged:
             self.revocations.add(effect.revocation)
             self.transport.record_revocation(node, effect.revocation)
-        elif type(effect) is Cloned:  # the agent ends
+        elif type(effect) is Cloned:  # the agent exits
             self.after(0.0, lambda: self.crash(node) if node.running else None)
 
     def _send_next(self, sender: tuple[Node, int]) -> None:
@@ -494,7 +494,7 @@ class World:
         self.perform(node, "stream", node.engine.handle_stream_sent(node.now(self.schedule.now), stream))
 
     def deliver(self, node: Node, delay_s: float, handler: Callable[..., None], argument: object = None) -> None:
-        """Call a handler later, when the process can take it; never if that process is gone by then."""
+        """Call a handler once the process can run it, unless the process has exited by then."""
         life = node.life
 
         def arrive(_: object) -> None:
@@ -509,7 +509,7 @@ class World:
 
 
 def _is_routine(kind: str, effects: list[Effect]) -> bool:
-    """Return whether a step is a ping, an ack, both (who is probed probes), or the end of one, and nothing else."""
+    """Return whether a step is only a ping, an ack, both (a ping can trigger a probe), or the end of a probe."""
     if kind not in ("packet", "timer") or len(effects) > 2:
         return False
     return all(type(effect) is Send and not effect.packet.claims for effect in effects)

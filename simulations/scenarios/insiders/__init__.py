@@ -1,1 +1,1 @@
-"""Scenarios of members, or holders of the key, that attack the cluster."""
+"""Scenarios in which members, or others with the cluster key, attack the cluster."""

@@ -1,6 +1,6 @@
-"""crowd: one member makes up hundreds that answer every ping; the others still learn of a change, and of a death.
+"""crowd: despite hundreds of fake members that answer every ping, changes spread and crashes are detected.
 
-Members that have known each other for ten minutes have turns of their own in gossip and in probes.
+Long-lived peers, known for ten minutes or more, get a fixed share of gossip and probes.
 """
 
 from collections.abc import Iterator
@@ -16,20 +16,20 @@ from shoal.simulations.scenarios.environment import need, positive, settle_in
 from shoal.simulations.scenarios.observations import changes_of, faults_of, seen_after_s
 
 DRAWS_S = 50.0
-"""Until each has drawn its long-lived peers, which it does with each slow sync."""
+"""Time for every node to select its long-lived peers, which it does at each slow sync."""
 SIZE = 300
 PACE = 200.0
 COMES_S = 20.0
-"""Until all know the crowd; for a larger one longer."""
+"""Time for all nodes to learn of the fake members. It grows with their number."""
 SPREAD_S = 15.0
-"""Until a change is known to all. Without such turns it took 64 s among 300, and ten minutes among 3,000."""
+"""Deadline for a change to spread. Without long-lived peers it takes 64 s among 300, and 10 min among 3,000."""
 FOUND_S = 90.0
-"""The same for a death: without them 264 s, and half an hour."""
+"""Deadline for detecting a crash. Without long-lived peers it takes 264 s and half an hour, respectively."""
 PARTS_S = 20.0
 
 
 def draw(draft: Draft) -> None:
-    """Draw ten quiet minutes, and then the crowd, a change and a death."""
+    """Plan ten quiet minutes, followed by the Sybil attack, a change and a crash."""
     need(draft, 5)
     settle_in(draft, "lan")
     draft.settings["watch_connections"] = draft.seed % 2 == 1  # without them, only probes can find the death
@@ -44,7 +44,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Check that all learned of both in time; the attacker is left out."""
+    """Check that every honest member noticed the change and the crash in time."""
     run.recorder.counts.update(Impact.of(run.world).counts())
     attackers = {fault.concerns[0] for _, fault in faults_of(run, Attack)}
     observers = [node for node in run.members if node.index not in attackers]

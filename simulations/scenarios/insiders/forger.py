@@ -1,4 +1,4 @@
-"""forger: members with the cluster key forge, replay, equivocate, flood, hold streams; no forgery is accepted."""
+"""forger: insiders forge, replay, equivocate, flood and hold streams open, but no forgery is accepted."""
 
 from collections.abc import Iterator
 from math import ceil
@@ -15,7 +15,7 @@ from shoal.simulations.scenarios.insiders.liar import hijacks
 BEGINS_S = 2.0
 FOR_S = 5.0
 PAUSE_S = 0.2
-"""Seconds until an attacker is honest again, and may begin anew."""
+"""Seconds until an attacker is honest again and can start another attack."""
 PACES: dict[AttackKind, float] = {
     "boaster": 40.0,
     "equivocator": 2.0,
@@ -25,13 +25,13 @@ PACES: dict[AttackKind, float] = {
     "slow_stream": 20.0,
 }
 LOUD: tuple[AttackKind, ...] = ("flooder",)
-"""Kinds that sign good accusations without end: they can cause suspicions of healthy members, within bounds."""
+"""Attackers that keep signing valid accusations, and so can cause a bounded number of false suspicions."""
 
 
 def draw(draft: Draft) -> None:
-    """Draw attacks of every kind by two nodes, the loud ones last, while one node restarts and one leaves for good.
+    """Plan every kind of attack from two nodes, the accusing ones last, while one node restarts and one leaves.
 
-    With `kind` one node attacks, in that way alone.
+    With the `kind` option, a single node runs only that attack.
     """
     kinds = sorted(PACES)
     for_s = draft.option("for_s", FOR_S)
@@ -62,7 +62,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Check that no forgery is held, each forger was muted, and healthy members were disturbed within bounds."""
+    """Check that no forgery is stored, each forger was muted, and healthy members were disturbed within bounds."""
     gauge = Impact.of(run.world)
     counts = gauge.counts()
     run.recorder.counts.update(counts)
@@ -77,7 +77,7 @@ def judge(run: Run) -> Iterator[str]:
 
 
 def allowed_suspicions(run: Run) -> int:
-    """Return how often all observers may hold all members suspect: each may be accused anew after each refutation."""
+    """Return the limit on total suspicions, given that a member can be accused again after each refutation."""
     members, interval_s = len(run.nodes), run.settings.probe_interval_s
     refutations = 8 + 2 * (run.calm_at - run.began_at) / interval_s
     return round(members * members * refutations)

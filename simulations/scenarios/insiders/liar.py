@@ -1,4 +1,4 @@
-"""liar: one member that holds the cluster key lies without pause; no member fails or loses its place by that."""
+"""liar: a member with the cluster key lies constantly, but cannot get a healthy member failed or removed."""
 
 from collections.abc import Iterator
 
@@ -15,15 +15,15 @@ FOR_S = (8.0, 16.0)
 LOSSES = (0.0, 0.0, 0.02, 0.05)
 PACE = 60.0
 DEAD_EACH = 6
-"""One more dies for each so many nodes."""
+"""One additional member crashes for every this many nodes."""
 
 
 def draw(draft: Draft) -> None:
-    """Draw a lying member, while others die and one joins; in the end it is honest again, or crashes.
+    """Plan a lying member while others crash and one joins. Finally the liar turns honest or crashes.
 
-    So many die that the liar is asked about one: after a failed ping a prober asks three relays.
+    Enough members crash that the liar becomes a relay for one of them: a prober asks three relays after a failed ping.
 
-    No node joins through the liar: one that did would learn of no other member, and no member of it.
+    No node joins through the liar, because it would stay isolated from the other members.
     """
     liar = draft.one()
     dead = draft.choose(1 + draft.nodes // DEAD_EACH, liar)
@@ -41,7 +41,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Nobody healthy was removed or moved at a healthy one; the dead are known as dead; records are the signed ones."""
+    """Check that no healthy member was removed or hijacked, crashes were detected, and records are authentic."""
     gauge = Impact.of(run.world)
     run.recorder.counts.update(gauge.counts())
     yield from gauge.harms
@@ -54,7 +54,7 @@ def judge(run: Run) -> Iterator[str]:
 
 
 def hijacks(run: Run) -> Iterator[str]:
-    """Return each member's state that is not of its subject's last record, or holds a forgery."""
+    """Describe each member entry that has an outdated record or a forgery."""
     forged = Impact.of(run.world).forged
     for observer in run.members:
         for subject in run.members:

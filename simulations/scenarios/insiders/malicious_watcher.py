@@ -23,7 +23,7 @@ JOIN_S = 3.0
 
 
 def draw(draft: Draft) -> None:
-    """Draw the attacker, and a newcomer that joins through another member during the attack."""
+    """Plan the attacker, and a newcomer that joins through another member during the attack."""
     need(draft, 3)
     choose_grace(draft)
     draft.beginning = "settled"

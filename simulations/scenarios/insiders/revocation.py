@@ -1,9 +1,8 @@
-"""revocation: some members are revoked while datagrams are lost, and keep trying; some are reinstated.
+"""revocation: members are revoked under packet loss and keep trying to rejoin; some are reinstated.
 
-One operator signs, or several at once at different members; others crash, return and join meanwhile. A revoked node
-tries to come back in every way that a process has: by joining, by starting again with its disk or without it, or, with
-changed code, by ignoring the revocation. A member with changed code may go on to publish the records of revoked nodes;
-no node joins through it.
+One or several operators sign revocations at different members, while other nodes crash, restart and join. A revoked
+node tries every way back in: joining, restarting with or without its disk, or running modified code that ignores the
+revocation. A malicious member may keep publishing the records of revoked nodes; no node joins through it.
 """
 
 from collections.abc import Callable, Iterator
@@ -19,7 +18,7 @@ from shoal.simulations.world import Node
 
 LOSS_MAX = 0.05
 SECOND_SHARE = 0.4
-"""Of the revocations another member signs too, at the same moment or a little later."""
+"""The fraction of revocations that a second member also signs, at the same time or slightly later."""
 STUBBORN_PACE = 10.0
 HEARD_S = 4.0
 """Probe intervals after which all have received a revocation."""
@@ -30,7 +29,7 @@ Fate = Callable[[Draft, int, float, float, int], None]
 
 
 def draw(draft: Draft) -> None:
-    """Revoke some, each at its moment and with its fate, while one crashes and one joins."""
+    """Plan revocations with varying times and follow-ups, while one node crashes and one joins."""
     interval_s = settle(draft, 4)
     subjects = draft.choose(min(max(len(SURE), round(draft.nodes * draft.between(0.1, 0.4))), draft.nodes - 2))
     crasher = draft.one(*subjects) if draft.nodes - len(subjects) > 3 else None
@@ -62,13 +61,13 @@ def _submits(draft: Draft, subject: int, at: float, interval_s: float, seed: int
 
 
 def _joins(draft: Draft, subject: int, at: float, interval_s: float, seed: int) -> None:
-    """Try to join, in vain; once when all hold the revocation."""
+    """Make futile join attempts, including one after every member has the revocation."""
     draft.at(at + draft.between(0.0, TRIES_S) * interval_s, Join(subject, seed))
     draft.at(at + draft.between(HEARD_S, TRIES_S) * interval_s, Join(subject, seed))
 
 
 def _restarts(draft: Draft, subject: int, at: float, interval_s: float, seed: int) -> None:
-    """Start again, with or without the disk, before or after the revocation could arrive."""
+    """Restart, with or without the disk, before or after the revocation could arrive."""
     down = max(0.0, at + draft.between(-2.0, 3.0) * interval_s)
     keeps = draft.rng.random() < 0.6
     back = down + draft.between(0.2, TRIES_S) * interval_s
@@ -77,7 +76,7 @@ def _restarts(draft: Draft, subject: int, at: float, interval_s: float, seed: in
 
 
 def _ignores(draft: Draft, subject: int, at: float, interval_s: float, seed: int) -> None:
-    """Go on as a member, whatever the others do."""
+    """Ignore the revocation and keep acting as a member."""
     del seed
     draft.at(max(0.0, at - 0.1), Attack(subject, "stubborn", TRIES_S * interval_s, STUBBORN_PACE))
 
@@ -99,7 +98,7 @@ def _reinstate(draft: Draft, subject: int, at: float, interval_s: float, seed: i
 
 
 SURE: tuple[Fate, ...] = (_joins, _ignores, _is_invited)
-"""What happens in each run; of these and others there may be more."""
+"""The cases that every run includes. A run may add more."""
 FATES: tuple[Fate, ...] = (*SURE, _submits, _restarts, _returns)
 
 
@@ -131,7 +130,7 @@ def _judge_out(run: Run, subject: Node, is_modified: bool) -> Iterator[str]:
 
 
 def _was_asked(run: Run, index: int) -> bool:
-    """Return whether something was done by which a reinstated node returns."""
+    """Return whether the plan asked a reinstated node to rejoin."""
     reinstated = [at for at, fault in faults_of(run, Reinstate) if fault.concerns == (index,)]
     for at, fault in faults_of(run, Invite, Join):
         asked = fault.subject if isinstance(fault, Invite) else fault.concerns[0]

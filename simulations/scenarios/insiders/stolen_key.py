@@ -1,8 +1,8 @@
-"""stolen_key: a member is revoked, and the cluster key that its owner holds is replaced while one member is away.
+"""stolen_key: a member is revoked, and the cluster key that it knows is replaced while another member is down.
 
-All messages are sealed. The revoked one tries to come back, through each member that it may find, before and after the
-new key is in use. The one that was away returns with its disk, before or after the old key is retired, and is sent the
-new one.
+All messages are encrypted. The revoked node tries to rejoin through every member that it can find, before and after the
+new key is activated. The absent member restarts with its disk, before or after the old key is retired, and receives the
+new key.
 """
 
 from collections.abc import Iterator
@@ -17,12 +17,12 @@ from shoal.simulations.scenarios.observations import faults_of
 from shoal.simulations.world.sealed_transport import SealedTransport
 
 KNOWN_S = 65.0
-"""From then on every member may send the new key to one that returns, and not only the one that replaced it."""
+"""After this time, any member may send the new key to a returning member, not just the one that rotated it."""
 TRIES = 6
 
 
 def draw(draft: Draft) -> None:
-    """Draw which members are revoked at which, and which are away from when to when."""
+    """Plan who revokes whom, and which member is down and when."""
     need(draft, 4)
     settle_in(draft, "lan")
     operator, owner, away = draft.choose(3)
@@ -39,7 +39,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """The key was replaced, all members hold the new one alone, and the revoked one never gets it."""
+    """Check that every member has only the new key, and that the revoked node never received it."""
     transport = run.world.transport
     if not isinstance(transport, SealedTransport):
         return

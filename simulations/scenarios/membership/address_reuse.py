@@ -1,8 +1,8 @@
-"""address_reuse: a dead member's address is taken by another identity, as clouds and containers do.
+"""address_reuse: a new identity takes a dead member's address, as is common in clouds and containers.
 
-The next node there answers, but not as the dead one (serf#115): datagrams sealed for one do not open for the other. So
-the dead member is detected, the newcomer is not mistaken for it, and when the dead one comes back elsewhere, both are
-listed where they are.
+The new node cannot answer for the dead one (serf#115), because it cannot decrypt datagrams sealed for it. The failure
+is therefore detected, and the two are never confused. If the dead member returns elsewhere, both are listed at the
+right addresses.
 """
 
 from collections.abc import Iterator
@@ -16,14 +16,13 @@ from shoal.simulations.scenarios.environment import settle
 from shoal.simulations.scenarios.observations import status_at
 
 NOTICED_S = 20.0
-"""Probe intervals after which a death is mostly noticed; one whose name was taken soon is left, and never failed."""
+"""Probe intervals in which a crash is usually detected. A member whose name is reused sooner is marked as left."""
 
 
 def draw(draft: Draft) -> None:
-    """Draw two deaths, and newcomers at both addresses: one of the dead returns elsewhere, the other never.
+    """Plan two crashes and a newcomer at each address. One crashed member returns elsewhere.
 
-    A newcomer may have the name of the member that stays away. The other is gone for a moment, or until it is
-    suspected.
+    A newcomer may reuse the name of the member that stays down. The other is down briefly, or until it is suspected.
     """
     interval_s = settle(draft, 4)
     returning, dead, seed = draft.choose(3)
@@ -42,7 +41,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Nobody takes one for the other."""
+    """Check that no node confuses a newcomer with the previous owner of its address."""
     newcomers = run.nodes[run.plan.nodes :]
     for observer in run.members:
         for node in newcomers:

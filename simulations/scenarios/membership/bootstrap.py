@@ -1,7 +1,7 @@
-"""bootstrap: nobody knows anybody, and all start at once, joining through one, two or three seeds.
+"""bootstrap: all nodes start at once without any peers, and join through one to three seeds.
 
-The others join through any of the seeds, the seeds through the first of them, as in any script that starts a cluster.
-All see all soon after the last one came.
+As in a typical startup script, the seeds join through the first seed and the other nodes through any seed. Views
+converge soon after the last join.
 """
 
 from collections.abc import Iterator
@@ -16,7 +16,7 @@ from shoal.simulations.scenarios.environment import settle
 
 
 def draw(draft: Draft) -> None:
-    """Have all join within an instant or two seconds."""
+    """Plan all joins at the same instant or within two seconds."""
     settle(draft, 2)
     draft.beginning = "alone"
     seeds = draft.choose(min(draft.nodes - 1, draft.rng.randint(1, 3)))
@@ -29,11 +29,11 @@ def draw(draft: Draft) -> None:
 
 
 def complete_longest_s(run: Run) -> float:
-    """Return how long after the last join all list all, at most.
+    """Return how long views may take to converge after the last join.
 
-    A newcomer's record is gossiped. A member that missed it shows another view hash at some probe, after a second
-    without broadcasts, and syncs; gossip carries that on. Twice, for a sync is at most one a second and may be with a
-    member that missed it too.
+    A member that misses the gossip about a newcomer sees a different view hash in a probe, after a second without
+    broadcasts, and syncs. Gossip then spreads the result. The bound is doubled, because syncs are limited to one per
+    second and the peer may have missed the record too.
     """
     settings, nodes = run.settings, len(run.nodes)
     gossip_s = (ceil(log2(nodes)) + 1) * settings.gossip_interval_s * 2
@@ -41,7 +41,7 @@ def complete_longest_s(run: Run) -> float:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Nobody was suspected, every join succeeded at once, and all saw all soon."""
+    """Check that no member was suspected, every join succeeded at once, and views converged in time."""
     if suspicions := run.recorder.counts["suspicions"]:
         yield f"{suspicions} suspicions in a run without faults"
     for node in run.nodes:

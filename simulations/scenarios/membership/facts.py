@@ -1,7 +1,7 @@
-"""facts: services are put, changed and removed on many nodes, while datagrams are lost and nodes crash and return.
+"""facts: services are added, changed and removed on many nodes, while datagrams are lost and nodes crash and return.
 
-Some publish more than gossip can carry, some facts larger than a datagram; and some remove so many that they raise a
-watermark. Disks are kept or lost, clocks jump back before a start, some nodes are revoked and reinstated.
+Some publish more than gossip can carry, some publish facts larger than a datagram, and some remove so many that they
+raise a watermark. Disks are kept or lost, clocks jump back before a start, and some nodes are revoked and reinstated.
 """
 
 from collections.abc import Callable, Iterator
@@ -30,7 +30,7 @@ from shoal.simulations.scenarios.environment import settle
 from shoal.simulations.world import Node
 
 KEYS = ("web", "db", "cache", "check/web", "check/db")
-"""Few, so that what is put, removed and put again meets what others hold of before."""
+"""Few keys, so that a republished fact collides with older versions at other nodes."""
 SIZES = (20, 100, 250, 250, 1_000, 2_500)
 LARGE = 1_200
 LOSS_MAX = 0.1
@@ -42,7 +42,7 @@ Trouble = Callable[[Draft, int, float, float, int], None]
 
 
 def draw(draft: Draft) -> None:
-    """Draw what all publish and remove, one so much that it raises a watermark; and the troubles of some."""
+    """Plan fact updates on all nodes, enough removals on one to raise a watermark, and faults on some."""
     interval_s = settle(draft, 4)
     rng, lasts_s = draft.rng, SAYS_S * interval_s
     for node in range(draft.nodes):
@@ -70,7 +70,7 @@ def draw(draft: Draft) -> None:
 
 
 def _restarts(draft: Draft, node: int, at: float, interval_s: float, seed: int) -> None:
-    """Crash and return, with or without a disk, perhaps with a clock behind; publish at once, or later."""
+    """Crash and restart, possibly without the disk or with the clock set back, and publish at once or later."""
     back = at + draft.between(0.1, 15.0) * interval_s
     draft.at(at, Crash(node))
     if draft.rng.random() < 0.4:
@@ -80,14 +80,14 @@ def _restarts(draft: Draft, node: int, at: float, interval_s: float, seed: int) 
 
 
 def _dies(draft: Draft, node: int, at: float, interval_s: float, seed: int) -> None:
-    """Publish something, and crash for good."""
+    """Publish a fact and crash permanently."""
     del seed
     draft.at(at, PutFact(node, "last", 50))
     draft.at(at + draft.rng.choice((0.0, 3.0)) * interval_s, Crash(node))
 
 
 def _is_cut_off(draft: Draft, node: int, at: float, interval_s: float, seed: int) -> None:
-    """Publish and remove much while cut off."""
+    """Publish and remove many facts while partitioned."""
     del seed
     for_s = draft.between(2.0, 25.0) * interval_s
     draft.at(at, Cut(for_s, (node,), ()))
@@ -97,13 +97,13 @@ def _is_cut_off(draft: Draft, node: int, at: float, interval_s: float, seed: int
 
 
 def _stands_still(draft: Draft, node: int, at: float, interval_s: float, seed: int) -> None:
-    """Receive all of it late."""
+    """Pause the node, so that it receives updates late."""
     del seed
     draft.at(at, Pause(node, draft.between(1.0, 8.0) * interval_s))
 
 
 def _is_put_out(draft: Draft, node: int, at: float, interval_s: float, seed: int) -> None:
-    """Revoke it for good."""
+    """Revoke the node permanently."""
     del interval_s
     draft.at(at, Revoke(seed, node))
 
@@ -117,12 +117,12 @@ def _is_out_for_a_while(draft: Draft, node: int, at: float, interval_s: float, s
 
 
 SURE: tuple[Trouble, ...] = (_restarts, _dies, _is_out_for_a_while)
-"""What happens in each run; of these and others there may be more."""
+"""The cases that every run includes. A run may add more."""
 TROUBLES: tuple[Trouble, ...] = (*SURE, _is_cut_off, _stands_still, _is_put_out)
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Check that no fact of a revoked node is held, and that all hold the same facts of a member that does not run."""
+    """Check that no facts of revoked nodes remain, and that all members agree on the facts of stopped ones."""
     members, counts = run.members, run.recorder.counts
     for observer in members:
         facts = observer.engine.membership.facts

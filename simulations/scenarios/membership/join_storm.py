@@ -1,7 +1,7 @@
 """join_storm: as many newcomers as there are members, or twice that, join a running cluster at once, under loss.
 
-A newcomer must not be suspected because others have not received its record, nor may a thousand broadcasts at once hold
-up the few that matter. (memberlist's cap on states, #253, kept every newcomer out.)
+A newcomer must not be suspected because others have not received its record, nor may a thousand broadcasts at once
+delay the few that matter. (memberlist's cap on states, #253, kept every newcomer out.)
 """
 
 from collections.abc import Iterator
@@ -14,12 +14,14 @@ from shoal.simulations.scenarios.environment import settle
 from shoal.simulations.scenarios.observations import faults_of
 
 LOSS_MIN, LOSS_MAX = 0.05, 0.1
-"""The smallest run has some 200 datagrams, of which a few are to be lost. With one in ten lost a probe still has four
-ways to succeed."""
+"""The smallest run sends about 200 datagrams and must lose a few.
+
+At 10% loss a probe still has four ways to succeed.
+"""
 
 
 def draw(draft: Draft) -> None:
-    """Lose datagrams everywhere, and have newcomers join through several members."""
+    """Plan loss on all links, and joins through several members."""
     settle(draft, 2)
     count = draft.rng.randint(max(1, draft.nodes // 2), 2 * draft.nodes)
     seeds = draft.choose(draft.rng.randint(1, 3))
@@ -31,7 +33,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Every newcomer got in."""
+    """Check that every newcomer joined."""
     newcomers = sum(1 for _ in faults_of(run, Start))
     if len(run.nodes) != run.plan.nodes + newcomers:
         yield f"there are {len(run.nodes)} nodes after {newcomers} newcomers joined a cluster of {run.plan.nodes}"

@@ -1,9 +1,9 @@
-"""key_rotation: the cluster's key is changed while it runs: one is added, put in use, and the old one retired.
+"""key_rotation: a running cluster adds a key, activates it, and retires the old one.
 
-All messages are sealed. The operator turns to any nodes, whose wall clocks differ, and is refused until every live
-member has shown the new key. Nobody is suspected for it. One member is down for a part of it: one that is back
-before the old key is retired catches up; one that slept through that starts anew with the cluster's present key file,
-for with its old disk it would be refused (`unknown_key`), as the design has it.
+All messages are encrypted. The operator uses random nodes with skewed wall clocks, and activation is rejected until
+every live member has confirmed the new key. The rotation causes no suspicion. One member is down for part of it, and
+catches up if it returns before the old key is retired. Otherwise it starts afresh with the current key file, because by
+design its old keys would be rejected (`unknown_key`).
 """
 
 from collections.abc import Iterator
@@ -22,7 +22,7 @@ PATIENCE_S = 15.0
 
 
 def draw(draft: Draft) -> None:
-    """Draw where the operator turns to, and who is down when."""
+    """Plan which nodes the operator uses, and which member is down and when."""
     need(draft, 2)
     settle_in(draft, "lan")
     away = draft.one() if draft.nodes > 2 else None
@@ -41,7 +41,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """All hold one key, the new one; nobody was suspected who ran all the time."""
+    """Check that every member has only the new key, and that no member that stayed up was suspected."""
     held = {}
     for node in run.members:
         keyring = run.world.transport.keyring(node)

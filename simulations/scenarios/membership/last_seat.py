@@ -1,7 +1,7 @@
-"""last_seat: a license has one seat left, or two, and several newcomers want it at once, through different members.
+"""last_seat: several newcomers race through different members for a license's last one or two seats.
 
-Each member that they ask sees a free seat; the result must be one view with no member too many. Afterwards the license
-is renewed with a seat more, which one more newcomer takes, and then expires, which keeps one more out.
+Each of those members sees a free seat, but the cluster must converge within the limit. The license is then renewed with
+an extra seat, which admits another newcomer, and finally expires, which keeps the next one out.
 """
 
 from collections.abc import Iterator
@@ -20,19 +20,21 @@ from shoal.simulations.world import Node
 LOSS_MAX = 0.03
 RACE_S = 3.0
 APART_S, APART_LOCAL_S = 0.4, 0.15
-"""Probe intervals for which the first admissions do not learn of each other, however long each handshake takes. Under
-the local profile it is short, and so is the time after which a probe asks again: were one to fail, its refutation would
-pass for the healing of a partition, after which nobody has to step down."""
+"""Probe intervals for which the first admissions are hidden from each other, however long the handshakes take.
+
+In the local profile both this and the probe retry delay are short. If a probe failed, the refutation would look like a
+healing partition, after which no member has to step down.
+"""
 LATE_S = 4.0
-"""Probe intervals after the others: by then all know that no seat is left."""
+"""The last contender's delay, in probe intervals. By then every member knows that no seat is left."""
 SETTLED_S = 15.0
-"""Probe intervals after which the race is over, at the latest."""
+"""The maximum duration of the race, in probe intervals."""
 
 
 def draw(draft: Draft) -> None:
-    """Start newcomers that know no member, and have them join at one moment, or within seconds, and the last too late.
+    """Plan newcomers that join at once or within seconds, and one that is too late.
 
-    Then the license is renewed with a seat more, and one more comes; it expires, and another does.
+    Another newcomer arrives after the license gains a seat, and a final one after it expires.
     """
     need(draft, 3)
     interval_s = settle(draft, 3)
@@ -71,9 +73,9 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Check that there are as many members as seats, and that the others were refused or stepped down.
+    """Check that there are as many members as seats, and that the others were rejected or stepped down.
 
-    The further seat is for the newcomer that comes then, or for one that still asks.
+    The extra seat goes to the next newcomer, or to one that is still retrying.
     """
     members, newcomers = run.members, run.nodes[run.plan.nodes :]
     renewals = [fault for _, fault in faults_of(run, Renew) if isinstance(fault, Renew)]

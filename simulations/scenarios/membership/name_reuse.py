@@ -1,13 +1,13 @@
-"""name_reuse: a newcomer with a new identity has the name that another member has or had.
+"""name_reuse: a newcomer with a new identity uses the name of a current or former member.
 
-Same name and another address after a restart was a conflict (consul#733, #4806, #4879, #6897, #3902). Four cases:
+Consul reported a conflict when a name returned at a new address (consul#733, #4806, #4879, #6897, #3902). The cases:
 
-* `apart`: two newcomers of one name come to both sides of a partition. Healed, the older id keeps the name, the
-  other is shown beside it with a suffix, and all who were there get an event of the conflict.
-* `taken_apart`: a newcomer comes to the side that cannot reach its name's holder, which lives on the other.
-* `dead`: its holder died a moment ago, or long ago. The newcomer gets in and has the name, though nobody may have
-  noticed the death yet: the responder asks the holder, and accuses it when it does not answer.
-* `taken`: its holder lives. The newcomer is refused, tries for 30 s, and its process ends.
+* `apart`: two newcomers with the same name join opposite sides of a partition. After it heals, the older ID keeps the
+  name, the other is shown with a suffix, and all existing members publish a conflict event.
+* `taken_apart`: a newcomer joins one side of a partition while the name's owner is alive on the other.
+* `dead`: the owner died, recently or long ago. The newcomer gets the name even if the failure is still undetected,
+  because the responder probes the owner and accuses it when it does not answer.
+* `taken`: the owner is alive. The newcomer is rejected, retries for 30 s, and exits.
 """
 
 from collections.abc import Iterator
@@ -25,13 +25,13 @@ from shoal.simulations.world import Node
 CUT_S = 20.0
 NAME = "twin"
 HEALED_S = 30.0
-"""Probe intervals after which both sides hold each other alive again."""
+"""Probe intervals until both sides list each other as alive again."""
 NOTICED_S = 25.0
-"""Probe intervals after which all hold the dead failed."""
+"""Probe intervals until a dead member is declared failed everywhere."""
 
 
 def draw(draft: Draft) -> None:
-    """Draw the two cases of a partition, and then the others, about members that have no namesake yet."""
+    """Plan the two partition cases and then the others, each with a name that has not been reused yet."""
     interval_s = settle(draft, 4)
     nodes = draft.choose(draft.nodes)
     _draw_apart(draft, nodes)
@@ -46,7 +46,7 @@ def draw(draft: Draft) -> None:
 
 
 def _draw_apart(draft: Draft, nodes: tuple[int, ...]) -> None:
-    """Cut nodes in two; start newcomers on either side, each cut off from the other in the moment of its start."""
+    """Partition the cluster, and start newcomers that are each cut off from the other side from the start."""
     place = draft.rng.randint(2, draft.nodes - 2)
     sides = (nodes[:place], nodes[place:])
     draft.at(0.0, Cut(CUT_S, *sides))
@@ -61,7 +61,7 @@ def _draw_apart(draft: Draft, nodes: tuple[int, ...]) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Judge each newcomer by its case: whether the cluster was cut when it came, and its name's holder had died."""
+    """Check each newcomer according to whether it arrived during a partition and whether the name's owner was dead."""
     starts = [(at, fault.name) for at, fault in faults_of(run, Start) if isinstance(fault, Start)]
     cuts = [(at, at + fault.lasts_s) for at, fault in faults_of(run, Cut)]
     died = {run.nodes[fault.concerns[0]].index for _, fault in faults_of(run, Crash)}

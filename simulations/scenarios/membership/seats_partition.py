@@ -1,7 +1,6 @@
-"""seats_partition: a full cluster is cut in two; one side, or both, force the other to leave and fill its seats.
+"""seats_partition: a full cluster is partitioned, and one or both sides force-leave the other and refill its seats.
 
-Once healed, there are more members than seats. None is removed for that, all views become one, and newcomers are
-refused.
+After healing there are more members than seats. No member is removed, views converge, and newcomers are rejected.
 """
 
 from collections.abc import Iterator
@@ -18,21 +17,23 @@ from shoal.simulations.scenarios.observations import changes_of, faults_of, shor
 from shoal.simulations.world import Node
 
 FAILED_S = 60.0
-"""Probe intervals after which one side mostly holds the other failed; one of two nodes takes longest."""
+"""Probe intervals in which one side usually declares the other failed. A two-node side takes longest."""
 GIVEN_S = 50.0
-"""Probe intervals more that the cut lasts: a refused newcomer tries for 30 s, and one that came within the last ten
-intervals cannot tell the other side's newcomers from rivals in a race (`last_seat`), for which it may have to step
-down."""
+"""Additional duration of the partition, in probe intervals.
+
+A rejected newcomer retries for 30 s. One that joined within the last ten intervals cannot tell the other side's
+newcomers from rivals in a race (`last_seat`), and might have to step down.
+"""
 HEALED_S = 60.0
-"""Probe intervals after which a healed partition lets no newcomer in any more."""
+"""Probe intervals after healing until newcomers are rejected again."""
 LOSS_MAX = 0.02
 
 Sides = tuple[tuple[int, ...], tuple[int, ...]]
-"""One's own side, and the other."""
+"""A node's own side and the opposite side."""
 
 
 def draw(draft: Draft) -> None:
-    """Cut, start newcomers for the freed seats, heal, and start one more."""
+    """Partition the cluster, start newcomers for the freed seats, heal, and start one more."""
     need(draft, 4)
     interval_s = settle(draft, 4)
     draft.settings = {"seats": draft.nodes}
@@ -61,7 +62,7 @@ def draw(draft: Draft) -> None:
 
 
 def _start_newcomers(draft: Draft, sides: list[Sides], newcomers: list[tuple[float, int, int]], cut_s: float) -> None:
-    """Start newcomers in order, each cut off from the other side, and from those that came to that side before."""
+    """Start newcomers in order, each cut off from the other side and its earlier newcomers."""
     came: tuple[list[int], list[int]] = ([], [])
     for place, (at, side, seed) in enumerate(newcomers):
         index = draft.nodes + place
@@ -71,9 +72,9 @@ def _start_newcomers(draft: Draft, sides: list[Sides], newcomers: list[tuple[flo
 
 
 def judge(run: Run) -> Iterator[str]:
-    """All who were members on either side are, in excess of the seats; the last to come was turned away.
+    """Check that both sides' members remain despite the seat limit, and that the last newcomer was rejected.
 
-    A newcomer may have lost a seat to another on the same side: if news of the freed seats came late, it had to go.
+    A newcomer may have lost its seat to another on the same side, if news of the freed seats arrived late.
     """
     members, seats = run.members, run.plan.settings["seats"]
     let_in = [
@@ -105,7 +106,7 @@ def _healed_at(run: Run) -> float:
 
 
 def _lost_race(run: Run, node: Node) -> bool:
-    """Return whether a node stepped down while the cluster was cut."""
+    """Return whether a node stepped down during the partition."""
     if not any(isinstance(refusal, SteppedDown) for refusal in node.refusals):
         return False
     return any(
@@ -116,7 +117,7 @@ def _lost_race(run: Run, node: Node) -> bool:
 
 
 def _judge_healed(run: Run, members: list[Node]) -> Iterator[str]:
-    """Report members that were removed when the last suspicion from the time of the cut was over."""
+    """Report members that were removed after all suspicions from the partition had ended."""
     settled_at = _healed_at(run) + run.settings.suspicion_beta * shortest_suspicion_s(run, len(run.nodes))
     for observer in members:
         for subject in members:

@@ -27,7 +27,7 @@ random gossip occasionally misses a member, which then waits for a sync."""
 
 
 def draw(draft: Draft) -> None:
-    """Draw the flooder, a quiet sender, a member that crashes and one that misses the flood."""
+    """Plan the flooder, a quiet sender, a member that crashes and one that misses the flood."""
     need(draft, 5)
     settle_in(draft, draft.rng.choice(("lan", "lan", "local")))
     draft.beginning = "settled"

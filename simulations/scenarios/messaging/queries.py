@@ -21,7 +21,7 @@ SIZES = (8, 100, 1_500, 5_000)
 
 
 def draw(draft: Draft) -> None:
-    """Draw requests among healthy members, and then requests that meet a fault."""
+    """Plan requests among healthy members, and then requests that meet a fault."""
     need(draft, 5)
     settle_in(draft, draft.rng.choice(("lan", "lan", "local")))
     draft.beginning = "settled"

@@ -1,7 +1,7 @@
-"""asymmetric_link: nothing gets from one member to another, though all else works, the way back included.
+"""asymmetric_link: traffic from one member to another is dropped, while the reverse path and all other links work.
 
-One partially reachable node made unrelated nodes flap (serf#185, consul#5567). Here relays answer for both ends: with
-one such link nobody is even suspected, with a few nobody is held failed.
+In Serf and Consul, one partially reachable node made unrelated nodes flap (serf#185, consul#5567). Here relays reach
+both ends, so one such link causes no suspicion, and a few cause no failure.
 """
 
 from collections.abc import Iterator
@@ -15,7 +15,7 @@ from shoal.simulations.scenarios.observations import faults_of
 
 
 def draw(draft: Draft) -> None:
-    """Cut one to three links, mostly one way, until each has probed all others; one node changes a tag meanwhile."""
+    """Cut one to three links, usually one way, for a full probe round, while one node changes a tag."""
     interval_s = settle(draft, 4)
     lasts_s = max(draft.between(20.0, 40.0) * min(2.0, interval_s), 2 * draft.nodes * interval_s)
     for _ in range(draft.rng.choice((1, 1, 2, 3))):
@@ -27,7 +27,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """One bad link makes nobody suspect anybody."""
+    """Check that a single broken link causes no suspicion."""
     links = sum(1 for _ in faults_of(run, Cut))
     suspicions = run.recorder.counts["suspicions"]
     if links == 1 and suspicions:

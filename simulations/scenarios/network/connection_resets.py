@@ -17,7 +17,7 @@ PAUSE_MAX = 2.0
 
 
 def draw(draft: Draft) -> None:
-    """Draw resets at a paused member, at a slow one, at random and everywhere. Half of the runs also have 20% loss."""
+    """Plan resets at a paused member, at a slow one, at random and everywhere. Half of the runs also have 20% loss."""
     interval_s = settle(draft, 2)
     choose_grace(draft)
     draft.lasts_s = lasts_s = LASTS * interval_s

@@ -1,9 +1,9 @@
-"""lossy_links: a share of all datagrams is lost everywhere, or more at a few members; some arrive twice or late.
+"""lossy_links: datagrams are lost on all links, or more heavily at a few members; some are duplicated or delayed.
 
-Up to a fifth lost everywhere no member is declared failed: a probe has a ping, a repeated one, relays and a stream, an
-accused member learns of it by every ping that it gets, and each observer probes once more before it declares a failure.
-At a few members up to two fifths are lost; they may be suspected, and refute. Nor does a burst in which one member
-loses everything end one, if it is shorter than a suspicion.
+With up to 20% loss everywhere, no member is declared failed. A probe uses a ping, a retry, relays and a stream; every
+ping tells an accused member of the accusation; and each observer probes once more before its verdict. Members with up
+to 40% loss may be suspected, but refute it. A member also survives a burst of total loss that is shorter than the
+suspicion timeout.
 """
 
 from shoal.simulations.checkers.false_positives import FalsePositivePolicy
@@ -14,15 +14,17 @@ from shoal.simulations.scenarios.environment import settle, share
 EVERYWHERE_MAX = 0.2
 AT_FEW_MAX = 0.4
 BURST_S = 3.2
-"""Probe intervals for which one member loses all, its streams too: it begins a probe in the first two, which fails in
-the next, and no suspicion is over as soon."""
+"""Probe intervals for which one member loses all traffic, including streams.
+
+It starts a probe in the first two, which fails in the next, and no suspicion expires that quickly.
+"""
 LOCAL_ALPHA = 4
 """The minimum suspicion timeout, in probe intervals, when this scenario runs the `local` profile. The profile's own
 value of 3 is shorter than the burst, so the silenced member could legitimately be declared failed."""
 
 
 def draw(draft: Draft) -> None:
-    """Draw where, and how much, with a burst at one; a tag is changed meanwhile."""
+    """Plan the location and rate of loss, a burst at one member, and a tag change."""
     interval_s = settle(draft, 3)
     if draft.profile == "local":
         draft.settings = {"suspicion_alpha": LOCAL_ALPHA}

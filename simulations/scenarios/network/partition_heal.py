@@ -1,12 +1,12 @@
-"""partition_heal: the cluster is cut in two, or three, for a minute, an hour, 25 hours or 8 days, and heals.
+"""partition_heal: the cluster splits in two or three for a minute, an hour, 25 hours or 8 days, and then heals.
 
-The field's partitions that never heal: memberlist forgets the other side after 30 s, serf after 24 h, consul after
-72 h (memberlist#222, serf#605, metallb#589). Here the failed are taken off the list after 24 h, which the longer cuts
-pass, but not out of the address book, which is tried for ever.
+In other systems a long partition never heals: memberlist forgets the other side after 30 s, Serf after 24 h and Consul
+after 72 h (memberlist#222, serf#605, metallb#589). Shoal reaps failed members after 24 h, but keeps them in the address
+book and retries them indefinitely.
 
-A cut that is drawn: of 200, 146 take a minute (five under the wan profile), 50 an hour, 3 take 25 hours, one 8 days. An
-hour is spent by at most 5 nodes, days by 4 (sides of at least two), under the wan profile, which probes each 5 s: 8
-days are millions of events.
+Of 200 generated partitions, 146 last a minute (five in the wan profile), 50 an hour, 3 last 25 hours and one 8 days.
+Eight days take millions of events, so long runs use the wan profile, which probes every 5 s, and few nodes: at most 5
+for an hour, and 4 for days, with at least two per side.
 """
 
 from collections.abc import Iterator
@@ -24,20 +24,20 @@ from shoal.simulations.world import Node
 MINUTE_S, HOUR_S = 60.0, 3_600.0
 DAY_AND_HOUR_S, EIGHT_DAYS_S = 90_000.0, 691_200.0
 SHARES = ((0.73, MINUTE_S), (0.98, HOUR_S), (0.995, DAY_AND_HOUR_S), (1.0, EIGHT_DAYS_S))
-"""Up to which share of the seeds each cut is drawn."""
+"""The cumulative fraction of seeds for each partition duration."""
 HOUR_NODES_MAX, DAYS_NODES_MAX = 5, 4
-"""Of a long cut that was drawn."""
+"""The size limit for a randomly chosen long partition."""
 
 
 def draw(draft: Draft) -> None:
-    """Draw how long, and who is on which side."""
+    """Plan the partition's duration and sides."""
     need(draft, 4)
     share = draft.rng.random()
     drawn_s = next(cut_s for upto, cut_s in SHARES if share <= upto)
     cut_s = positive(draft, "cut_s", drawn_s)
     if cut_s <= MINUTE_S:
         interval_s = settle(draft, 4)
-        if "cut_s" not in draft.options:  # a minute is twelve probes under wan: not all declare the other side failed
+        if "cut_s" not in draft.options:  # in the wan profile a minute is only twelve probes, too few for all verdicts
             cut_s *= interval_s
     else:
         settle_in(draft, "wan")
@@ -54,13 +54,13 @@ def draw(draft: Draft) -> None:
 
 
 def sides(run: Run) -> list[frozenset[int]]:
-    """Return the parts, by index."""
+    """Return the node indexes of each side."""
     cuts = [planned.fault for planned in run.plan.faults if isinstance(planned.fault, Cut)]
     return [*(frozenset(cut.sources) for cut in cuts), frozenset(cuts[-1].targets)] if cuts else []
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Check that each side declared the other failed, if there was time, and no member of its side."""
+    """Check that each side declared the other failed, if there was time, and none of its own members."""
     parts = sides(run)
     part_of = {index: place for place, part in enumerate(parts) for index in part}
     cut_s = max((planned.fault.lasts_s for planned in run.plan.faults), default=0.0)
@@ -78,8 +78,8 @@ def judge(run: Run) -> Iterator[str]:
 def noticed_longest_s(run: Run) -> float:
     """Return how long one side may take to declare the other failed.
 
-    Half of a prober's relays are silent too, so that its awareness may be at its worst (Lifeguard 4.1) until it has
-    probed all; and a side may be too small for confirmations.
+    Half of a prober's relays are silent too, so its awareness may be at its worst (Lifeguard 4.1) until it has
+    probed every member. A side may also be too small for confirmations.
     """
     settings, nodes = run.settings, len(run.nodes)
     asked_s = settings.awareness_max * 2 * nodes * settings.probe_interval_s

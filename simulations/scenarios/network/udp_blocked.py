@@ -1,7 +1,7 @@
 """udp_blocked: a firewall drops the datagrams of some members, or of all, but not their streams.
 
-In the field that is a flood of logged flaps (consul#2200, #16601). Here the stream ping answers for them: none is even
-suspected. Changes reach them by the syncs that differing views start.
+In Consul this floods the log with flapping members (consul#2200, #16601). Here the TCP fallback ping succeeds, so no
+member is suspected. Changes arrive through the syncs that differing view hashes trigger.
 """
 
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ from shoal.simulations.scenarios.observations import changes_of, status_at
 
 
 def draw(draft: Draft) -> None:
-    """Block one, two, or all; meanwhile a tag changes, and sometimes another member dies."""
+    """Block UDP for one, two or all members, while a tag changes and sometimes another member crashes."""
     interval_s = settle(draft, 3)
     lasts_s = draft.between(20.0, 40.0) * min(2.0, interval_s)
     count = draft.rng.choice((1, 1, 2, draft.nodes))
@@ -31,7 +31,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Nobody who runs was suspected; who died is failed everywhere."""
+    """Check that no running member was suspected, and that a crashed one was declared failed everywhere."""
     members = run.members
     for observer in members:
         for subject in members:

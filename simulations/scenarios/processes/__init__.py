@@ -1,1 +1,1 @@
-"""Scenarios of processes that end, are stopped, return or leave."""
+"""Scenarios in which processes crash, pause, restart or leave."""

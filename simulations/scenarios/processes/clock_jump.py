@@ -1,9 +1,8 @@
-"""clock_jump: wall clocks jump by days either way, monotonic ones forwards (a suspended machine), some nodes restart.
+"""clock_jump: wall clocks jump by days, monotonic clocks jump forward (as after a suspend), and some nodes restart.
 
-Nothing here reads the wall clock but a start, which never goes below the incarnations reserved on disk; so a clock set
-back by days costs nothing. A node that restarts without its disk and with a clock set back begins below its old
-incarnation, meets it, and rises above it. A monotonic clock that jumped is a process that was stopped: it accuses no
-member.
+Only startup reads the wall clock, and it never picks an incarnation below the reserve on disk, so setting the clock
+back is harmless. A node that also lost its disk starts below its old incarnation, learns of it, and moves past it. A
+monotonic jump is treated as a pause, so the node accuses no member.
 """
 
 from collections.abc import Iterator
@@ -24,7 +23,7 @@ DOWNTIME_S, DISKLESS_DOWNTIME_S = 2.0, 1.4
 
 
 def draw(draft: Draft) -> None:
-    """Draw jumps at two nodes, at some or at all: one machine was suspended, and some others restart soon after."""
+    """Plan clock jumps at two or more nodes. One machine is suspended, and some others restart soon after."""
     interval_s = settle(draft, 3)
     count = draft.rng.choice((2, max(2, draft.nodes // 3), draft.nodes))
     restart_count = 0
@@ -46,7 +45,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Nobody accused one that runs because of a clock; who restarted is held at its new start."""
+    """Check that clock jumps caused no accusations, and that restarted nodes' new records were accepted."""
     restarted = {fault.concerns[0] for _, fault in faults_of(run, Restart)}
     for index in sorted(restarted):
         node = run.nodes[index]

@@ -1,7 +1,7 @@
 """crash: one member's process ends without a leave, or its host goes silent, and all others detect it.
 
-The first of them within SWIM's worst case: its turn on all rings, and the shortest suspicion. With nothing else wrong
-no other member is even suspected.
+The first detection is within SWIM's worst case: a full probe round plus the minimum suspicion timeout. No other member
+is suspected.
 """
 
 from collections.abc import Iterator
@@ -17,14 +17,14 @@ from shoal.simulations.scenarios.observations import changes_of, first_detection
 
 
 def draw(draft: Draft) -> None:
-    """Draw the death of one process, or of its whole host, within ten seconds."""
+    """Plan the crash of one process or its host within ten seconds."""
     settle(draft, 2)
     draft.at(draft.between(0.0, 10.0), Crash(draft.one(), host=draft.rng.random() < 0.5))
     draft.lasts_s = 10.0
 
 
 def judge(run: Run) -> Iterator[str]:
-    """All others hold the dead member failed, the first of them soon; nobody was suspected but the dead."""
+    """Check that all members detect the crash, the first of them in time, and that no other member is suspected."""
     members = run.members
     for dead in (node for node in run.nodes if not node.running):
         for observer in members:

@@ -1,7 +1,7 @@
-"""flip_flop: for some members one direction is cut 20 s of each 40 s (Rapid's set-up, 10 of 1,000).
+"""flip_flop: some members lose one direction of traffic for 20 s of every 40 s (Rapid's setup, 10 of 1,000).
 
-They receive nothing, accuse all others, and then receive again; or nobody receives them. Memberlist never settled. Here
-the troubled may be declared failed and return, but no healthy member is declared failed by a healthy one.
+They either receive nothing and accuse everyone, or cannot be heard. In that experiment memberlist never stabilized.
+Here the affected members may fail and recover, but no healthy member is declared failed by another healthy member.
 """
 
 from shoal.simulations.checkers.false_positives import FalsePositivePolicy
@@ -11,7 +11,7 @@ from shoal.simulations.scenarios.environment import positive, settle
 
 
 def draw(draft: Draft) -> None:
-    """Draw up to a tenth that flap, in, out, or both."""
+    """Pick up to a tenth of the members to flap inbound, outbound or both."""
     interval_s = settle(draft, 5)
     count = draft.rng.randint(1, max(1, draft.nodes // 10))
     off_s = positive(draft, "off_s", draft.rng.choice((5.0, 10.0, 20.0)) * interval_s)

@@ -1,8 +1,8 @@
-"""graceful_leave: some members leave, and end, stay as idle processes, or come back later.
+"""graceful_leave: some members leave, and then exit, stay idle or rejoin later.
 
-A leaver was shown as failed or stuck as "leaving" (consul#3706, #13379), and could not rejoin from the same process
-(memberlist#217). Here the leave ends within 5 s, is known everywhere within the gossip that follows, and no member is
-declared failed.
+In other systems, a member that left was shown as failed or stuck as "leaving" (consul#3706, #13379), and could not
+rejoin from the same process (memberlist#217). Here the leave ends within 5 s, gossip spreads it to every member, and no
+member is declared failed.
 """
 
 from collections.abc import Iterator
@@ -21,11 +21,11 @@ from shoal.simulations.scenarios.observations import changes_of, faults_of, seen
 
 RETURN_SHARE = 0.3
 LOSSY_SHARE = 0.3
-"""Of all runs; up to one datagram in twenty is lost then."""
+"""The fraction of runs that have packet loss, of up to 5%."""
 
 
 def draw(draft: Draft) -> None:
-    """Draw up to a third that leave, all at once or one by one; of those whose process stays at least one rejoins."""
+    """Make up to a third of the members leave, together or in turn. At least one that keeps running rejoins."""
     interval_s = settle(draft, 3)
     at_once = draft.rng.random() < 0.3
     leavers = draft.choose(max(min(2, draft.nodes - 2), round(draft.nodes * draft.between(0.05, 0.34))))
@@ -43,16 +43,16 @@ def draw(draft: Draft) -> None:
 
 
 def knowledge_longest_s(probe_interval_s: float, gossip_interval_s: float, nodes: int) -> float:
-    """Return the longest time until all know of a leave: the leave, gossip, and, where gossip missed a member, a sync.
+    """Return how long a leave may take to reach every member: the leave itself, gossip and a fallback sync.
 
-    A view that differs shows at the next probe that has an answer, once a second passed without broadcasts.
+    A differing view is noticed at the next successful probe, after a second without broadcasts.
     """
     gossip_s = 2 * (ceil(log2(nodes)) + 1) * gossip_interval_s
     return LEAVE_LONGEST_S + gossip_s + MISMATCH_QUIET_S + 3 * probe_interval_s
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Check that each leaver is left for all, soon, and failed for none."""
+    """Check that every member promptly lists each leaver as left, and never as failed."""
     settings = run.settings
     longest_s = knowledge_longest_s(settings.probe_interval_s, settings.gossip_interval_s, len(run.nodes))
     returned = {fault.concerns[0] for _, fault in faults_of(run, Join)}

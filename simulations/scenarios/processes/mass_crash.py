@@ -1,7 +1,7 @@
-"""mass_crash: a tenth to four tenths of all processes end at once, as when a rack loses its power.
+"""mass_crash: 10% to 40% of all processes crash at once, as when a rack loses power.
 
-All survivors come to hold each of the dead failed, and nobody else: the dead among a prober's relays must not make it
-blame the living (Lifeguard's awareness), nor may the flood of broadcasts hold up a refutation.
+Every survivor declares exactly the dead members failed. Dead relays must not make a prober blame live members
+(Lifeguard's awareness), and the flood of broadcasts must not delay a refutation.
 """
 
 from collections.abc import Iterator
@@ -15,11 +15,11 @@ from shoal.simulations.scenarios.environment import settle
 from shoal.simulations.scenarios.observations import status_at
 
 RETRIED_S = 30.0
-"""Probe intervals after which the dead are held failed, and were tried again."""
+"""Probe intervals until the dead members have been declared failed and retried."""
 
 
 def draw(draft: Draft) -> None:
-    """Draw the deaths of some processes, or of their whole hosts, in one instant or within a second."""
+    """Plan crashes of processes or their hosts, at the same instant or within a second."""
     interval_s = settle(draft, 4)
     share = draft.between(0.1, 0.4)
     at, spread = draft.between(0.0, 5.0), draft.rng.choice((0.0, 1.0))
@@ -30,7 +30,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Each survivor holds each of the dead failed."""
+    """Check that every survivor lists every dead member as failed."""
     dead = [node for node in run.nodes if not node.running]
     for observer in run.members:
         missed = [node.name for node in dead if status_at(observer, node) is not Status.FAILED]

@@ -1,8 +1,8 @@
-"""mass_restart: half of all processes end at once and start again, then all, as after an upgrade pushed everywhere.
+"""mass_restart: half of the processes restart at once, and then all of them, as in a fleet-wide upgrade.
 
-In the field some then stayed dead for ever (memberlist#311), or alone, because only live members had been stored
-(serf#333). Here each finds its way back by its address book, or, where its disk was lost too, through a seed; and
-nothing from before the restart is left over.
+In other systems some nodes then stayed dead forever (memberlist#311), or isolated because only live members had been
+stored (serf#333). Here each node rejoins through its address book, or through a seed if it lost its disk, and no stale
+state remains.
 """
 
 from collections.abc import Iterator
@@ -15,13 +15,13 @@ from shoal.simulations.scenarios.observations import faults_of, not_renewed
 from shoal.simulations.world.world import EPOCH_MS
 
 MISSED_S = 25.0
-"""Probe intervals after which a dead member is held failed."""
+"""Probe intervals after which a dead member is declared failed."""
 
 
 def draw(draft: Draft) -> None:
-    """End half of them, and then all; start each again, some without their disks.
+    """Crash and restart half of the nodes and then all of them, some without their disks.
 
-    Of the half one is back before anybody misses it, and another after it was held failed.
+    In the first wave, one node returns before it is suspected, and another after it was declared failed.
     """
     interval_s = settle(draft, 2)
     half = draft.choose(max(min(2, draft.nodes - 1), draft.nodes // 2))
@@ -38,7 +38,7 @@ def draw(draft: Draft) -> None:
 
 
 def _end_and_start(draft: Draft, downs: dict[int, float], at: float, survivor: int) -> float:
-    """End processes at one moment, and start each after its time; one that lost its disk joins through the survivor."""
+    """Crash nodes together and restart each after its delay. A node without its disk joins through the survivor."""
     for node, down_s in downs.items():
         draft.at(at, Crash(node))
         keep_disk = node == survivor or draft.rng.random() < 0.8
@@ -47,7 +47,7 @@ def _end_and_start(draft: Draft, downs: dict[int, float], at: float, survivor: i
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Each is back at a larger incarnation, and nobody holds anything older of it."""
+    """Check that each node returned at a higher incarnation, and that no older record remains."""
     for at, fault in faults_of(run, Restart):
         node = run.nodes[fault.concerns[0]]
         if not node.running:

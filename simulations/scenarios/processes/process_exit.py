@@ -30,7 +30,7 @@ TRIPS = 3
 
 
 def draw(draft: Draft) -> None:
-    """Draw the four events, far enough apart that the watch connections are open again before each."""
+    """Plan the four events, far enough apart that the watch connections are open again before each."""
     interval_s = settle(draft, 6)
     choose_grace(draft)
     grace = grace_s(profile_settings(draft.finish()))

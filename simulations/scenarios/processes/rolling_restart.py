@@ -1,8 +1,8 @@
-"""rolling_restart: one process after the other ends and starts again, as in an upgrade, with a leave or without.
+"""rolling_restart: processes restart one at a time, as in an upgrade, with or without leaving first.
 
 Each is back within the restart grace period, so no member is declared failed. A restart faster than detection must not
-be invisible (scalecube#132), one at a new address must keep its name (consul#733), and a leave is a leave, not a
-failure.
+be invisible (scalecube#132), one at a new address must keep its name (consul#733), and a leave must not be reported as
+a failure.
 """
 
 from collections.abc import Iterator
@@ -22,11 +22,11 @@ GRACE_S = 2.0
 SPREAD_S = 0.8
 """A final probe goes to the old address, so a new address must spread by gossip before the grace period ends."""
 LEARN_S = 5.0
-"""Who has just started may meet a member only after it has left and come back."""
+"""A node that has just started may first see a member after that member has left and rejoined."""
 
 
 def draw(draft: Draft) -> None:
-    """Restart each in turn, some seconds apart; at least one leaves before, and one does not."""
+    """Restart the nodes a few seconds apart. At least one leaves first, and at least one does not."""
     settle(draft, 2)
     leave_share = draft.rng.choice((0.0, 0.3, 1.0))
     moves = draft.rng.random() < 0.3
@@ -48,13 +48,13 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Check that each is held at its new start, and that members that ran all the time saw each restart or return."""
+    """Check that all new records were accepted, and that members that stayed up saw each restart or rejoin."""
     restarted = {fault.concerns[0]: at for at, fault in faults_of(run, Restart)}
     for index, at in sorted(restarted.items()):
         subject = run.nodes[index]
         yield from not_renewed(run, subject)
         for observer in run.members:
-            if restarted.get(observer.index, 0.0) >= at:  # it learned the new start only, or both at its own
+            if restarted.get(observer.index, 0.0) >= at:  # it saw only the new record, or both when it restarted itself
                 continue
             returns = changes_of(run, observer, subject, ChangeKind.RESTART, ChangeKind.JOIN)
             if not any(observer.clock.virtual(change.at) >= at - STEP_S for change in returns):

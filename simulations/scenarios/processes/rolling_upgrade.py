@@ -1,7 +1,7 @@
-"""rolling_upgrade: members are restarted one after the other with the next protocol version, and some go back.
+"""rolling_upgrade: members are upgraded to the next protocol version one at a time, and some are rolled back.
 
-The next version has more fields in its records, another kind of message and another kind of fact. A cluster is cut in
-two if older members refuse one of them: they drop each packet with it, and pass nothing on.
+The next version adds record fields, a message type and a kind of fact. If older members rejected any of these, they
+would drop whole packets and stop forwarding them, which would split the cluster.
 """
 
 from collections.abc import Iterator
@@ -22,7 +22,7 @@ PACE = 60.0
 
 
 def draw(draft: Draft) -> None:
-    """Upgrade most or all, with losses, and perhaps a partition or an attacker meanwhile; then take some back.
+    """Upgrade most or all nodes under loss, possibly with a partition or an attacker, and then roll some back.
 
     The attacker holds the cluster key, keeps its version, and nobody joins through it.
     """
@@ -47,7 +47,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Check that all hold each member's present record and facts, and the same common version."""
+    """Check that all members have each other's current records and facts, and agree on the common version."""
     common = common_version(node.engine.local.profile.protocol_range for node in run.members)
     for subject in run.members:
         yield from not_renewed(run, subject)

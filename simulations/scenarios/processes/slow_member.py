@@ -1,10 +1,9 @@
-"""slow_member: one to three processes get CPU only now and then, as on an overbooked machine.
+"""slow_member: one to three processes get CPU only intermittently, as on an oversubscribed machine.
 
-Healthy nodes flapped because one under load could not keep up and accused them (consul#1212, alertmanager#1909). A
-process here that was stopped notices it, and doubts itself before it accuses others: no healthy member is accused, by
-healthy ones or by the slow one. It may be declared failed itself, and returns. Nor may its awareness keep it from ever
-declaring a failure: a member that dies meanwhile it declares failed not long after the others, at the pace at which it
-runs.
+In other systems an overloaded node accused healthy ones and made them flap (consul#1212, alertmanager#1909). Here a
+process detects its own stalls and distrusts its probes, so no healthy member is accused. The slow member itself may be
+declared failed and recover. Its awareness must not prevent real verdicts: it detects a crash soon after the others, in
+proportion to the CPU time that it gets.
 """
 
 from collections.abc import Iterator
@@ -18,19 +17,19 @@ from shoal.simulations.scenarios.environment import settle
 from shoal.simulations.scenarios.observations import accused, changes_of, faults_of, shortest_suspicion_s
 
 SLACK_INTERVALS = 6
-"""Probe intervals of its clock that a slow member may need beyond the suspicion."""
+"""Probe intervals of local time that a slow member may need beyond the suspicion timeout."""
 
 MISSED_S = 2.2
-"""Probe intervals within which a probe begins and ends in vain."""
+"""Probe intervals for a probe to start and fail."""
 
 STOPS_MIN = 8
-"""Of the one that is to be missed: in one stop of four nobody probes it."""
+"""Minimum pauses for the member that must be suspected, since one pause in four passes without a probe."""
 
 
 def draw(draft: Draft) -> None:
-    """Draw who stutters, and how; one so that it is missed."""
+    """Plan which members stall and how, with one stalling long enough to be noticed."""
     interval_s = settle(draft, 5)
-    if draft.profile == "lan":  # answers are on their way longer, and more of them arrive at a process that stands
+    if draft.profile == "lan":  # higher latency makes more responses arrive during a pause
         draft.typical_s, draft.longest_s = draft.between(0.0005, 0.04), 0.2
     lasts_s = draft.between(25.0, 45.0) * min(2.0, interval_s)
     slow = draft.choose(draft.rng.randint(1, max(1, min(3, draft.nodes // 5))))
@@ -46,7 +45,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Nobody accuses a healthy member, not even a slow one; and the slow ones reach their verdicts."""
+    """Check that no healthy member is accused, and that slow members still detect failures."""
     if blamed := run.recorder.counts["found_blocked"]:
         yield f"a slow member was wrongly reported as reachable only over TCP {blamed} times"
     troubled = {run.nodes[index].name for planned in run.plan.faults for index in planned.fault.concerns}
@@ -71,7 +70,7 @@ def judge(run: Run) -> Iterator[str]:
 
 
 def slowed_s(run: Run, fault: Stutter) -> float:
-    """Return how much later a slow member may reach a verdict: the shortest suspicion and some rounds, at its pace."""
+    """Return a slow member's allowed extra delay: the minimum suspicion and a few rounds, scaled by its CPU share."""
     wait_s = shortest_suspicion_s(run, len(run.nodes)) + SLACK_INTERVALS * run.settings.probe_interval_s
     return fault.stop_s + wait_s * (fault.stop_s + fault.go_s) / fault.go_s
 

@@ -1,9 +1,8 @@
-"""stalled_process: two or three processes are stopped once, for half a second to half a minute, and go on.
+"""stalled_process: two or three processes are paused once, for half a second to half a minute.
 
-SIGSTOP, a long collection of garbage, a machine that is suspended. On waking they must accuse no member: their timers
-are late, and the answers wait in their sockets, or, where the machine was suspended, are lost with all that arrived
-meanwhile. One that was stopped for less than the shortest suspicion is not declared failed either; one stopped for
-longer may be (it was as good as dead), and returns.
+This models SIGSTOP, a long garbage collection or a suspended machine. A process must accuse no member when it resumes:
+its timers are late, and the responses are waiting in its sockets or were lost during the suspend. A pause shorter than
+the minimum suspicion timeout causes no failure. After a longer one, the member may be declared failed and recover.
 """
 
 from collections.abc import Iterator
@@ -17,16 +16,16 @@ from shoal.simulations.scenarios.environment import settle
 from shoal.simulations.scenarios.observations import accused, changes_of, faults_of, shortest_suspicion_s
 
 SUSPENDED_SHARE = 0.4
-"""Of the processes: their machine receives nothing while they are stopped, and from a moment before."""
+"""The fraction of paused processes whose machine drops all traffic, starting just before the pause."""
 
 FAILED_S = 20.0
 """Probe intervals after which a stopped process is declared failed."""
 
 
 def draw(draft: Draft) -> None:
-    """Draw who, when, and for how long: the first so long that it is held failed, the second briefly."""
+    """Plan the pauses. The first is long enough to cause a failure, and the second is brief."""
     interval_s = settle(draft, 3)
-    if draft.profile == "lan":  # answers are on their way longer, and more of them arrive at a process that stands
+    if draft.profile == "lan":  # higher latency makes more responses arrive during a pause
         draft.typical_s, draft.longest_s = draft.between(0.0005, 0.04), 0.2
     lengths = [(FAILED_S, 30.0), (0.1, 3.5), (0.1, draft.rng.choice((3.5, 30.0)))]
     for node, (shortest, longest) in zip(draft.choose(max(2, min(3, draft.nodes // 4))), lengths, strict=False):
@@ -39,7 +38,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Check that no member that ran was accused, and that none declared a stopped one failed before its time."""
+    """Check that no running member was accused, and that no paused member was declared failed too early."""
     if blamed := run.recorder.counts["found_blocked"]:
         yield f"a paused member was wrongly reported as reachable only over TCP {blamed} times"
     shortest_s = shortest_suspicion_s(run, len(run.nodes))

@@ -1,7 +1,7 @@
-"""steady: nothing happens, while clocks run apart. No member is suspected, and the traffic is that of an idle cluster.
+"""steady: an idle cluster with drifting clocks raises no suspicion and sends only baseline traffic.
 
-That is one ping and one ack per member and probe interval, and a sync by each in about ten sync periods. There is a
-lower bound too: the death of a member that is not probed would not be detected.
+That is one ping and one ack per member and probe interval, and one sync per member about every ten sync periods. There
+is a lower bound too: the death of a member that is not probed would not be detected.
 """
 
 from collections.abc import Iterator
@@ -15,11 +15,11 @@ from shoal.simulations.scenarios.environment import positive, settle
 
 DATAGRAMS_PER_PROBE = 2
 SLACK = 3
-"""Probes that a node may have begun more or less than its share: at both ends, and for its clock's sake."""
+"""Tolerance in a node's probe count, for the start and end of the run and for clock drift."""
 
 
 def draw(draft: Draft) -> None:
-    """Begin settled, with clocks that drift, and run for a minute."""
+    """Run a converged cluster with drifting clocks for a minute."""
     settle(draft, 1)
     draft.beginning = "settled"
     draft.drift = draft.rng.choice((0.0, 0.0001, 0.001))
@@ -27,7 +27,7 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Check that none was suspected, each member probed once per interval, and next to nothing else was sent."""
+    """Check that no member was suspected, each member probed once per interval, and almost nothing else was sent."""
     counts, settings = run.recorder.counts, run.settings
     if counts["suspicions"]:
         yield f"{counts['suspicions']} suspicions in a run without faults"

@@ -1,11 +1,11 @@
-"""twin: nodes' data directories are copied, or moved, and started at other addresses.
+"""twin: nodes' data directories are copied or moved, and started at other addresses.
 
-Two nodes run while their copies start: the members probe the node before they admit its copy, so both copies stay out,
-the one that joins through a seed and the one that finds its way by its contacts. A third node does not answer then:
+Two originals are running when their copies start. Members probe an original before admitting its copy, so both copies
+are rejected, whether they join through a seed or through stored contacts. A third original is unreachable:
 
-* `stopped`: it is stopped. The copy comes in; on waking the node finds that it lost.
-* `cut_off`: its volume moved while it was cut off. Once the wire is whole it finds the same.
-* `killed`: it is gone. Its death may not be detected yet, and the copy comes in at once.
+* `stopped`: it is paused. The copy is admitted, and the original finds out when it resumes.
+* `cut_off`: its volume moved during a partition. It finds out when the partition heals.
+* `killed`: it crashed. The copy is admitted at once, even if the crash is still undetected.
 """
 
 from collections.abc import Iterator
@@ -20,14 +20,13 @@ from shoal.simulations.world import Node
 
 CASES = ("stopped", "cut_off", "killed")
 AWAY = (12.0, 40.0)
-"""Probe intervals for which a node does not answer: enough for its copy to be admitted, also after it was declared
-failed."""
+"""Probe intervals for which the original is unreachable: enough to admit its copy, even after a failure verdict."""
 BESIDE = 2
-"""Copies that start first, beside their nodes."""
+"""The copies that start first, while their originals are running."""
 
 
 def draw(draft: Draft) -> None:
-    """Copy three nodes; the fate of the third changes with the seed, so that three seeds have all."""
+    """Copy three nodes. The third one's case cycles with the seed, so three seeds cover all cases."""
     interval_s = settle(draft, 5)
     case = draft.choice("case", CASES[draft.seed % len(CASES)], CASES)
     *beside, victim = draft.choose(BESIDE + 1)
@@ -52,7 +51,7 @@ def _place(node: int) -> str:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Of each pair exactly one runs, the right one, and all hold its record."""
+    """Check that only the expected process of each pair survives, and that all members store its record."""
     for place, (at, fault) in enumerate(faults_of(run, Twin)):
         original, copy = run.nodes[fault.concerns[0]], run.nodes[run.plan.nodes + place]
         survivor, loser = (original, copy) if place < BESIDE else (copy, original)
@@ -67,7 +66,7 @@ def judge(run: Run) -> Iterator[str]:
 
 
 def _judge_calm(run: Run, original: Node, at: float) -> Iterator[str]:
-    """Return news of a node whose copy stayed out, from members that ran and were reachable all the time."""
+    """Report events about a node whose copy was rejected, at members that stayed up and reachable."""
     for observer in run.members:
         for change in changes_of(run, observer, original, ChangeKind.RESTART, ChangeKind.UPDATE, ChangeKind.LEAVE):
             if observer.index < run.plan.nodes and observer.clock.virtual(change.at) >= at - STEP_S:
