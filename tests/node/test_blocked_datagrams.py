@@ -40,7 +40,6 @@ def _blocked(node: Node, other: Node) -> str:
 async def test_blocked_datagrams_are_logged_on_both_sides(
     tmp_path: Path, nursery: trio.Nursery, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """If UDP is blocked between two nodes, both log that the other answers by TCP only."""
     config = Config.local(name="n1", data_dir=tmp_path / "n1", bind="127.0.0.1:0")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as deaf:
         address = Address("127.0.0.1", free_port())  # by TCP, too, which a port that the system gave need not be

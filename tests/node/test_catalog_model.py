@@ -132,8 +132,8 @@ def test_catalog_shows_what_the_engine_holds(monkeypatch: pytest.MonkeyPatch, se
 
 
 @pytest.mark.parametrize(("name", "is_shown"), [("x", True), ("X", True), ("y", False), ("xx", False)])
-def test_external_node_is_shown_under_the_name_in_its_key_alone(name: str, is_shown: bool) -> None:
-    """Else a member could list two nodes of one name, one of which nobody finds or deregisters by it."""
+def test_external_node_is_listed_only_under_the_name_in_its_key(name: str, is_shown: bool) -> None:
+    """Otherwise a member could list a second node with the same name, which nobody could look up or deregister."""
     node, key = FedNode(), ExternalKey("x", Part.NODE).encode()
     for version, one in enumerate(("x", name), 1):
         node.receive(sign_fact(PEER, key, version, ExternalEntry(version, ExternalNode(one, "host").encode()).encode()))
@@ -166,8 +166,7 @@ ENDS: dict[str, Callable[[FedNode], None]] = {
 
 
 @pytest.mark.parametrize("end", ENDS.values(), ids=ENDS.keys())
-def test_end_of_a_member_with_many_services_ends_no_node(end: Callable[[FedNode], None]) -> None:
-    """A member with more services than one turn removes goes with all of them, and nothing is raised."""
+def test_removing_a_member_with_more_services_than_one_batch_succeeds(end: Callable[[FedNode], None]) -> None:
     node = FedNode(Settings.lan(reap_after_s=60.0))
     node.receive(SUBJECT.record(FIRST), *_offers(SUBJECT, range(REMOVALS_PER_ITERATION + 10)))
     end(node)
@@ -186,8 +185,7 @@ def test_flood_of_facts_does_not_outrun_their_removal(monkeypatch: pytest.Monkey
 
 
 @pytest.mark.parametrize("subject", ["owners", "the node itself"])
-def test_many_owners_that_end_at_once_go_a_portion_a_turn(monkeypatch: pytest.MonkeyPatch, subject: str) -> None:
-    """The bound of a turn holds for all owners together, however few services each has."""
+def test_removal_batch_limit_applies_across_owners(monkeypatch: pytest.MonkeyPatch, subject: str) -> None:
     monkeypatch.setattr(removal_queue, "REMOVALS_PER_ITERATION", 20)
     owners = [author(number) for number in range(10, 30)]
     node = FedNode()

@@ -135,7 +135,7 @@ async def test_first_read_has_all_facts(start):
             assert (len(response.json), response.headers["x-consul-knownleader"]) == (40, "true")
 
 
-async def test_local_view_is_marked_until_a_member_answers(start, monkeypatch):
+async def test_local_view_is_marked_until_a_member_responds(start, monkeypatch):
     async with start("b") as b:
         await b.offer()
         async with start("a", "b") as a:
@@ -155,13 +155,13 @@ async def test_local_view_is_marked_until_a_member_answers(start, monkeypatch):
 
 
 @pytest.mark.parametrize("seeds", [(), ("a",)])
-async def test_node_that_is_alone_by_design_answers(start, seeds):
+async def test_standalone_node_serves_cluster_reads(start, seeds):
     async with start("a", *seeds) as a:
         response = await fetch(a.consul, "/v1/catalog/services")
         assert (response.status, response.headers["x-consul-knownleader"]) == (200, "true")
 
 
-async def test_node_that_had_left_answers_alone_and_syncs_when_it_returns(start):
+async def test_left_node_serves_reads_alone_and_syncs_when_it_returns(start):
     async with start("b") as b:
         await b.offer()
         async with start("a", "b") as a:
@@ -240,7 +240,7 @@ async def test_remembered_member_that_appears_late_is_synced_at_once():
     assert [effect.to for effect in a.effects if isinstance(effect, Dial)] == [c.identity.id]
 
 
-async def test_node_gives_up_when_nobody_answers(autojump_clock):
+async def test_node_gives_up_when_nobody_responds(autojump_clock):
     sync = CatalogSync(NodeHarness("a", 1).engine.context, lambda: None)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(sync.run)

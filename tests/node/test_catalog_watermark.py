@@ -54,8 +54,7 @@ def external_node(name: str, version: int) -> Fact:
     return sign_fact(PEER, ExternalKey(name, Part.NODE).encode(), version, value)
 
 
-def test_service_whose_tombstone_was_missed_goes_with_the_watermark(engine: Engine, catalog: Catalog) -> None:
-    """A service that was deregistered while this node was cut off is deleted by the watermark; newer ones stay."""
+def test_watermark_removes_a_service_whose_tombstone_was_missed(engine: Engine, catalog: Catalog) -> None:
     receive(engine, catalog, offer("web", 10))
     receive(engine, catalog, offer("db", 20))
     receive(engine, catalog, sign_watermark(PEER, 15))
@@ -66,7 +65,6 @@ def test_service_whose_tombstone_was_missed_goes_with_the_watermark(engine: Engi
 def test_catalog_holds_no_more_than_the_engine(
     monkeypatch: pytest.MonkeyPatch, engine: Engine, catalog: Catalog
 ) -> None:
-    """The catalog holds as many facts as the engine, however many a member publishes."""
     monkeypatch.setattr(facts_module, "FACTS_MAX", 5)
     for number in range(20):
         receive(engine, catalog, offer(f"s{number}", 10 + number))
@@ -87,10 +85,10 @@ def test_catalog_forgets_members_that_come_and_go() -> None:
     assert len(catalog.nodes._name_counts) == 2
 
 
-async def test_entries_of_an_owner_that_goes_are_removed_in_portions(
+async def test_departed_owner_entries_are_removed_in_batches(
     engine: Engine, catalog: Catalog, autojump_clock: MockClock, nursery: trio.Nursery
 ) -> None:
-    """Thousands of external nodes go a portion a turn; one that is registered again meanwhile stays."""
+    """An entry that is registered again in the meantime stays."""
     count = 3 * REMOVALS_PER_ITERATION
     for number in range(count):
         receive(engine, catalog, external_node(f"x{number}", 1 + number))

@@ -111,7 +111,6 @@ ACTS: dict[str, Callable[[Crowd], None]] = {
 
 
 @pytest.mark.parametrize("act", ACTS.values(), ids=ACTS.keys())
-def test_change_costs_the_same_in_a_crowd(act: Callable[[Crowd], None]) -> None:
-    """No change costs work in proportion to the crowd before a client reads the catalog."""
+def test_change_cost_is_independent_of_cluster_size(act: Callable[[Crowd], None]) -> None:
     few, many = (count_lines(partial(act, crowd(size))) for size in (FEW, MANY))
     assert many < few + 100

@@ -10,8 +10,7 @@ from shoal import Config, open_node
 pytestmark = pytest.mark.end_to_end
 
 
-async def test_node_can_dial_from_the_first_moment(tmp_path: Path, closed_address: str) -> None:
-    """A join made right after the start can dial; it failed now and then before the stream server ran."""
+async def test_node_can_dial_immediately_after_start(tmp_path: Path, closed_address: str) -> None:
     async with open_node(Config.local(name="a", bind="127.0.0.1:0", data_dir=tmp_path / "a")) as node:
         assert node.streams._nursery is not None
         with trio.fail_after(10.0):

@@ -73,7 +73,6 @@ async def test_revoked_peer_stays_revoked_after_a_failed_invitation(
 async def test_revoked_peer_stays_revoked_when_the_disk_fills_up(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, closed_address: str
 ) -> None:
-    """If the disk fills up during the invitation of a revoked peer, it is no member afterwards."""
     save, is_full = Store.save_revocations, False
 
     async def save_revocations(self, merged, dropped=()) -> None:
@@ -97,8 +96,7 @@ async def test_revoked_peer_stays_revoked_when_the_disk_fills_up(
         assert me.membership.revocations.is_revoked(SOMEBODY)
 
 
-async def test_two_invitations_at_once_of_a_revoked_peer_add_one(tmp_path: Path) -> None:
-    """Of two invitations of a revoked peer one reports a new member, the other an existing one."""
+async def test_concurrent_invitations_of_a_revoked_peer_report_one_new_member(tmp_path: Path) -> None:
     async with open_node(config(tmp_path)) as me:
         key_file = tmp_path / "a" / "cluster.key"
         async with open_node(config(tmp_path, "b", key_file=key_file)) as other:
@@ -113,8 +111,7 @@ async def test_two_invitations_at_once_of_a_revoked_peer_add_one(tmp_path: Path)
             assert sorted((it.peer == other.local.id, it.was_member) for it in found) == [(True, False), (True, True)]
 
 
-async def test_two_invitations_at_once_by_a_node_that_left_add_one(tmp_path: Path) -> None:
-    """Of two invitations by a node that had left one reports a new member, the other an existing one."""
+async def test_concurrent_invitations_by_a_left_node_report_one_new_member(tmp_path: Path) -> None:
     async with open_node(config(tmp_path)) as me:
         key_file = tmp_path / "a" / "cluster.key"
         async with open_node(config(tmp_path, "b", key_file=key_file)) as other:
@@ -125,7 +122,6 @@ async def test_two_invitations_at_once_by_a_node_that_left_add_one(tmp_path: Pat
 
 
 async def test_node_that_left_meanwhile_signs_no_revocation(tmp_path: Path) -> None:
-    """A node that leaves while a revocation waits does not sign it."""
     async with open_node(config(tmp_path)) as me:
         with trio.fail_after(DONE_WITHIN_S):
             async with me.revoker._lock, trio.open_nursery() as nursery:

@@ -26,8 +26,8 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
         yield node
 
 
-async def test_join_tries_some_addresses_at_a_time(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Eight addresses are tried at once; untried ones have another reason than silent ones."""
+async def test_join_limits_concurrent_attempts(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Eight addresses are tried at a time. Untried and silent addresses get different reasons."""
     tried: list[Address] = []
 
     async def join_address(address: Address) -> Attempt:
@@ -56,13 +56,11 @@ async def test_join_tries_some_addresses_at_a_time(node: Node, monkeypatch: pyte
         ("10.0.0.4:7946: connection refused", "10.0.0.4:7946: connection refused"),
     ],
 )
-def test_join_that_was_refused_names_the_side_it_means(reason: str, shown: str) -> None:
-    """The reason of a refused join names the node that must be changed."""
+def test_rejected_join_names_the_node_to_fix(reason: str, shown: str) -> None:
     assert name_peer(Address("10.0.0.4", 7946), reason).startswith(shown)
 
 
 async def test_leave_and_return_of_a_lone_node_wake_waiting_requests(node: Node, closed_address: str) -> None:
-    """A leave and a return of a lone node wake requests that wait for a change of the catalog."""
     for act in (lambda: node.leave(stay=True), lambda: node.join([closed_address])):
         index = node.catalog.topics.index(NODES)
         with trio.fail_after(5):
@@ -73,8 +71,7 @@ async def test_leave_and_return_of_a_lone_node_wake_waiting_requests(node: Node,
         assert node.catalog.shown_ids() == [member.id for member in node.catalog.members()]
 
 
-async def test_join_that_resolves_nothing_leaves_the_seeds_at_rest(node: Node, closed_address: str) -> None:
-    """After a leave a join that resolves no address does not restart the seeds."""
+async def test_unresolvable_join_after_a_leave_does_not_resume_the_seeds(node: Node, closed_address: str) -> None:
     await node.leave(stay=True)
     await node.join(["empty..label:1"])  # fails without a DNS query
     assert (node.is_leaving, node.seeds.is_paused) == (True, True)
@@ -83,7 +80,6 @@ async def test_join_that_resolves_nothing_leaves_the_seeds_at_rest(node: Node, c
 
 
 async def test_leave_is_logged_with_its_requester(node: Node, caplog: pytest.LogCaptureFixture) -> None:
-    """A leave is logged with who requested it."""
     with caplog.at_level("INFO", logger="shoal"):
         await node.leave(stay=True, why="asked by HTTP with the token 5f0c2d1e9ab34478 from 10.0.0.9")
     assert "leaving, and staying out: asked by HTTP with the token 5f0c2d1e9ab34478 from 10.0.0.9" in caplog.messages

@@ -25,8 +25,7 @@ def config(directory: Path, name: str = "a", **more: Any) -> Config:
     return Config.local(name=name, bind="127.0.0.1:0", data_dir=directory / name, **more)
 
 
-async def test_two_rotations_at_once_leave_one_key(tmp_path: Path) -> None:
-    """After two rotations at once the last new key is in use, and no other is held."""
+async def test_concurrent_rotations_leave_only_the_last_key(tmp_path: Path) -> None:
     done: list[RotationDone] = []
 
     async def rotate(me: Node) -> None:
@@ -44,8 +43,8 @@ async def test_two_rotations_at_once_leave_one_key(tmp_path: Path) -> None:
         assert me.keyring.keyring.key_ids == (done[-1].key_id,)
 
 
-async def test_slow_resolver_holds_up_no_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Forty names that no DNS server answers do not delay a key change, which needs threads as well."""
+async def test_slow_resolver_does_not_delay_a_key_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Both need worker threads."""
     answering, resolve = threading.Event(), socket.getaddrinfo
 
     def resolve_slowly(host: Any, *more: Any, **how: Any) -> Any:

@@ -25,8 +25,7 @@ def config(directory: Path, name: str = "a") -> Config:
     return Config.local(name=name, bind="127.0.0.1:0", data_dir=directory / name)
 
 
-async def test_two_leaves_at_once_both_return(tmp_path: Path) -> None:
-    """Two leaves at once both return."""
+async def test_concurrent_leaves_both_return(tmp_path: Path) -> None:
     first, second = config(tmp_path, "a"), config(tmp_path, "b")
     async with open_node(first) as a:
         key_file = first.data_dir / "cluster.key"
@@ -40,7 +39,7 @@ async def test_two_leaves_at_once_both_return(tmp_path: Path) -> None:
             assert b.is_leaving
 
 
-async def test_leave_on_a_full_disk_ends_the_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_leave_on_a_full_disk_stops_the_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A node whose disk is full leaves and ends as it was asked to; the error says that it left, and what is lost."""
     async with open_node(config(tmp_path)) as node:
         monkeypatch.setattr(Store, "_commit", refuse_commit)
@@ -52,8 +51,7 @@ async def test_leave_on_a_full_disk_ends_the_node(tmp_path: Path, monkeypatch: p
         assert (node.is_leaving, node.ending.is_set()) == (True, True)
 
 
-def test_leave_that_a_join_undoes_is_over() -> None:
-    """A leave returns if a join undoes it."""
+def test_leave_returns_when_a_join_undoes_it() -> None:
     engine = started(ME, None, PEER.record(5))
     assert only(LeaveEnded, engine.leave(1.0)) == []
     _, effects = engine.join(1.1, NOBODY)
@@ -73,8 +71,7 @@ async def test_seeds_do_not_bring_back_a_node_that_left(tmp_path: Path) -> None:
         assert not node.is_leaving
 
 
-async def test_join_that_was_cancelled_before_it_began_undoes_no_leave(tmp_path: Path) -> None:
-    """A task that is cancelled, as all seeds' tasks are by a leave, dials nobody any more."""
+async def test_canceled_join_does_not_undo_a_leave(tmp_path: Path) -> None:
     async with open_node(config(tmp_path)) as node:
         await node.leave(stay=True)
         with trio.CancelScope() as scope:
@@ -83,8 +80,7 @@ async def test_join_that_was_cancelled_before_it_began_undoes_no_leave(tmp_path:
         assert node.is_leaving
 
 
-async def test_dial_that_is_cancelled_before_its_task_begins_ends(tmp_path: Path) -> None:
-    """A stream that is given up in the turn in which it was dialled is reported as closed, and connects to nobody."""
+async def test_dial_canceled_before_it_starts_is_closed_without_connecting(tmp_path: Path) -> None:
     async with open_node(config(tmp_path)) as node:
         stream, effects = node.engine.join(node.driver.now, NOBODY)
         node.driver.perform(effects)
@@ -95,7 +91,7 @@ async def test_dial_that_is_cancelled_before_its_task_begins_ends(tmp_path: Path
         assert not node.streams.handshakes["unreachable"]
 
 
-async def test_join_that_was_answered_outlives_a_kill(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_acknowledged_join_survives_a_kill(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """After a leave and an answered join a killed node starts as a member, even if its disk is slow."""
     save = Store.save_meta
 
@@ -115,7 +111,7 @@ async def test_join_that_was_answered_outlives_a_kill(tmp_path: Path, monkeypatc
             assert not b._state.store.load_own().left
 
 
-async def test_key_file_is_written_although_the_writer_was_cancelled(
+async def test_key_file_is_written_although_the_writer_was_canceled(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If the node ends between the writes of database and key file, the key file is still written."""

@@ -48,10 +48,9 @@ def mixtures(seed: int) -> Iterator[list[Kind]]:
     [*BEGINNINGS[::2], *long_cases(*BEGINNINGS[1::2])],
     ids=lambda world: f"{world.place.value} {world.note}".strip(),
 )
-async def test_requests_about_one_peer_are_answered_as_in_some_order(
+async def test_requests_about_one_peer_are_linearizable(
     node: Node, begin: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Statuses, final list and display name in memory and on disk fit some sequential order of the requests."""
     rng = Random(1)
     record = NodeHarness("b", 1, node.driver.keyring).engine.local.record
     peer = StagedPeer(node, record, rng, monkeypatch)
@@ -70,8 +69,7 @@ async def test_requests_about_one_peer_are_answered_as_in_some_order(
 
 
 @given(st.sampled_from(BEGINNINGS), st.lists(st.sampled_from(list(Kind)), max_size=AT_ONCE))
-def test_model_explains_what_came_one_by_one(begin: World, kinds: Sequence[Kind]) -> None:
-    """The model accepts a sequential history with its result, and no other result."""
+def test_model_accepts_a_sequential_history(begin: World, kinds: Sequence[Kind]) -> None:
     world, history = begin, []
     for number, kind in enumerate(kinds):
         status, world = answers(world, kind, f"note {number}")[0]
@@ -91,9 +89,8 @@ def test_model_explains_what_came_one_by_one(begin: World, kinds: Sequence[Kind]
         (Place.OUT, ((Kind.PUT, 200),), Place.OUT),
     ],
 )
-def test_model_rejects_answers_that_no_order_explains(
+def test_model_rejects_a_nonlinearizable_history(
     begin: Place, answered: Sequence[tuple[Kind, int]], end: Place
 ) -> None:
-    """The model rejects answers that no order explains, even if all requests overlapped."""
     history = [Done(kind, "", number, 100, status) for number, (kind, status) in enumerate(answered)]
     assert not is_explained(World(begin), history, World(end))

@@ -43,8 +43,7 @@ def _count_syncs(directory: Path) -> int:
 
 
 @pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not there")
-def test_start_waits_for_the_disk_as_seldom_as_it_can(tmp_path: Path) -> None:
-    """A first start waits for four fsyncs, and a restart for three."""
+def test_first_start_needs_four_fsyncs_and_a_restart_three(tmp_path: Path) -> None:
     directory = tmp_path / "data"
     assert _count_syncs(directory) == FIRST_START
     assert _count_syncs(directory) == RESTART

@@ -47,7 +47,6 @@ trio.run(write)
 
 
 def test_store_killed_writer_loses_no_acknowledged_save(tmp_path: Path) -> None:
-    """After each of many kills during writes all acknowledged saves are there, and none in part."""
     acknowledged = 0
     for round_number in range(KILLS):
         with subprocess.Popen(
@@ -68,8 +67,7 @@ def test_store_killed_writer_loses_no_acknowledged_save(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("garbage", [b"not a database at all", b"\0" * 8192, b"SQLite format 3\0" + b"\xff" * 8192])
-def test_store_of_garbage_is_refused(garbage: bytes, tmp_path: Path) -> None:
-    """A file that is no database is refused in one sentence with the remedy, and unchanged."""
+def test_file_that_is_not_a_database_is_rejected_and_unchanged(garbage: bytes, tmp_path: Path) -> None:
     (tmp_path / DATABASE_NAME).write_bytes(garbage)
     with pytest.raises(StoreError, match=r"state\.db is damaged .*start again with --join") as refused:
         Store.open(tmp_path)
@@ -109,7 +107,7 @@ def healthy(tmp_path_factory: pytest.TempPathFactory) -> Image:
 @given(where=st.integers(0, 10**6), junk=st.binary(min_size=1, max_size=600))
 @example(where=104, junk=b"\x01\x00\x00\x00\r")  # SQLite quoted a statement of several lines
 @example(where=3132, junk=b"\x80")  # the sentence of SQLite's own check was not UTF-8
-def test_store_with_overwritten_bytes_opens_or_is_refused(
+def test_store_with_overwritten_bytes_opens_or_is_rejected(
     where: int, junk: bytes, healthy: Image, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     """A database with overwritten bytes opens, or raises StoreError of one line and releases the lock."""
@@ -137,8 +135,7 @@ def _open_and_load(directory: Path) -> str:
     return ""
 
 
-def test_store_directory_that_cannot_be_is_a_sentence(tmp_path: Path) -> None:
-    """A data directory that is a file, or inside a file, is refused in a sentence."""
+def test_file_in_the_data_directory_path_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("x")
     with pytest.raises(StoreError, match="is not a directory"):
         Store.open(tmp_path / "file")
@@ -146,8 +143,7 @@ def test_store_directory_that_cannot_be_is_a_sentence(tmp_path: Path) -> None:
         Store.open(tmp_path / "file" / "data")
 
 
-def test_store_directory_that_anyone_may_write_is_refused(tmp_path: Path) -> None:
-    """A directory in which any user can replace the node's files is refused; a sticky one is accepted."""
+def test_world_writable_directory_is_rejected_unless_sticky(tmp_path: Path) -> None:
     open_to_all = tmp_path / "open"
     open_to_all.mkdir()
     (open_to_all / "identity.key").touch(0o600)
@@ -159,8 +155,7 @@ def test_store_directory_that_anyone_may_write_is_refused(tmp_path: Path) -> Non
 
 
 @pytest.mark.skipif(os.geteuid() == 0, reason="root may read and write everything")
-def test_store_directory_of_another_user_is_a_sentence(tmp_path: Path) -> None:
-    """A directory that this user may not write is refused in a sentence."""
+def test_unwritable_directory_is_rejected(tmp_path: Path) -> None:
     closed = tmp_path / "closed"
     closed.mkdir(mode=0o500)
     with pytest.raises(StoreError, match="Permission denied"):

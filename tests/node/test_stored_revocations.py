@@ -28,7 +28,6 @@ def config(directory: Path) -> Config:
 
 
 async def test_older_revocation_does_not_replace_the_newer_one_on_disk(tmp_path: Path) -> None:
-    """An older revocation that is sent again does not replace the newer one on disk."""
     async with open_node(config(tmp_path)) as me:
         await me.revoker.revoke(SOMEBODY, revoked=True)
         taken_in = await me.revoker.revoke(SOMEBODY, revoked=False)
@@ -41,7 +40,6 @@ async def test_older_revocation_does_not_replace_the_newer_one_on_disk(tmp_path:
 async def test_start_with_a_clock_that_is_behind_keeps_revocations(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Revocations that a node stored hold after a restart with a clock that is behind."""
     async with open_node(config(tmp_path)) as me:
         await me.revoker.revoke(SOMEBODY, revoked=True)
     monkeypatch.setattr(startup, "unix_ms", lambda: unix_ms() - 30 * DAY_S * 1000)
@@ -49,10 +47,10 @@ async def test_start_with_a_clock_that_is_behind_keeps_revocations(
         assert me.membership.revocations.is_revoked(SOMEBODY)
 
 
-async def test_revocation_of_a_node_whose_clock_is_ahead_is_refused_or_applied(
+async def test_revocation_of_a_node_whose_clock_is_ahead_is_rejected_or_applied(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A revocation by a node whose clock is ahead is refused there if the other members would ignore its date."""
+    """A revocation by a node whose clock is ahead is rejected there if the other members would ignore its date."""
     ahead_ms = 2 * DAY_S * 1000
     first = config(tmp_path)
     for module in (startup, revoker_module):
@@ -72,10 +70,9 @@ async def test_revocation_of_a_node_whose_clock_is_ahead_is_refused_or_applied(
             assert other.membership.revocations.is_revoked(SOMEBODY)
 
 
-async def test_name_and_tags_that_fit_one_by_one_do_not_keep_the_node_from_starting(
+async def test_concurrent_name_and_tag_changes_must_fit_the_record_together(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A display name and tags changed at once are accepted only if both fit the record together."""
     saves = (Store.save_tag_changes, Store.save_own_display_name)
 
     async def save_tags_slowly(store: Store, changes: dict[str, str | None]) -> None:

@@ -15,8 +15,7 @@ pytestmark = pytest.mark.end_to_end
 DONE_WITHIN_S = 15.0
 
 
-async def test_outsider_that_holds_every_stream_open_stops_no_join(tmp_path: Path) -> None:
-    """A member can join while a stranger holds as many silent connections as it can open."""
+async def test_idle_outsider_connections_do_not_block_a_join(tmp_path: Path) -> None:
     first = Config.local(name="a", bind="127.0.0.1:0", data_dir=tmp_path / "a")
     async with open_node(first) as a, trio.open_nursery() as nursery:
         host, port = a.address
@@ -42,8 +41,8 @@ async def test_outsider_that_holds_every_stream_open_stops_no_join(tmp_path: Pat
         nursery.cancel_scope.cancel()
 
 
-async def test_node_without_members_does_not_exit_when_another_cluster_refuses_it(tmp_path: Path) -> None:
-    """A node whose only other member failed does not exit if another cluster at the seed's address refuses it."""
+async def test_node_without_members_does_not_exit_when_another_cluster_rejects_it(tmp_path: Path) -> None:
+    """A node whose only other member failed does not exit if another cluster at the seed's address rejects it."""
     async with open_node(Config.local(name="a", bind="127.0.0.1:0", data_dir=tmp_path / "a")) as node:
         assert len(node.membership) == 1
         record = author(2).record()

@@ -32,7 +32,7 @@ STEPS = ("set_aside", "delete_token", "drop_aside")
 
 @pytest.mark.parametrize("is_before", [True, False], ids=["before", "after"])
 @pytest.mark.parametrize("step", STEPS)
-async def test_kill_amid_a_revocation_of_the_admin_token(
+async def test_kill_during_admin_token_revocation(
     fixture: TokenFixture, monkeypatch: pytest.MonkeyPatch, step: str, is_before: bool
 ) -> None:
     """After a kill at any step of a revocation the admin token is complete (file and row), or gone for good."""
@@ -76,7 +76,7 @@ async def test_kill_amid_a_revocation_of_the_admin_token(
 @pytest.mark.parametrize("is_before", [True, False], ids=["before", "after"])
 @pytest.mark.parametrize("step", ["make_admin_token", "save_token", "delete_token"])
 @pytest.mark.parametrize("cause", ["first start", "file gone", "file changed"])
-async def test_kill_amid_a_start(
+async def test_kill_during_startup(
     fixture: TokenFixture, monkeypatch: pytest.MonkeyPatch, cause: str, step: str, is_before: bool
 ) -> None:
     """After a kill at any step of a start the next one has an admin token in file and table."""
@@ -120,8 +120,7 @@ async def test_kill_amid_a_start(
     assert gone == "" or tokens.find(gone) is None
 
 
-async def test_token_the_disk_refuses_is_not_there(fixture: TokenFixture, monkeypatch: pytest.MonkeyPatch) -> None:
-    """If the disk is full, `create` fails without a token in memory."""
+async def test_token_is_not_created_on_a_full_disk(fixture: TokenFixture, monkeypatch: pytest.MonkeyPatch) -> None:
     tokens = await fixture.start()
     with monkeypatch.context() as broken:
         broken.setattr(Store, "_commit", refuse_commit)
@@ -131,10 +130,9 @@ async def test_token_the_disk_refuses_is_not_there(fixture: TokenFixture, monkey
     assert len((await fixture.start()).list()) == 1
 
 
-async def test_revocation_the_disk_refuses_changes_nothing(
+async def test_revocation_on_a_full_disk_changes_nothing(
     fixture: TokenFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """If the disk is full, a revoked token stays valid, and `admin.token` is back in its place."""
     tokens = await fixture.start()
     admin_secret = fixture.admin_secret()
     other, _ = await tokens.create("other", ["admin"], None)
@@ -151,10 +149,9 @@ async def test_revocation_the_disk_refuses_changes_nothing(
 
 
 @pytest.mark.parametrize("call", ["create", "revoke"])
-async def test_change_of_a_client_that_went_away_is_whole(
+async def test_client_disconnect_keeps_memory_and_disk_consistent(
     fixture: TokenFixture, monkeypatch: pytest.MonkeyPatch, call: str
 ) -> None:
-    """If the client disconnects during a write, memory and disk agree."""
     tokens = await fixture.start()
     secret, made = await tokens.create("one", ["node:read"], None)
     begun, proceed = trio.Event(), trio.Event()

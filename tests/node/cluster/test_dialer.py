@@ -50,8 +50,7 @@ async def test_live_address_behind_dead_ones_is_found(autojump_clock: MockClock,
     assert sorted(hosts.tried) == list(range(1, dead_count + 2))
 
 
-async def test_order_of_turns_outlives_a_resolver_that_shuffles(autojump_clock: MockClock) -> None:
-    """The order of attempts goes by address, even if the DNS server returns them in another order each time."""
+async def test_dial_order_is_stable_when_the_resolver_shuffles(autojump_clock: MockClock) -> None:
     hosts = Hosts(*[SILENT] * 3 * ADDRESSES_MAX)
     addresses = [Address("10.0.0.1", port) for port in hosts.answers]
     for shift in (0, 7, 23):
@@ -59,16 +58,14 @@ async def test_order_of_turns_outlives_a_resolver_that_shuffles(autojump_clock: 
     assert sorted(hosts.tried) == sorted(hosts.answers)
 
 
-async def test_silent_addresses_hold_up_no_others(autojump_clock: MockClock) -> None:
-    """If an address is silent, the next one is tried after one second."""
+async def test_next_address_is_tried_after_one_second_of_silence(autojump_clock: MockClock) -> None:
     hosts = Hosts(SILENT, SILENT, SILENT, JOINED, after_s=10.0)
     began = trio.current_time()
     assert (await hosts.try_all()).joined
     assert trio.current_time() - began == pytest.approx(3 * HEAD_START_S + 10.0)
 
 
-async def test_first_success_is_enough(autojump_clock: MockClock) -> None:
-    """After a success the addresses behind it are not dialled, and attempts under way are cancelled."""
+async def test_first_success_cancels_the_remaining_attempts(autojump_clock: MockClock) -> None:
     hosts = Hosts(JOINED, JOINED)
     assert (await hosts.try_all()).joined
     assert hosts.tried == [1]
@@ -93,13 +90,14 @@ async def test_first_success_is_enough(autojump_clock: MockClock) -> None:
         ((), Attempt(reason="all has no address")),
     ],
 )
-async def test_result_for_a_name(autojump_clock: MockClock, answers: tuple[Attempt, ...], outcome: Attempt) -> None:
-    """A name's result is a success, else a reason that may pass, else the least final refusal."""
+async def test_name_reports_its_most_hopeful_result(
+    autojump_clock: MockClock, answers: tuple[Attempt, ...], outcome: Attempt
+) -> None:
+    """A success wins, then a transient error, then the least permanent rejection."""
     assert await Hosts(*answers).try_all() == outcome
 
 
-async def test_few_addresses_are_remembered(autojump_clock: MockClock) -> None:
-    """The number of addresses whose last attempt is kept is bounded."""
+async def test_attempt_history_is_bounded(autojump_clock: MockClock) -> None:
     dialer = Hosts().dialer
     for port in range(TRIED_MAX + 10):
         dialer.record_attempt(Address("10.0.0.1", port))

@@ -89,8 +89,7 @@ async def test_lookup_reads_the_gossip_address() -> None:
     ],
     ids=["chunked", "until closed", "after 100"],
 )
-async def test_lookup_reads_http_however_it_is_framed(raw: bytes) -> None:
-    """Answers with a length, in chunks, or ended by the connection's close are read."""
+async def test_lookup_accepts_every_body_framing(raw: bytes) -> None:
     async with server(answering(raw)) as address:
         assert await look_up_gossip_address(address) == GOSSIP
 
@@ -124,13 +123,12 @@ async def test_lookup_reads_http_however_it_is_framed(raw: bytes) -> None:
     ],
     ids=lambda value: ascii(value[:30]),
 )
-async def test_lookup_refuses_other_answers(raw: bytes, sentence: str) -> None:
-    """Any other answer is one sentence with the address; redirects are not followed, large bodies not read."""
+async def test_lookup_rejects_other_responses(raw: bytes, sentence: str) -> None:
+    """Redirects are not followed, and large bodies are not read."""
     assert sentence in await _failure(answering(raw))
 
 
-async def test_lookup_reads_the_gossip_address_by_https(tmp_path: Path) -> None:
-    """A port of HTTPS, which closes an unencrypted connection, is asked again by HTTPS."""
+async def test_lookup_falls_back_to_https(tmp_path: Path) -> None:
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(*make_certificate(tmp_path))
 
@@ -141,8 +139,7 @@ async def test_lookup_reads_the_gossip_address_by_https(tmp_path: Path) -> None:
         assert await look_up_gossip_address(address) == GOSSIP
 
 
-async def test_lookup_ends_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The timeout covers the whole lookup, for a silent server and for one that sends one byte at a time."""
+async def test_lookup_times_out_on_a_silent_or_slow_server(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(identity_lookup, "LOOKUP_TIMEOUT_S", 0.1)
 
     async def drip(stream: trio.abc.Stream) -> None:
@@ -160,7 +157,6 @@ async def test_lookup_ends_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_lookup_of_a_closed_port_fails() -> None:
-    """A closed port raises LookupFailed."""
     with trio.socket.socket() as held:
         await held.bind(("127.0.0.1", 0))
         address = Address("127.0.0.1", held.getsockname()[1])

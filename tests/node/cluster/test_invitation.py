@@ -65,9 +65,9 @@ async def invite_all(node: Node, nursery: trio.Nursery, *texts: str) -> list[Inv
     return found
 
 
-async def test_spellings_of_one_address_take_turns(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Invitations to one address wait for each other, whether it is a number or a name; other addresses do not wait."""
-
+async def test_invitations_to_the_same_resolved_address_are_serialized(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def resolve(text: str) -> list[Address]:
         return [Address("127.0.0.1" if text != "else:9" else "127.0.0.2", 9)]
 
@@ -85,8 +85,7 @@ async def test_spellings_of_one_address_take_turns(node: Node, monkeypatch: pyte
     assert len(node.inviter._queues) == 0
 
 
-async def test_invitation_that_waits_ends_in_time_with_a_reason(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """After 9 s the invitation that dials reports no answer, and those in the queue that others took the time."""
+async def test_queued_invitation_times_out_with_its_own_reason(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     doors = Doors(node, monkeypatch)
     monkeypatch.setattr(invitation_module, "INVITE_LONGEST_S", 0.1)
     with trio.fail_after(10):
@@ -101,8 +100,7 @@ async def test_invitation_that_waits_ends_in_time_with_a_reason(node: Node, monk
     assert len(node.inviter._queues) == 0
 
 
-async def test_line_at_an_address_is_bounded(node: Node, monkeypatch: pytest.MonkeyPatch, closed_address: str) -> None:
-    """An invitation beyond the queue's length is refused at once, and the others go on."""
+async def test_invitation_queue_is_bounded(node: Node, monkeypatch: pytest.MonkeyPatch, closed_address: str) -> None:
     doors = Doors(node, monkeypatch)
     monkeypatch.setattr(invitation_module, "HTTP_HEAD_START_S", 0.0)
     monkeypatch.setattr(invitation_module, "QUEUE_LENGTH_MAX", 3)
@@ -117,8 +115,9 @@ async def test_line_at_an_address_is_bounded(node: Node, monkeypatch: pytest.Mon
     assert [invitation.reason for invitation in found[1:]] == [NOT_THERE.reason] * 3
 
 
-async def test_missing_key_is_explained_by_who_invites(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A peer without the key needs a copy of it; but if this node was revoked, this one is the stranger."""
+async def test_missing_key_advice_depends_on_whether_the_inviter_is_revoked(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
     doors = Doors(node, monkeypatch)
     doors.attempt = Attempt(refusal=Refusal.UNKNOWN_KEY, reason="unknown")
     doors.opened.set()
@@ -127,10 +126,7 @@ async def test_missing_key_is_explained_by_who_invites(node: Node, monkeypatch: 
     assert "this node was revoked: invite this one at a member" in (await node.inviter.invite("127.0.0.1:9")).reason
 
 
-async def test_peer_that_an_operator_reinstates_first_stays_reinstated(
-    node: Node, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A peer that an operator reinstates before an invitation stays reinstated if the invitation fails."""
+async def test_earlier_reinstatement_survives_a_failed_invitation(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     revoker = node.revoker
     await revoker.revoke(SOMEBODY, revoked=True)
     async with trio.open_nursery() as nursery, revoker._lock, revoker.on_trial(SOMEBODY):

@@ -89,8 +89,7 @@ async def test_rotation_adds_uses_and_retires() -> None:
     assert sum(step for step in rotating.steps if isinstance(step, float)) < 3.0
 
 
-async def test_rotation_that_no_member_follows_keeps_the_old_key() -> None:
-    """If no member shows the new key in time, it is retired again, and the old one stays in use."""
+async def test_unconfirmed_rotation_keeps_the_old_key() -> None:
     rotating = Rotating()
     rotating.is_cut_off = True
     old = rotating.a.keyring.primary
@@ -102,8 +101,8 @@ async def test_rotation_that_no_member_follows_keeps_the_old_key() -> None:
     assert waited_s == pytest.approx(CLOSED_S, abs=2 * ASK_PAUSE_S)
 
 
-async def test_rotation_goes_on_without_one_that_does_not_answer() -> None:
-    """A member that does not answer is listed as missing, and can still rejoin with the old key."""
+async def test_rotation_continues_without_an_unresponsive_member() -> None:
+    """A member that does not respond is listed as missing, and can still rejoin with the old key."""
     rotating = Rotating()
     c = NodeHarness("c", 3, rotating.a.keyring)
     rotating.a.meet(c)
@@ -137,8 +136,7 @@ def _introduction(parts: NodeHarness) -> Packet:
     return Packet((), (Claim(parts.engine.local.record),))
 
 
-def test_each_member_is_asked_in_its_turn() -> None:
-    """Every member is asked in its turn, even if thousands before it never answer."""
+def test_unresponsive_members_do_not_starve_the_others() -> None:
     ids = [MemberId(number.to_bytes(16, "big")) for number in range(3 * ASK_BATCH + 5)]
     asked = [choose_batch(ids, turn) for turn in range(4)]
     assert {id for batch in asked for id in batch} == set(ids)
@@ -151,8 +149,7 @@ def test_each_member_is_asked_in_its_turn() -> None:
 OPERATOR = SigningKey.generate(lambda size: b"o" * size)
 
 
-async def test_rotation_needs_the_operators_key_where_there_is_one(tmp_path: Path) -> None:
-    """With an operator's key a rotation needs signed changes, and with them the node completes it."""
+async def test_rotation_needs_the_operator_key_if_one_is_set(tmp_path: Path) -> None:
     from shoal.node.cluster.operator_key import OperatorKeyRequired
     from shoal.protocol.license.operator_signature import sign_key_change
 

@@ -56,8 +56,9 @@ async def test_added_key_is_on_disk_and_sent(pair: KeyedPair, tmp_path: Path) ->
     assert pair.keys.keyring.newest_key_id == added
 
 
-async def test_key_is_refused_until_every_live_member_has_shown_it(pair: KeyedPair, autojump_clock: MockClock) -> None:
-    """`use` is refused with the names of members that have not shown the key, and asks them; then it succeeds."""
+async def test_key_cannot_be_used_until_every_live_member_confirms_it(
+    pair: KeyedPair, autojump_clock: MockClock
+) -> None:
     added = await pair.keys.add(bytes(range(32)))
     with pytest.raises(InvalidRequest, match=r"1 of 2 live members have not shown .* \(b\)"):
         await pair.keys.use(added)
@@ -67,15 +68,13 @@ async def test_key_is_refused_until_every_live_member_has_shown_it(pair: KeyedPa
     assert pair.keys.keyring.primary == added
 
 
-async def test_force_uses_a_key_that_was_not_shown(pair: KeyedPair) -> None:
-    """With `force` a key is used that not all members have shown."""
+async def test_force_uses_an_unconfirmed_key(pair: KeyedPair) -> None:
     added = await pair.keys.add()
     await pair.keys.use(added, force=True)
     assert pair.keys.keyring.primary == added
 
 
-async def test_key_that_is_not_held_is_refused(pair: KeyedPair) -> None:
-    """To use or retire an unknown key is refused, and changes nothing."""
+async def test_unknown_key_cannot_be_used_or_retired(pair: KeyedPair) -> None:
     with pytest.raises(InvalidRequest, match="no key deadbeef is held"):
         await pair.keys.use(bytes.fromhex("deadbeef"))
     with pytest.raises(InvalidRequest):
@@ -83,7 +82,6 @@ async def test_key_that_is_not_held_is_refused(pair: KeyedPair) -> None:
 
 
 async def test_key_in_use_is_not_retired(pair: KeyedPair, tmp_path: Path) -> None:
-    """The key in use cannot be retired; another one is removed from the disk, too."""
     first = pair.keys.keyring.primary
     added = await pair.keys.add()
     with pytest.raises(InvalidRequest):
@@ -94,10 +92,9 @@ async def test_key_in_use_is_not_retired(pair: KeyedPair, tmp_path: Path) -> Non
     assert parse_key_file((tmp_path / KEY_FILE_NAME).read_text()).key_ids == (added,)
 
 
-async def test_old_key_stays_until_every_live_member_has_shown_the_new_one(
+async def test_old_key_stays_until_every_live_member_confirms_the_new_one(
     pair: KeyedPair, autojump_clock: MockClock
 ) -> None:
-    """A key is not retired while a live member lacks the one in use: it would be cut off."""
     first = pair.keys.keyring.primary
     await pair.keys.use(await pair.keys.add(), force=True)
     with pytest.raises(InvalidRequest, match="have not shown"):
@@ -105,8 +102,7 @@ async def test_old_key_stays_until_every_live_member_has_shown_the_new_one(
     assert first in pair.keys.keyring.key_ids
 
 
-async def test_shown_key_stands_for_the_older_ones(pair: KeyedPair) -> None:
-    """A member that shows the newest key counts as a holder of the older ones."""
+async def test_confirming_a_key_implies_the_older_ones(pair: KeyedPair) -> None:
     first = pair.keys.keyring.primary
     second = await pair.keys.add()
     third = await pair.keys.add()
@@ -116,10 +112,9 @@ async def test_shown_key_stands_for_the_older_ones(pair: KeyedPair) -> None:
         assert len(pair.keys.shown_by(key_id)) == 2
 
 
-async def test_missing_members_are_asked_until_they_have_shown_it(
+async def test_members_are_polled_until_they_confirm_a_new_key(
     pair: KeyedPair, autojump_clock: MockClock, nursery: trio.Nursery
 ) -> None:
-    """After `add` members are asked again and again until all have shown the key."""
     nursery.start_soon(pair.keys.run)
     added = await pair.keys.add()
     await trio.sleep(3 * ASK_PAUSE_S)
@@ -135,8 +130,7 @@ async def test_missing_members_are_asked_until_they_have_shown_it(
 
 
 @pytest.mark.parametrize("text", ["", "0011223", "001122334", "0011223x", "00112233 4"])
-def test_invalid_key_id_is_refused(text: str) -> None:
-    """A key id is eight hex letters; any other text is refused."""
+def test_invalid_key_id_is_rejected(text: str) -> None:
     with pytest.raises(InvalidRequest, match="is no key id"):
         parse_key_id(text)
     assert parse_key_id("0011aaFF") == bytes.fromhex("0011aaff")

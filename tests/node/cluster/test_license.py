@@ -54,16 +54,14 @@ def config_with(tmp_path: Path, **settings: Any) -> Config:
 # --- at the start -----------------------------------------------------------------------------------
 
 
-def test_license_without_a_license_is_open(tmp_path: Path, store: Store) -> None:
-    """Without a license there is no limit, and no warning."""
+def test_open_license_has_no_limit_or_warning(tmp_path: Path, store: Store) -> None:
     licensing = open_licensing(config_with(tmp_path), store)
     assert licensing.current is None
     assert not licensing.has_expired(9e9)
     assert licensing.warnings(9e9, 1_000) == ()
 
 
-def test_license_reads_the_file(tmp_path: Path, store: Store, file: Path) -> None:
-    """A license of a configured issuer is accepted; without configured issuers, one of any issuer."""
+def test_license_issuer_is_checked_only_if_issuers_are_configured(tmp_path: Path, store: Store, file: Path) -> None:
     trusted = [format_public_key(STRANGER.public_key), format_public_key(ISSUER.public_key)]
     assert open_licensing(config_with(tmp_path, license=file, license_issuers=trusted), store).current == make_license()
     assert open_licensing(config_with(tmp_path, license=file), store).current == make_license()
@@ -81,10 +79,9 @@ def test_license_reads_the_file(tmp_path: Path, store: Store, file: Path) -> Non
         (make_license().text.encode() + b" " * 9_000, "at most 8192"),
     ],
 )
-def test_license_refuses_a_wrong_file_in_one_sentence(
+def test_invalid_license_file_is_named_in_the_error(
     tmp_path: Path, store: Store, file: Path, content: bytes | None, sentence: str
 ) -> None:
-    """An invalid license file is refused in one sentence that names it."""
     if content is None:
         file.unlink()
     else:
@@ -105,7 +102,6 @@ async def test_license_uses_the_later_of_file_and_renewal(tmp_path: Path, store:
 
 
 async def test_license_ignores_a_renewal_of_another_license(tmp_path: Path, store: Store, file: Path) -> None:
-    """A stored renewal counts only for the id and issuer of the file, and without a file not at all."""
     await open_licensing(config_with(tmp_path, license=file), store).apply(make_license(2).text)
     assert open_licensing(config_with(tmp_path), store).current is None
     for other in (make_license(license_id="beta"), make_license(key=STRANGER)):
@@ -114,15 +110,13 @@ async def test_license_ignores_a_renewal_of_another_license(tmp_path: Path, stor
 
 
 @pytest.mark.parametrize("stored", ["", "{}", make_license().text[:-9]])
-async def test_license_refuses_a_damaged_stored_renewal(tmp_path: Path, store: Store, file: Path, stored: str) -> None:
-    """A damaged renewal in the database is an error, and no reason to use the older license."""
+async def test_license_rejects_a_damaged_stored_renewal(tmp_path: Path, store: Store, file: Path, stored: str) -> None:
     await store.save_license(stored)
     with pytest.raises(StoreError, match=r"state.db is damaged \(the stored license: "):
         open_licensing(config_with(tmp_path, license=file), store)
 
 
-async def test_license_refuses_a_stored_renewal_that_is_no_text(tmp_path: Path, store: Store, file: Path) -> None:
-    """A stored renewal that is no text is an error."""
+async def test_stored_renewal_must_be_a_string(tmp_path: Path, store: Store, file: Path) -> None:
     for value in (7, b"\xff"):
         await store.save_meta({"license": value})
         with pytest.raises(StoreError, match=r"state.db is damaged"):
@@ -153,8 +147,7 @@ async def test_license_applies_a_renewal(store: Store) -> None:
         (make_license(1).text.replace("e", "f", 9), "not a license"),
     ],
 )
-async def test_license_refuses_what_is_no_renewal(store: Store, text: str, sentence: str) -> None:
-    """A license that is no renewal is refused, and changes nothing in memory or on disk."""
+async def test_invalid_renewal_changes_nothing(store: Store, text: str, sentence: str) -> None:
     changes: list[License] = []
     licensing = cluster_license_of(make_license(), store, changes)
     with pytest.raises(InvalidRequest, match=sentence):
@@ -162,15 +155,14 @@ async def test_license_refuses_what_is_no_renewal(store: Store, text: str, sente
     assert (licensing.current, changes, store.load_license()) == (make_license(), [], None)
 
 
-async def test_license_of_the_open_license_applies_none(store: Store) -> None:
-    """A node under the open license refuses a renewal: the other members would refuse the node."""
+async def test_open_license_cannot_be_renewed(store: Store) -> None:
+    """The other members would reject the node."""
     with pytest.raises(InvalidRequest, match="open license"):
         await cluster_license_of(None, store).apply(make_license().text)
     assert store.load_license() is None
 
 
-async def test_license_changes_nothing_when_the_disk_refuses(store: Store) -> None:
-    """If the disk is full, the former license stays in force."""
+async def test_renewal_on_a_full_disk_changes_nothing(store: Store) -> None:
     changes: list[License] = []
     licensing = cluster_license_of(make_license(), store, changes)
     store.close()
@@ -179,8 +171,7 @@ async def test_license_changes_nothing_when_the_disk_refuses(store: Store) -> No
     assert (licensing.current, changes) == (make_license(), [])
 
 
-async def test_license_is_applied_though_the_caller_is_cancelled(tmp_path: Path) -> None:
-    """If the caller is cancelled, disk and memory still hold the same license."""
+async def test_canceled_renewal_keeps_disk_and_memory_consistent(tmp_path: Path) -> None:
     scope = trio.CancelScope()
 
     class Watched(Store):
@@ -198,8 +189,7 @@ async def test_license_is_applied_though_the_caller_is_cancelled(tmp_path: Path)
         assert licensing.current == make_license(1)
 
 
-async def test_license_takes_the_later_of_two_renewals_at_once(store: Store) -> None:
-    """Of two renewals at once the later issue is in force at the end."""
+async def test_later_issue_wins_among_concurrent_renewals(store: Store) -> None:
     licensing = cluster_license_of(make_license(), store)
 
     async def apply(license: License) -> None:
@@ -228,15 +218,13 @@ def reloading_licensing(tmp_path: Path, store: Store, file: Path) -> tuple[Clust
 
 
 def test_license_reload_of_the_same_file_changes_nothing(tmp_path: Path, store: Store, file: Path) -> None:
-    """A reload of the same license changes nothing, even if its whitespace differs."""
     licensing, config, changes = reloading_licensing(tmp_path, store, file)
     file.write_text(make_license().text + "\n\n")
     licensing.prepare_reload(config)()
     assert (licensing.current, changes) == (make_license(), [])
 
 
-def test_license_reload_takes_a_renewal(tmp_path: Path, store: Store, file: Path) -> None:
-    """A reload puts a later issue of the same identity in force, at the same path or another."""
+def test_license_reload_applies_a_renewal(tmp_path: Path, store: Store, file: Path) -> None:
     licensing, config, changes = reloading_licensing(tmp_path, store, file)
     file.write_text(make_license(1, max_nodes=6).text)
     licensing.prepare_reload(config)()
@@ -248,7 +236,6 @@ def test_license_reload_takes_a_renewal(tmp_path: Path, store: Store, file: Path
 
 
 async def test_license_reload_leaves_an_applied_renewal_alone(tmp_path: Path, store: Store, file: Path) -> None:
-    """A reload keeps an applied renewal in force, if the file is the old license or the renewal itself."""
     licensing, config, changes = reloading_licensing(tmp_path, store, file)
     await licensing.apply(make_license(2).text)
     licensing.prepare_reload(config)()
@@ -266,10 +253,10 @@ async def test_license_reload_leaves_an_applied_renewal_alone(tmp_path: Path, st
         ("{", "not JSON"),
     ],
 )
-def test_license_reload_refuses_anything_else(
+def test_license_reload_rejects_anything_else(
     tmp_path: Path, store: Store, file: Path, content: str, sentence: str
 ) -> None:
-    """A reload refuses any other file, keeps the license in force, and accepts the repaired file later."""
+    """A reload rejects any other file, keeps the license in force, and accepts the repaired file later."""
     licensing, config, changes = reloading_licensing(tmp_path, store, file)
     file.write_text(content)
     with pytest.raises(InvalidRequest, match=sentence):
@@ -280,8 +267,7 @@ def test_license_reload_refuses_anything_else(
     assert licensing.current == make_license(1)
 
 
-def test_license_reload_neither_begins_nor_ends_a_license(tmp_path: Path, store: Store, file: Path) -> None:
-    """A reload refuses to add or remove a license; without one before and after it succeeds."""
+def test_reload_cannot_add_or_remove_a_license(tmp_path: Path, store: Store, file: Path) -> None:
     licensing, config, _ = reloading_licensing(tmp_path, store, file)
     with pytest.raises(InvalidRequest, match="restart without --license"):
         licensing.prepare_reload(config_with(tmp_path))()
@@ -291,8 +277,7 @@ def test_license_reload_neither_begins_nor_ends_a_license(tmp_path: Path, store:
     is_open.prepare_reload(config_with(tmp_path))()
 
 
-def test_license_reload_takes_other_trusted_issuers(tmp_path: Path, store: Store, file: Path) -> None:
-    """A reload replaces the trusted issuers, and keeps the license in force."""
+def test_reload_replaces_the_trusted_issuers(tmp_path: Path, store: Store, file: Path) -> None:
     licensing, config, _ = reloading_licensing(tmp_path, store, file)
     with pytest.raises(InvalidRequest, match="none of the trusted"):
         licensing.prepare_reload(config.replace(license_issuers=[format_public_key(STRANGER.public_key)]))()
@@ -324,7 +309,6 @@ def test_license_warns_before_and_after_expiry(store: Store, left_s: float, warn
 
 
 def test_license_warns_of_more_members_than_seats(store: Store) -> None:
-    """More members than seats are a warning, also for a license that never expires."""
     licensing = cluster_license_of(make_license(expires_at_ms=None), store)
     assert licensing.warnings(9e9, 5) == ()
     assert licensing.warnings(9e9, 7) == (
@@ -368,10 +352,9 @@ class StoreInMemory:
         await trio.lowlevel.checkpoint()
 
 
-async def test_license_reports_expiry_at_its_moment(
+async def test_license_reports_expiry_on_time(
     autojump_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """`on_change` is called at the moment of expiry, for the license in force and for its renewal."""
     caplog.set_level(logging.WARNING, "shoal.license")
     changes: list[tuple[License, float]] = []
     began = trio.current_time()

@@ -97,8 +97,7 @@ class Script:
      "\x1b[2J:1", "http://x:1", "x" * ADDRESS_LENGTH_MAX + ":1", " 127.0.0.1:7946", "127.0.0.1:7946 ", "[::1]:7946\n",
      "\t127.0.0.1:7946", "\N{NO-BREAK SPACE}127.0.0.1:7946"],
 )  # fmt: skip
-async def test_invite_refuses_an_invalid_address(node: Node, text: str) -> None:
-    """An invalid address is refused in one short sentence, before it is resolved or dialled."""
+async def test_invite_rejects_an_invalid_address(node: Node, text: str) -> None:
     script = Script(node)
     with pytest.raises(InvalidRequest) as refused:
         await node.inviter.invite(text)
@@ -107,8 +106,7 @@ async def test_invite_refuses_an_invalid_address(node: Node, text: str) -> None:
     assert script.tried == []
 
 
-async def test_invited_peer_is_a_member_of_both(two: tuple[Node, Node]) -> None:
-    """When `invite` returns, both nodes list and store each other; a second invitation reports a member."""
+async def test_invitation_makes_both_nodes_list_and_store_each_other(two: tuple[Node, Node]) -> None:
     a, b = two
     assert await a.inviter.invite(str(b.address)) == Invitation(b.local.id)
     assert a.membership.is_live(b.local.id)
@@ -119,8 +117,7 @@ async def test_invited_peer_is_a_member_of_both(two: tuple[Node, Node]) -> None:
     assert await a.inviter.invite(f"localhost:{a.address.port}") == Invitation(a.local.id, was_member=True)
 
 
-async def test_two_invitations_at_once_bring_one_peer(two: tuple[Node, Node]) -> None:
-    """Of two invitations at once one reports a new member, the other an existing one."""
+async def test_concurrent_invitations_report_one_new_member(two: tuple[Node, Node]) -> None:
     a, b = two
     invitations = []
 
@@ -135,7 +132,6 @@ async def test_two_invitations_at_once_bring_one_peer(two: tuple[Node, Node]) ->
 
 
 async def test_peer_is_invited_by_its_http_address(two: tuple[Node, Node]) -> None:
-    """An address that speaks HTTP is asked for its gossip address, which is then invited."""
     a, b = two
     body = b'{"address": "%s"}' % str(b.address).encode()
 
@@ -154,7 +150,6 @@ async def test_peer_is_invited_by_its_http_address(two: tuple[Node, Node]) -> No
 
 
 async def test_node_that_left_returns_by_inviting_or_being_invited(two: tuple[Node, Node]) -> None:
-    """After a leave an invitation in either direction makes both members again, and counts as a new peer."""
     a, b = two
     await a.inviter.invite(str(b.address))
     for leaver, other in ((a, b), (b, a), (a, a)):
@@ -166,8 +161,7 @@ async def test_node_that_left_returns_by_inviting_or_being_invited(two: tuple[No
         assert not leaver.is_leaving
 
 
-async def test_invitation_takes_no_longer_than_it_may(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whatever the attempts do, an invitation ends within 10 s, with a reason that names the address."""
+async def test_invitation_always_ends_within_ten_seconds(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(invitation_module, "INVITE_LONGEST_S", 0.05)
     Script(node, None)
     with trio.fail_after(5):
@@ -185,8 +179,7 @@ def _is_revoked(node: Node) -> bool:
     return node.membership.revocations.is_revoked(SOMEBODY)
 
 
-async def test_revoked_peer_that_then_fails_stays_revoked(node: Node) -> None:
-    """A revoked peer whose invitation is refused is revoked again, and the refusal is reported."""
+async def test_rejected_invitation_leaves_the_peer_revoked(node: Node) -> None:
     await node.revoker.revoke(SOMEBODY, revoked=True)
     script = Script(node, REFUSED_AS_REVOKED, Attempt(refusal=Refusal.NAME_IN_USE, reason="used", met=SOMEBODY))
     invitation = await node.inviter.invite("127.0.0.1:1")
@@ -195,8 +188,7 @@ async def test_revoked_peer_that_then_fails_stays_revoked(node: Node) -> None:
     assert _is_revoked(node)
 
 
-async def test_revoked_peer_stays_revoked_when_the_time_is_up(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A revoked peer whose invitation times out is revoked again."""
+async def test_timed_out_invitation_leaves_the_peer_revoked(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(invitation_module, "INVITE_LONGEST_S", 0.3)
     await node.revoker.revoke(SOMEBODY, revoked=True)
     Script(node, REFUSED_AS_REVOKED, None)
@@ -230,8 +222,7 @@ async def test_full_disk_in_an_invitation_leaves_the_peer_revoked(node: Node, mo
     assert node._state.store.load_revocations() == [held.raw]
 
 
-async def test_peer_that_an_operator_reinstates_meanwhile_stays_reinstated(node: Node) -> None:
-    """A peer that an operator reinstates during a failing invitation stays reinstated."""
+async def test_concurrent_reinstatement_survives_a_failed_invitation(node: Node) -> None:
     await node.revoker.revoke(SOMEBODY, revoked=True)
     Script(node, REFUSED_AS_REVOKED, None)
     with trio.fail_after(5):
@@ -244,10 +235,9 @@ async def test_peer_that_an_operator_reinstates_meanwhile_stays_reinstated(node:
     assert not _is_revoked(node)
 
 
-async def test_node_that_was_away_and_is_invited_logs_no_error(
+async def test_revocation_learned_from_an_invitation_logs_no_error(
     two: tuple[Node, Node], caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A node that learns from its invitation that it was revoked logs no error; one that stays revoked does."""
     a, b = two
     await a.revoker.revoke(b.local.id, revoked=True)
     assert (await a.inviter.invite(str(b.address))).peer == b.local.id
@@ -258,7 +248,7 @@ async def test_node_that_was_away_and_is_invited_logs_no_error(
             await trio.sleep(0.05)
 
 
-async def test_revoked_peer_that_refuses_us_is_not_reinstated(node: Node) -> None:
+async def test_revoked_peer_that_rejects_us_is_not_reinstated(node: Node) -> None:
     """A peer that has revoked this node is not reinstated, as that would not help."""
     script = Script(node, REFUSED_AS_REVOKED)
     invitation = await node.inviter.invite("127.0.0.1:1")
@@ -267,8 +257,7 @@ async def test_revoked_peer_that_refuses_us_is_not_reinstated(node: Node) -> Non
     assert node.membership.revocations.get(SOMEBODY) is None
 
 
-async def test_revoked_peer_is_not_reinstated_without_the_operators_key(operated: Node) -> None:
-    """With an operator's key an invitation of a revoked peer fails with that reason, and changes nothing."""
+async def test_revoked_peer_is_not_reinstated_without_the_operator_key(operated: Node) -> None:
     raw = sign_as_operator(OPERATOR, cluster_of(operated), SOMEBODY, unix_ms(), revoked=True)
     await operated.revoker.apply_statement(raw)
     Script(operated, REFUSED_AS_REVOKED)
@@ -278,7 +267,6 @@ async def test_revoked_peer_is_not_reinstated_without_the_operators_key(operated
 
 
 async def test_revoked_peer_returns_by_an_invitation(two: tuple[Node, Node]) -> None:
-    """A revoked peer learns that it is revoked, and an invitation makes it a member again."""
     a, b = two
     await a.inviter.invite(str(b.address))
     await a.revoker.revoke(b.local.id, revoked=True)
@@ -295,7 +283,7 @@ async def test_revoked_peer_returns_by_an_invitation(two: tuple[Node, Node]) -> 
 # --- revocations ------------------------------------------------------------------------------------
 
 
-async def test_revocation_is_on_the_disk_when_revoke_returns(node: Node, tmp_path: Path) -> None:
+async def test_revocation_is_on_disk_when_revoke_returns(node: Node, tmp_path: Path) -> None:
     """A revocation is on disk when `revoke` returns; a repeated one is not signed again."""
     first = await node.revoker.revoke(SOMEBODY, revoked=True)
     assert node._state.store.load_revocations() == [first.raw]
@@ -306,8 +294,8 @@ async def test_revocation_is_on_the_disk_when_revoke_returns(node: Node, tmp_pat
     assert not _is_revoked(node)
 
 
-async def test_revocation_beyond_the_maximum_is_refused(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """If the maximum of revocations is held, that of an id that was never a member is refused, and not stored."""
+async def test_revocation_beyond_the_maximum_is_rejected(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    """If the maximum of revocations is held, that of an id that was never a member is rejected, and not stored."""
     monkeypatch.setattr(revocations_module, "REVOCATIONS_MAX", 0)
     with pytest.raises(NotKept, match="was never a member here"):
         await node.revoker.revoke(SOMEBODY, revoked=True)
@@ -316,8 +304,6 @@ async def test_revocation_beyond_the_maximum_is_refused(node: Node, monkeypatch:
 
 
 async def test_revocation_with_a_full_disk_has_no_effect(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """If the disk is full, a revocation has no effect, and a later one succeeds."""
-
     async def refuse(*arguments: object) -> None:
         raise StoreError("state.db cannot be written: the disk is full")
 
@@ -331,13 +317,11 @@ async def test_revocation_with_a_full_disk_has_no_effect(node: Node, monkeypatch
 
 
 async def test_node_does_not_revoke_itself(node: Node) -> None:
-    """A node refuses to revoke itself."""
     with pytest.raises(InvalidRequest, match="cannot revoke itself"):
         await node.revoker.revoke(node.local.id, revoked=True)
 
 
 async def test_node_that_left_changes_no_revocation(node: Node) -> None:
-    """A node that has left neither signs revocations nor applies those signed elsewhere."""
     await node.leave(stay=True)
     with pytest.raises(NotActive, match="join it first"):
         await node.revoker.revoke(SOMEBODY, revoked=True)
@@ -346,8 +330,7 @@ async def test_node_that_left_changes_no_revocation(node: Node) -> None:
     assert len(node.membership.revocations) == 0
 
 
-async def test_only_the_operators_key_revokes_if_it_is_set(operated: Node) -> None:
-    """With an operator's key revocations by members are refused, and those of the operator applied and stored."""
+async def test_only_the_operator_key_revokes_if_it_is_set(operated: Node) -> None:
     with pytest.raises(OperatorKeyRequired):
         await operated.revoker.revoke(SOMEBODY, revoked=True)
     raw = sign_as_operator(OPERATOR, cluster_of(operated), SOMEBODY, unix_ms(), revoked=True)
@@ -363,8 +346,7 @@ async def test_only_the_operators_key_revokes_if_it_is_set(operated: Node) -> No
     assert _is_revoked(operated)
 
 
-async def test_statement_that_is_no_valid_revocation_is_refused(operated: Node) -> None:
-    """Refused are garbage, statements of other keys, clusters or kinds, of centuries ahead, and of the node itself."""
+async def test_invalid_revocation_is_rejected(operated: Node) -> None:
     cluster, version = cluster_of(operated), unix_ms()
     other, too_late = ClusterId(bytes(16)), version + 2 * REVOCATION_AHEAD_MAX_MS
     genuine = sign_as_operator(OPERATOR, cluster, SOMEBODY, version, revoked=True)
@@ -389,7 +371,7 @@ async def test_statement_that_is_no_valid_revocation_is_refused(operated: Node) 
 # --- names ------------------------------------------------------------------------------------------
 
 
-async def test_name_is_the_note_else_its_own_else_the_members(two: tuple[Node, Node]) -> None:
+async def test_display_name_precedence(two: tuple[Node, Node]) -> None:
     """The operator's display name overrides the peer's, which overrides its member name; an empty one removes it."""
     a, b = two
     await a.inviter.invite(str(b.address))
@@ -413,8 +395,7 @@ async def test_name_is_the_note_else_its_own_else_the_members(two: tuple[Node, N
     assert a._state.store.load_display_names() == {}
 
 
-async def test_note_goes_with_its_peer(two: tuple[Node, Node]) -> None:
-    """A peer's display name is deleted from memory and disk when the peer is revoked or removed from the list."""
+async def test_display_name_is_deleted_with_its_peer(two: tuple[Node, Node]) -> None:
     a, b = two
     await a.inviter.invite(str(b.address))
     await a.peer_names.change(b.local.id, "Bee")
@@ -431,8 +412,7 @@ async def test_note_goes_with_its_peer(two: tuple[Node, Node]) -> None:
 
 @pytest.mark.parametrize("is_own", [True, False])
 @pytest.mark.parametrize("name", ["x" * 129, "🐟" * 65, "a\nb", "\0", "\ud800"])
-async def test_name_out_of_bounds_changes_nothing(node: Node, name: str, is_own: bool) -> None:
-    """An invalid display name is refused, and changes nothing in memory or on disk."""
+async def test_invalid_display_name_changes_nothing(node: Node, name: str, is_own: bool) -> None:
     with pytest.raises(InvalidRequest):
         await node.peer_names.change(node.local.id if is_own else SOMEBODY, name)
     assert node.local.record.display_name == ""
@@ -440,9 +420,7 @@ async def test_name_out_of_bounds_changes_nothing(node: Node, name: str, is_own:
     assert node._state.store.load_display_names() == {}
 
 
-async def test_name_that_the_disk_does_not_take_changes_nothing(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """If the disk is full, neither the node's display name nor that of a peer changes."""
-
+async def test_display_name_is_unchanged_on_a_full_disk(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(*arguments: object) -> None:
         raise StoreError("state.db cannot be written: the disk is full")
 
@@ -455,7 +433,7 @@ async def test_name_that_the_disk_does_not_take_changes_nothing(node: Node, monk
     assert node.peer_names.version == 0
 
 
-async def test_own_name_outlives_the_process(tmp_path: Path) -> None:
+async def test_own_display_name_survives_a_restart(tmp_path: Path) -> None:
     """A display name set at runtime overrides the configuration after a restart, even an empty one."""
     config = Config.local(name="a", data_dir=tmp_path, bind="127.0.0.1:0", display_name="configured")
     for name in ("given", ""):

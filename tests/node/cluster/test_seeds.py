@@ -90,8 +90,7 @@ async def _run_for(world: World, duration_s: float) -> None:
         await world.seeds.run()
 
 
-async def test_silent_seed_is_tried_for_ever_ever_slower(autojump_clock: MockClock, world: World) -> None:
-    """A silent seed is tried for ever, with pauses that double up to 30 s."""
+async def test_silent_seed_is_retried_forever_with_backoff(autojump_clock: MockClock, world: World) -> None:
     address = world.add("a", 1)
     world.seeds.replace(["a"])
     await _run_for(world, 3_600)
@@ -102,8 +101,7 @@ async def test_silent_seed_is_tried_for_ever_ever_slower(autojump_clock: MockClo
     assert len(times) > 100
 
 
-async def test_seed_that_comes_up_is_joined_and_left_alone(autojump_clock: MockClock, world: World) -> None:
-    """A seed that is a member is only resolved again, not dialled."""
+async def test_joined_seed_is_resolved_again_but_not_dialed(autojump_clock: MockClock, world: World) -> None:
     address = world.add("a", 1)
     world.seeds.replace(["a"])
     await _run_for(world, 5)
@@ -127,8 +125,7 @@ async def test_lost_seed_is_joined_again(autojump_clock: MockClock, world: World
     assert next(address for _, address in world.tried[before:]) == moved
 
 
-async def test_seeds_are_tried_at_once(autojump_clock: MockClock, world: World) -> None:
-    """All seeds are tried at once, so that a silent one delays no other."""
+async def test_seeds_are_tried_concurrently(autojump_clock: MockClock, world: World) -> None:
     world.add("slow", 1)
     fast = world.add("fast", 2, JOINED)
     real = world.join
@@ -146,10 +143,9 @@ async def test_seeds_are_tried_at_once(autojump_clock: MockClock, world: World) 
     assert world.seeds.joined
 
 
-async def test_final_refusal_of_every_seed_is_the_end(
+async def test_permanent_rejection_by_every_seed_is_fatal(
     autojump_clock: MockClock, world: World, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """If every seed refuses for good, and no member is known, `run` raises JoinRefused."""
     world.add("a", 1, Attempt(refusal=Refusal.LICENSE_MISMATCH, reason="wrong license"))
     world.add("b", 2, Attempt(refusal=Refusal.CLUSTER_MISMATCH, reason="wrong cluster"))
     world.seeds.replace(["a", "b"])
@@ -173,10 +169,10 @@ once."""
 
 @pytest.mark.parametrize("refusal", Refusal)
 @pytest.mark.parametrize("is_interactive", [True, False])
-async def test_start_ends_as_final_as_its_refusal_is(
+async def test_kind_of_rejection_decides_when_startup_fails(
     autojump_clock: MockClock, world: World, refusal: Refusal, is_interactive: bool
 ) -> None:
-    """Each refusal ends a start at its own time, or never, and a forgeable one never ends a service."""
+    """A rejection that could be forged never stops a service."""
     address = world.add("a", 1, Attempt(refusal=refusal, reason="for a reason"))
     world.seeds.replace(["a"])
     begun, end_s = trio.current_time(), ENDS.get(refusal, (0.0, 0.0))[not is_interactive]
@@ -188,8 +184,7 @@ async def test_start_ends_as_final_as_its_refusal_is(
     assert end_s is not None or len(world.times(address)) > 100
 
 
-async def test_refusal_in_clear_is_shown_until_a_member_answers(autojump_clock: MockClock, world: World) -> None:
-    """After a refusal in clear text the node states it as the reason, and joins as soon as a member answers."""
+async def test_cleartext_rejection_is_reported_until_a_member_responds(autojump_clock: MockClock, world: World) -> None:
     address = world.add("a", 1, Attempt(refusal=Refusal.UNKNOWN_KEY, reason="wrong key"))
     world.add("b", 2)
     world.seeds.replace(["a", "b"])
@@ -200,8 +195,7 @@ async def test_refusal_in_clear_is_shown_until_a_member_answers(autojump_clock: 
     assert (world.seeds.joined, world.seeds.unjoined_reason) == (True, "")
 
 
-async def test_watched_start_goes_on_while_one_seed_is_silent(autojump_clock: MockClock, world: World) -> None:
-    """An interactive start does not end while one seed is silent, and tries the refusing one again, too."""
+async def test_interactive_start_keeps_trying_while_one_seed_is_silent(autojump_clock: MockClock, world: World) -> None:
     refusing = world.add("a", 1, Attempt(refusal=Refusal.UNKNOWN_KEY, reason="wrong key"))
     world.add("b", 2)
     world.seeds.replace(["a", "b"])
@@ -210,8 +204,8 @@ async def test_watched_start_goes_on_while_one_seed_is_silent(autojump_clock: Mo
     assert len(world.times(refusing)) > 5
 
 
-async def test_join_tries_a_seed_that_refuses_in_clear_three_times(autojump_clock: MockClock, world: World) -> None:
-    """A join tries a seed that refuses in clear text three times, as one refusal could be forged."""
+async def test_join_tries_three_times_on_cleartext_rejections(autojump_clock: MockClock, world: World) -> None:
+    """A single rejection could be forged."""
     address = world.add("a", 1, Attempt(refusal=Refusal.UNKNOWN_KEY, reason="wrong key"))
     dialer = Dialer(world.resolve, world.join)
     assert (await dialer.try_seed("a")).reason == "wrong key"
@@ -221,8 +215,9 @@ async def test_join_tries_a_seed_that_refuses_in_clear_three_times(autojump_cloc
     assert len(world.times(address)) == 4
 
 
-async def test_final_refusal_is_not_the_end_while_another_may_answer(autojump_clock: MockClock, world: World) -> None:
-    """While one seed is silent another's final refusal does not end the node, and is not repeated."""
+async def test_permanent_rejection_is_not_fatal_while_another_seed_may_respond(
+    autojump_clock: MockClock, world: World
+) -> None:
     refusing = world.add("a", 1, Attempt(refusal=Refusal.CLUSTER_MISMATCH, reason="wrong cluster"))
     silent = world.add("b", 2)
     world.seeds.replace(["a", "b"])
@@ -231,8 +226,7 @@ async def test_final_refusal_is_not_the_end_while_another_may_answer(autojump_cl
     assert len(world.times(silent)) > 5
 
 
-async def test_final_refusal_is_not_the_end_where_members_are_known(autojump_clock: MockClock, world: World) -> None:
-    """A node that knows a member goes on if its seeds refuse for good."""
+async def test_permanent_rejection_is_not_fatal_if_members_are_known(autojump_clock: MockClock, world: World) -> None:
     world.live_count = 2
     world.add("a", 1, Attempt(refusal=Refusal.LICENSE_MISMATCH, reason="another license"))
     world.seeds.replace(["a"])
@@ -240,10 +234,9 @@ async def test_final_refusal_is_not_the_end_where_members_are_known(autojump_clo
 
 
 @pytest.mark.parametrize("refusal", [Refusal.NAME_IN_USE, Refusal.NODE_LIMIT])
-async def test_temporary_refusal_is_tried_again_for_half_a_minute(
+async def test_temporary_rejection_becomes_permanent_after_30_seconds(
     autojump_clock: MockClock, world: World, refusal: Refusal
 ) -> None:
-    """A used name or a full cluster is tried again for 30 s, after which the refusal is final."""
     address = world.add("a", 1, Attempt(refusal=refusal, reason="for now"))
     world.seeds.replace(["a"])
     start = trio.current_time()
@@ -254,7 +247,6 @@ async def test_temporary_refusal_is_tried_again_for_half_a_minute(
 
 
 async def test_temporary_refusal_is_forgotten_after_a_success(autojump_clock: MockClock, world: World) -> None:
-    """After a peer was busy and then answered, its former refusals no longer count."""
     address = world.add("a", 1, Attempt(refusal=Refusal.BUSY, reason="busy"))
     world.seeds.replace(["a"])
     await _run_for(world, 10)
@@ -267,7 +259,7 @@ async def test_temporary_refusal_is_forgotten_after_a_success(autojump_clock: Mo
 
 
 @pytest.mark.parametrize("are_members_known", [True, False])
-async def test_temporary_refusal_has_half_a_minute_each_time(
+async def test_temporary_rejection_timer_restarts(
     autojump_clock: MockClock, world: World, are_members_known: bool
 ) -> None:
     """The 30 s of a temporary refusal begin again after the seed was silent, or while members were known."""
@@ -286,10 +278,7 @@ async def test_temporary_refusal_has_half_a_minute_each_time(
     assert trio.current_time() - start >= PASSING_REFUSALS_S
 
 
-async def test_name_of_this_node_and_others_is_joined_through_the_others(
-    autojump_clock: MockClock, world: World
-) -> None:
-    """This node's own address behind a seed is skipped, and the others are joined."""
+async def test_own_address_in_a_seed_name_is_skipped(autojump_clock: MockClock, world: World) -> None:
     world.add_many("all", [ECHO, SILENT, JOINED])
     world.seeds.replace(["all"])
     await _run_for(world, 1)
@@ -297,10 +286,9 @@ async def test_name_of_this_node_and_others_is_joined_through_the_others(
     assert [address for _, address in world.tried][:3] == ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"]
 
 
-async def test_name_whose_others_are_silent_is_not_joined(
+async def test_reaching_only_itself_does_not_count_as_joined(
     autojump_clock: MockClock, world: World, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A node that reaches only itself behind a name has not joined, logs that, and tries again."""
     world.add_many("all", [ECHO, SILENT, SILENT])
     world.seeds.replace(["all"])
     await _run_for(world, 50)
@@ -309,7 +297,7 @@ async def test_name_whose_others_are_silent_is_not_joined(
     assert len(world.times("127.0.0.1:3")) > 5
 
 
-async def test_node_that_is_alone_behind_its_name_is_the_first(autojump_clock: MockClock, world: World) -> None:
+async def test_node_bootstraps_if_its_seed_resolves_only_to_itself(autojump_clock: MockClock, world: World) -> None:
     """A node that is alone behind its seed counts as the first, and joins others that appear later."""
     world.add_many("all", [ECHO])
     world.seeds.replace(["all"])
@@ -326,10 +314,9 @@ async def test_node_that_is_alone_behind_its_name_is_the_first(autojump_clock: M
     ("others", "is_first"),
     [((), True), (("later",), True), (("silent",), False), (("broken",), False), (("refusing",), False)],
 )
-async def test_list_with_this_node_in_it(
+async def test_node_in_its_own_seed_list_bootstraps_only_if_the_other_names_do_not_exist(
     autojump_clock: MockClock, world: World, others: tuple[str, ...], is_first: bool
 ) -> None:
-    """A node is the first if the other names do not exist yet, and not if there may be nodes behind them."""
     world.add("own", 1, ECHO)
     world.add("silent", 2)
     world.add("refusing", 3, Attempt(refusal=Refusal.BUSY, reason="busy"))
@@ -340,8 +327,7 @@ async def test_list_with_this_node_in_it(
     assert bool(world.seeds.unjoined_reason) is not is_first
 
 
-async def test_node_ends_when_all_seeds_but_itself_refuse(autojump_clock: MockClock, world: World) -> None:
-    """If all seeds but the node itself refuse for good, `run` raises JoinRefused."""
+async def test_rejection_by_all_other_seeds_is_fatal(autojump_clock: MockClock, world: World) -> None:
     world.add("own", 1, ECHO)
     world.add("other", 2, Attempt(refusal=Refusal.CLUSTER_MISMATCH, reason="wrong cluster"))
     world.seeds.replace(["own", "other"])
@@ -352,8 +338,8 @@ async def test_node_ends_when_all_seeds_but_itself_refuse(autojump_clock: MockCl
 # --- names with many addresses ------------------------------------------------------------------
 
 
-async def test_name_is_settled_when_all_its_addresses_were_tried(autojump_clock: MockClock, world: World) -> None:
-    """All addresses behind a name are tried once that are no members', so that two halves find each other."""
+async def test_every_nonmember_address_of_a_name_is_tried_once(autojump_clock: MockClock, world: World) -> None:
+    """This lets two halves of a cluster find each other."""
     world.add_many("all", [ECHO, JOINED, JOINED, SILENT])
     world.members.add(Address("127.0.0.1", 2))
     world.seeds.replace(["all"])
@@ -361,10 +347,9 @@ async def test_name_is_settled_when_all_its_addresses_were_tried(autojump_clock:
     assert sorted(address for _, address in world.tried) == ["127.0.0.1:1", "127.0.0.1:3", "127.0.0.1:4"]
 
 
-async def test_dead_entries_of_a_joined_name_are_no_news(
+async def test_dead_addresses_of_a_joined_name_are_retried_without_a_warning(
     autojump_clock: MockClock, world: World, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Dead addresses behind a joined name are tried now and then, without a warning."""
     world.add_many("all", [JOINED, SILENT])
     world.members.add(Address("127.0.0.1", 1))
     world.seeds.replace(["all"])
@@ -373,8 +358,7 @@ async def test_dead_entries_of_a_joined_name_are_no_news(
     assert caplog.text == ""
 
 
-async def test_lost_member_behind_a_joined_name_is_joined_again(autojump_clock: MockClock, world: World) -> None:
-    """If no address behind a name is a member's any more, the name is tried as at the start."""
+async def test_name_is_rejoined_after_all_its_members_are_lost(autojump_clock: MockClock, world: World) -> None:
     world.add_many("all", [SILENT, SILENT])
     world.members.add(Address("127.0.0.1", 1))
     world.seeds.replace(["all"])
@@ -385,8 +369,7 @@ async def test_lost_member_behind_a_joined_name_is_joined_again(autojump_clock: 
     assert world.seeds.answered
 
 
-async def test_name_that_cannot_be_resolved_is_tried_again(autojump_clock: MockClock, world: World) -> None:
-    """A name is resolved again each time, and joined as soon as it exists."""
+async def test_name_that_cannot_be_resolved_is_retried(autojump_clock: MockClock, world: World) -> None:
     world.seeds.replace(["later"])
     await _run_for(world, 20)
     world.add("later", 1, JOINED)
@@ -407,10 +390,9 @@ async def test_replaced_seeds_are_tried_at_once(autojump_clock: MockClock, world
     assert [address for _, address in world.tried][-1] == other
 
 
-async def test_refusal_of_a_replaced_seed_counts_no_more(
+async def test_rejection_by_a_replaced_seed_is_ignored(
     autojump_clock: MockClock, world: World, nursery: trio.Nursery
 ) -> None:
-    """A final refusal of a seed that was replaced during the attempt does not end the node."""
     world.add("old", 1, Attempt(refusal=Refusal.UNKNOWN_KEY, reason="wrong key"))
     world.add("new", 2, JOINED)
     real = world.join
@@ -429,7 +411,6 @@ async def test_refusal_of_a_replaced_seed_counts_no_more(
 
 
 async def test_node_without_seeds_waits(autojump_clock: MockClock, world: World, nursery: trio.Nursery) -> None:
-    """Without seeds nothing is tried until some are set."""
     nursery.start_soon(world.seeds.run)
     await trio.sleep(1_000)
     assert world.tried == []
@@ -439,7 +420,7 @@ async def test_node_without_seeds_waits(autojump_clock: MockClock, world: World,
     assert len(world.tried) == 1
 
 
-async def test_node_that_left_does_not_end_when_seeds_refuse(
+async def test_seed_rejection_is_not_fatal_after_a_leave(
     autojump_clock: MockClock, world: World, nursery: trio.Nursery
 ) -> None:
     """A node that left does not end with JoinRefused, and tries a refusing seed again when it returns."""
@@ -459,7 +440,7 @@ async def test_node_that_left_does_not_end_when_seeds_refuse(
 
 
 async def test_node_that_leaves_cancels_its_attempts(autojump_clock: MockClock, world: World) -> None:
-    """A leave cancels attempts under way, which would bring the node back."""
+    """A leave cancels attempts in progress, which would bring the node back."""
     ended: list[Address] = []
 
     async def join(address: Address) -> Attempt:

@@ -18,7 +18,6 @@ from shoal.protocol.swim.detector.suspicion import restart_grace_s
 
 
 def test_config_reads_text_and_typed_values_alike(tmp_path: Path) -> None:
-    """A program may give addresses and paths as text or as values."""
     as_text = Config.lan(name="n1", bind="10.0.0.1:7000", data_dir=str(tmp_path), join=["a.example"], http="off")
     as_values = Config.lan(
         name="n1", bind=Address("10.0.0.1", 7000), data_dir=tmp_path, join=("a.example",), http="OFF"
@@ -29,7 +28,6 @@ def test_config_reads_text_and_typed_values_alike(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("profile", ["lan", "wan", "local"])
 def test_config_profile_reaches_the_engine(profile: str, tmp_path: Path) -> None:
-    """`Config.lan`, `wan` and `local` result in engine settings of that profile, with the config's switches."""
     config = getattr(Config, profile)(data_dir=tmp_path, buddy=False, reap_after="2h")
     settings = config.engine_settings(license_id="L")
     assert (settings.profile, settings.buddy, settings.lha_probe) == (profile, False, True)
@@ -108,16 +106,14 @@ def test_kinship_passes_the_watch_settings_on(given: object, tmp_path: Path) -> 
         ({"http_tls_min_version": 1.3}, "http_tls_min_version: 1.3 is not text: write it in quotes"),
     ],
 )
-def test_config_wrong_value_is_one_sentence(values: dict[str, Any], sentence: str) -> None:
-    """An invalid value is one sentence with the source, the setting, the value, and what is allowed."""
+def test_config_error_names_the_source_setting_and_allowed_values(values: dict[str, Any], sentence: str) -> None:
     with pytest.raises(ConfigError, match=re.escape(sentence)) as refused:
         Config.lan(**({"data_dir": "d"} | values))
     assert "\n" not in str(refused.value)
     assert len(str(refused.value)) < 300
 
 
-def test_config_replace_checks_like_a_new_one(tmp_path: Path) -> None:
-    """`replace` checks new values like a new config, and leaves the original unchanged."""
+def test_config_replace_validates_and_returns_a_copy(tmp_path: Path) -> None:
     config = Config.lan(data_dir=tmp_path, tags={"a": "1"})
     assert config.replace(tags={"b": "2"}).record_tags() == {"b": "2", "region": "global", "dc": "dc1"}
     with pytest.raises(ConfigError):
@@ -125,8 +121,7 @@ def test_config_replace_checks_like_a_new_one(tmp_path: Path) -> None:
     assert config.record_tags() == {"a": "1", "region": "global", "dc": "dc1"}
 
 
-def test_config_tags_cannot_be_changed_from_outside(tmp_path: Path) -> None:
-    """The tags of a config cannot be changed through the dict passed in, nor through the attribute."""
+def test_config_tags_are_immutable(tmp_path: Path) -> None:
     given = {"a": "1"}
     config = Config.lan(data_dir=tmp_path, tags=given)
     given["b"] = "2"
@@ -135,7 +130,7 @@ def test_config_tags_cannot_be_changed_from_outside(tmp_path: Path) -> None:
         config.tags["c"] = "3"  # type: ignore[index]
 
 
-def test_config_keywords_are_its_fields_as_text_or_typed() -> None:
+def test_config_keyword_types_match_its_fields() -> None:
     """`Given`, by which mypy checks `Config.lan`, has each field of Config, with the types that are read for it."""
     also_read: dict[object, object] = {
         Address: str | Address,
@@ -152,8 +147,8 @@ def test_config_keywords_are_its_fields_as_text_or_typed() -> None:
     assert get_type_hints(Given) == declared
 
 
-def test_config_unknown_keyword_is_refused_by_mypy_and_by_name() -> None:
-    """An unknown keyword is refused at runtime, and by mypy, which would else report an unused comment."""
+def test_unknown_config_keyword_is_rejected_at_runtime_and_by_mypy() -> None:
+    """If mypy accepted it, it would report an unused ignore comment."""
     with pytest.raises(ConfigError, match="unknown setting 'nmae'; did you mean 'name'"):
         Config.lan(nmae="n1")  # type: ignore[call-arg]
 
@@ -168,8 +163,7 @@ def test_config_unknown_keyword_is_refused_by_mypy_and_by_name() -> None:
         ("x" * 90, "x" * 64),
     ],
 )
-def test_config_default_name_is_the_host_name_made_valid(host: str, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The default name is the host name with invalid letters replaced."""
+def test_default_name_is_the_sanitized_host_name(host: str, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("socket.gethostname", lambda: host)
     assert default_name() == name
 

@@ -86,7 +86,7 @@ def test_clean_definition_has_no_warning(load_service):
     assert load_service(check=check, kind="", connect={}, meta={"prot": "x"}).warnings == ()
 
 
-def test_setting_below_a_table_of_toml_is_an_error(tmp_path):
+def test_setting_below_a_toml_table_is_an_error(tmp_path):
     with pytest.raises(ConfigError, match="acl"):
         load_text(tmp_path, "[[service]]\nname = 'web'\nacl = true")
 
@@ -158,7 +158,7 @@ def test_hcl_defines_the_same_as_toml(tmp_path, text):
     assert load_text(tmp_path, text, "hcl") == load_text(tmp_path, TOML)
 
 
-def test_repeated_blocks_of_hcl_stay_separate(tmp_path):
+def test_repeated_hcl_blocks_stay_separate(tmp_path):
     text = """
         service { name = "a" meta { true_name = "1" } meta { y = "2" } check { ttl = "1s" } check { ttl = "2s" } }
         service { id = "b" name = "a" }
@@ -178,12 +178,12 @@ def test_repeated_blocks_of_hcl_stay_separate(tmp_path):
         ("<<-EOF\n    a\n      b\n    EOF", "a\n  b\n"),
     ],
 )
-def test_strings_of_hcl(tmp_path, written, value):
+def test_hcl_strings(tmp_path, written, value):
     assert load_text(tmp_path, f'service {{ name = "a" tags = [{written}\n] }}', "hcl").services[0].tags == (value,)
 
 
 @pytest.mark.parametrize("line", ["name = web", 'name = "web', r'name = "\d"', "port 80", 'tags = ["a" "b"]', "a = /"])
-def test_syntax_error_of_hcl_names_its_line(tmp_path, line):
+def test_hcl_syntax_error_names_its_line(tmp_path, line):
     with pytest.raises(ConfigError, match="line 5"):
         load_text(tmp_path, f"service {{\nid = <<A\na\nA\n{line}\n}}\n", "hcl")
 

@@ -20,7 +20,7 @@ from shoal.protocol.escape import escape
 from tests.node.config.sample import CONSUL, TOML, load_text
 
 
-def test_definitions_of_toml_and_of_consul_are_the_same(tmp_path: Path) -> None:
+def test_toml_and_consul_definitions_are_equivalent(tmp_path: Path) -> None:
     """`[[service]]` in TOML has Consul's fields in snake_case; unknown fields of Consul's own files are ignored."""
     defined = load_text(tmp_path, TOML)
     assert defined == load_text(tmp_path, json.dumps(CONSUL), "json")
@@ -63,15 +63,13 @@ def test_unsupported_field_is_dropped_with_a_warning(
     assert [record.levelname for record in caplog.records] == ["WARNING"]
 
 
-def test_check_of_a_kind_that_is_not_run_is_refused_by_name(tmp_path: Path) -> None:
-    """A file of Consul's with a check that no node here runs is refused with its kind, not for a missing TTL."""
+def test_unsupported_check_type_is_named_in_the_error(tmp_path: Path) -> None:
     text = json.dumps({"check": {"name": "c", "h2ping": "h:1", "interval": "1s"}})
     with pytest.raises(ConfigError, match="H2PING checks are not run here"):
         load_text(tmp_path, text, "json")
 
 
-def test_definitions_may_run_programs_where_scripts_are_enabled(tmp_path: Path) -> None:
-    """A check with a program needs `enable_script_checks`, from any source."""
+def test_script_checks_need_enable_script_checks(tmp_path: Path) -> None:
     text = '[[check]]\nname = "disk"\nargs = ["df"]\ninterval = "10s"\n'
     [check] = load_text(tmp_path, text, enable_script_checks=True).checks
     assert check == CheckDefinition("disk", "disk", args=("df",), interval_s=10.0)
@@ -99,8 +97,7 @@ def test_definitions_may_run_programs_where_scripts_are_enabled(tmp_path: Path) 
         ("[[check]]\nname = 'serfHealth'\nttl = '9s'", "the node itself makes the check 'serfHealth'"),
     ],
 )  # fmt: skip
-def test_definitions_that_are_wrong_are_one_sentence(text: str, sentence: str, tmp_path: Path) -> None:
-    """A wrong definition is refused with its name, and what is wrong."""
+def test_invalid_definition_is_named_in_the_error(text: str, sentence: str, tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=re.escape(sentence)) as refused:
         load_text(tmp_path, text)
     assert "\n" not in str(refused.value)
@@ -115,8 +112,7 @@ VALUES = st.recursive(
 
 
 @given(st.sampled_from(KEYS), st.dictionaries(NAMES, VALUES) | VALUES, st.booleans())
-def test_definitions_of_any_value_are_read_or_refused(key: str, value: Any, is_ours: bool) -> None:
-    """Whatever stands in a file is either within all bounds or refused with one line."""
+def test_arbitrary_definitions_are_valid_or_rejected(key: str, value: Any, is_ours: bool) -> None:
     reader = DefinitionReader()
     if isinstance(value, dict):
         value = {"name": "a", "ttl": "9s", **value}
@@ -130,8 +126,7 @@ def test_definitions_of_any_value_are_read_or_refused(key: str, value: Any, is_o
         assert all(check.checked() == check for check in defined.checks)
 
 
-def test_definitions_of_two_files_with_one_id_name_both(tmp_path: Path) -> None:
-    """An id that two files define is refused with the names of both."""
+def test_duplicate_id_error_names_both_files(tmp_path: Path) -> None:
     for name in ("a.json", "b.json"):
         (tmp_path / name).write_text('{"service": {"name": "web"}}')
     with pytest.raises(

@@ -69,16 +69,15 @@ def test_files_of_other_kinds_are_left_out(tmp_path: Path) -> None:
         ({"a.json": '{"services": {"name": "web", "port": NaN}}'}, "in DIR/a.json: not JSON: NaN is no number"),
     ],
 )
-def test_files_that_are_wrong_are_named(files: dict[str, str], sentence: str, tmp_path: Path) -> None:
-    """A refusal is one sentence that names the file, and what is wrong in it."""
+def test_invalid_file_is_named_in_the_error(files: dict[str, str], sentence: str, tmp_path: Path) -> None:
     write(tmp_path, files)
     with pytest.raises(ConfigError, match=re.escape(sentence.replace("DIR", str(tmp_path)))) as refused:
         load({"config_dir": (str(tmp_path),)}, {"HOME": "/h"})
     assert "\n" not in str(refused.value)
 
 
-def test_files_that_cannot_be_read_are_refused(tmp_path: Path) -> None:
-    """A link to nowhere is refused, as its settings would be missed."""
+def test_dangling_symlink_is_rejected(tmp_path: Path) -> None:
+    """Skipping it would silently lose its settings."""
     (tmp_path / "a.toml").symlink_to(tmp_path / "nowhere")
     with pytest.raises(ConfigError, match=r"a\.toml cannot be read: No such file"):
         load({"config_dir": (str(tmp_path),)}, {"HOME": "/h"})

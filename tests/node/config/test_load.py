@@ -37,7 +37,6 @@ def _flags_of(arguments: list[str]) -> dict[str, Any]:
 
 
 def test_source_order_is_flag_environment_file_default(tmp_path: Path) -> None:
-    """For each setting a flag overrides the environment, that the file, and that the default."""
     file = tmp_path / "shoal.toml"
     file.write_text('region = "file"\ndatacenter = "file"\nname = "file"\n')
     environ = {**HOME, "SHOAL_DATACENTER": "environ", "SHOAL_NAME": "environ", "SHOAL_CONFIG": str(file)}
@@ -45,8 +44,7 @@ def test_source_order_is_flag_environment_file_default(tmp_path: Path) -> None:
     assert (config.name, config.datacenter, config.region, config.profile) == ("flag", "environ", "file", "lan")
 
 
-def test_source_every_setting_can_come_from_each_source(tmp_path: Path) -> None:
-    """A flag, a variable and a TOML key exist for each setting and give the same value."""
+def test_every_setting_can_come_from_each_source(tmp_path: Path) -> None:
     text = {
         Kind.NAME: "n1", Kind.PLACE: "eu", Kind.TEXT: "Node one", Kind.FLAG: "true", Kind.BIND: "10.0.0.1:1",
         Kind.LISTENER: "127.0.0.1:2", Kind.SEEDS: "a:1", Kind.HOSTS: "h.example", Kind.PATH: "/p",
@@ -75,15 +73,14 @@ def test_source_every_setting_can_come_from_each_source(tmp_path: Path) -> None:
     assert (by_flag.license_issuers, by_flag.revocation_operator_key) == ((KEY,), KEY)
 
 
-def test_source_no_flag_turns_off_what_the_file_turned_on(tmp_path: Path) -> None:
-    """--no-acl overrides `acl = true` of the file."""
+def test_negated_flag_overrides_the_file(tmp_path: Path) -> None:
     file = tmp_path / "shoal.toml"
     file.write_text("acl = true\n")
     assert load_config({"config": str(file)}, HOME).acl
     assert not load_config(_flags_of(["--config", str(file), "--no-acl"]), HOME).acl
 
 
-def test_source_tables_are_a_way_to_write_names(tmp_path: Path) -> None:
+def test_toml_tables_are_name_prefixes(tmp_path: Path) -> None:
     """In TOML `[http] allow_open` is `http_allow_open`, and the listener inside the table is `http.bind`."""
     plain, tables = tmp_path / "plain.toml", tmp_path / "tables.toml"
     plain.write_text(
@@ -106,8 +103,8 @@ def test_source_lists_are_repeated_flags_or_commas() -> None:
     assert (dict(config.tags), config.bind) == ({"a": "1", "b": "x=y"}, Address("127.0.0.1", 7946))
 
 
-def test_empty_flag_of_a_list_is_an_empty_list() -> None:
-    """An empty flag removes the seeds, tags and hosts of variables and files; an empty key or path is refused."""
+def test_empty_flag_clears_a_list() -> None:
+    """An empty flag removes the seeds, tags and hosts of variables and files; an empty key or path is rejected."""
     environ = {**HOME, "SHOAL_JOIN": "a", "SHOAL_TAGS": "a=1", "SHOAL_HTTP_ALLOWED_HOSTS": "x"}
     config = load_config(_flags_of(["--join", "", "--tag", "", "--http-allowed-host", "", "--config-dir", ""]), environ)
     assert (config.join, dict(config.tags), config.http_allowed_hosts) == ((), {}, ())
@@ -151,10 +148,9 @@ def test_empty_flag_of_a_list_is_an_empty_list() -> None:
         ({}, {"SHOAL_CONFIG": "/"}, "", "the config file / cannot be read: Is a directory"),
     ],
 )
-def test_source_wrong_setting_names_its_source(
+def test_invalid_setting_names_its_source(
     flags: dict[str, Any], environ: dict[str, str], toml: str, sentence: str, tmp_path: Path
 ) -> None:
-    """An error begins with the flag, the variable or the file."""
     file = tmp_path / "shoal.toml"
     if toml:
         file.write_text(toml)
@@ -173,8 +169,7 @@ def test_source_wrong_setting_names_its_source(
         b"tags." + b"a." * 2_000 + b"b = 1",
     ],
 )
-def test_source_file_of_garbage_is_refused(raw: bytes, tmp_path: Path) -> None:
-    """A file that is not UTF-8, too large, or nested too deep is refused in a sentence with its name."""
+def test_malformed_or_oversized_file_is_rejected(raw: bytes, tmp_path: Path) -> None:
     file = tmp_path / "shoal.toml"
     file.write_bytes(raw)
     with pytest.raises(ConfigError, match=r"shoal\.toml"):
@@ -195,8 +190,7 @@ def test_source_suggests_only_a_near_variable(word: str, meant: str) -> None:
     assert str(refused.value) == f"unknown variable {word!r}" + (f"; did you mean {meant}?" if meant else "")
 
 
-def test_source_variables_of_others_are_left_alone() -> None:
-    """Variables of the command-line client, and those Kubernetes sets for a service named shoal, are ignored."""
+def test_client_and_kubernetes_variables_are_ignored() -> None:
     others = {
         "SHOAL_TOKEN": "t",
         "SHOAL_HTTP_ADDR": "u",
@@ -210,16 +204,13 @@ def test_source_variables_of_others_are_left_alone() -> None:
     assert load_config({}, {**HOME, **others}).data_dir == Path("/h/.local/share/shoal")
 
 
-def test_settings_have_flags_variables_and_rows_of_their_own() -> None:
-    """No two settings share a flag or a variable, and the table of docs/settings.md has a row for each."""
+def test_each_setting_has_a_unique_flag_variable_and_docs_row() -> None:
     for names in ({setting.flag for setting in SETTINGS}, {setting.variable for setting in SETTINGS}):
         assert len(names) == len(SETTINGS)
     assert settings_table().count("\n") == len(SETTINGS) + 4
 
 
-def test_settings_stand_in_sections_of_the_help() -> None:
-    """`shoal agent --help` shows each setting once, in the section of its first word."""
-
+def test_help_lists_each_setting_once_in_its_section() -> None:
     @click.command(cls=SettingsCommand)
     @config_flags
     def agent(**_: Any) -> None:
@@ -236,13 +227,11 @@ def test_settings_stand_in_sections_of_the_help() -> None:
 
 @given(st.integers(0, 1000), st.integers(0, 59), st.integers(0, 59))
 def test_duration_is_the_sum_of_its_parts(hours: int, minutes: int, seconds: int) -> None:
-    """A duration is the sum of its hours, minutes and seconds."""
     assert parse_duration(f"{hours}h{minutes}m{seconds}s") == hours * 3600 + minutes * 60 + seconds
 
 
 @given(st.text(max_size=20))
-def test_duration_of_any_text_is_a_number_or_refused(text: str) -> None:
-    """Any text is either a duration of at least 0 or refused with a ValueError."""
+def test_arbitrary_text_is_a_nonnegative_duration_or_rejected(text: str) -> None:
     try:
         assert parse_duration(text) >= 0
     except ValueError as error:

@@ -50,15 +50,13 @@ def _indexes(batch: ChangeBatch) -> list[int]:
     return [entry.index for entry in batch.entries]
 
 
-def test_log_numbers_changes_one_by_one() -> None:
-    """The first change has the start's index plus one, and each next one the next."""
+def test_log_indexes_are_consecutive() -> None:
     bus = _filled(3)
     assert _indexes(bus.since(FIRST, 10)) == [FIRST + 1, FIRST + 2, FIRST + 3]
     assert bus.index == FIRST + 3
 
 
 def test_log_returns_the_oldest_above_an_index() -> None:
-    """`since` returns the oldest changes above an index up to the limit, and at the end none, without a gap."""
     bus = _filled(10)
     batch = bus.since(FIRST + 4, 3)
     assert (_indexes(batch), batch.gap) == ([FIRST + 5, FIRST + 6, FIRST + 7], False)
@@ -84,8 +82,7 @@ def test_full_ring_forgets_the_oldest_and_reports_a_gap() -> None:
     assert len(bus.since(0, 10 * RING_MAX).entries) == RING_MAX
 
 
-def test_log_knows_since_when_it_is_whole() -> None:
-    """Nothing is missing since the start, the last change that was dropped, or a cut."""
+def test_log_tracks_the_start_of_its_complete_history() -> None:
     bus = _filled(RING_MAX)
     assert bus.whole_since() == FIRST / 1000
     bus.add(5_000.0, _change(1))
@@ -97,13 +94,11 @@ def test_log_knows_since_when_it_is_whole() -> None:
 
 
 def test_empty_log_has_no_gap_at_its_start() -> None:
-    """A ring without changes has no gap at its start."""
     assert EventBus(FIRST).since(FIRST, 10) == ChangeBatch((), False)
     assert EventBus(FIRST).since(FIRST - 1, 10).gap
 
 
-async def test_cut_log_has_a_gap_for_present_readers(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
-    """After `cut` present readers get a gap, and new ones do not."""
+async def test_cut_log_has_a_gap_only_for_existing_readers(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
     bus = _filled(3)
     batches: list[ChangeBatch] = []
 
@@ -124,7 +119,6 @@ async def test_cut_log_has_a_gap_for_present_readers(autojump_clock: MockClock, 
 
 
 async def test_waiters_are_woken_together(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
-    """All waiting tasks return with the first change above their index, and not before."""
     bus = _filled(1)
     woken: list[int] = []
 
@@ -145,7 +139,6 @@ async def test_waiters_are_woken_together(autojump_clock: MockClock, nursery: tr
 
 
 async def test_follower_gets_every_change_once(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
-    """A slow follower gets all changes in batches, in order, each once."""
     bus = _filled(0)
     received: list[int] = []
 
@@ -163,8 +156,7 @@ async def test_follower_gets_every_change_once(autojump_clock: MockClock, nurser
     assert received == list(range(FIRST + 1, FIRST + 21))
 
 
-async def test_follower_that_was_away_too_long_gets_a_gap(autojump_clock: MockClock) -> None:
-    """A follower that missed more changes than the ring holds gets a gap, then what is held."""
+async def test_follower_that_falls_behind_gets_a_gap(autojump_clock: MockClock) -> None:
     bus = _filled(1)
     batches = bus.follow(FIRST)
     assert _indexes(await anext(batches)) == [FIRST + 1]

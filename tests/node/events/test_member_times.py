@@ -30,8 +30,7 @@ def test_refuted_suspicion_is_counted() -> None:
     assert _follow((1.0, "suspect"), (2.0, "alive"), (3.0, "suspect"), (4.0, "restart")).refuted_count == 1
 
 
-def test_member_that_does_not_come_back_is_forgotten() -> None:
-    """A member that leaves, or is reaped, has no outage; if it joins later, that is a beginning."""
+def test_departed_member_has_no_outage() -> None:
     for end in ("leave", "reap"):
         times = _follow((1.0, "suspect"), (2.0, "failed"), (3.0, end), (9.0, "join"))
         assert sum(times.outages.counts) == 0

@@ -59,8 +59,7 @@ def test_change_is_one_json_object(capsys: pytest.CaptureFixture[str]) -> None:
     }
 
 
-def test_subject_itself_is_not_named_as_the_cause(capsys: pytest.CaptureFixture[str]) -> None:
-    """A leave by the member itself is logged without `by`."""
+def test_voluntary_leave_is_logged_without_by(capsys: pytest.CaptureFixture[str]) -> None:
     log.configure("info", as_json=True)
     log.log_change(_change(ChangeKind.LEAVE, by=SUBJECT))
     assert "by" not in json.loads(capsys.readouterr().out)
@@ -87,7 +86,6 @@ def test_text_is_one_line_on_stderr(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 def test_newlines_in_values_stay_in_their_line(capsys: pytest.CaptureFixture[str]) -> None:
-    """A newline in a value cannot forge a second line, as text or as JSON."""
     for as_json in (True, False):
         log.configure("info", as_json=as_json)
         log.log_event(logging.getLogger("shoal.x"), logging.INFO, "event", note="a\nmember-failed name=n1")
@@ -96,8 +94,8 @@ def test_newlines_in_values_stay_in_their_line(capsys: pytest.CaptureFixture[str
 
 
 @given(message=ANY_TEXT, fields=st.dictionaries(st.sampled_from(["name", "note", "address", "output"]), ANY_TEXT))
-def test_record_is_one_line_of_printable_letters(message: str, fields: dict[str, str]) -> None:
-    """A record with any message and fields is one line of printable letters; as JSON it decodes to the same text."""
+def test_record_is_one_printable_line(message: str, fields: dict[str, str]) -> None:
+    """A record with any message and fields is one line of printable characters; as JSON it decodes to the same text."""
     for as_json in (True, False):
         written = _written(as_json, message, fields)
         assert written.endswith("\n")
@@ -110,7 +108,6 @@ def test_record_is_one_line_of_printable_letters(message: str, fields: dict[str,
 
 
 def test_text_escapes_control_characters(capsys: pytest.CaptureFixture[str]) -> None:
-    """Control characters in a name are logged as escapes, in a sentence and in a field."""
     log.configure("info", as_json=False)
     name = "web\n2026-01-01T00:00:00.000Z WARNING member-failed name=n3\x1b[2K\u202e\\"
     logging.getLogger("shoal.service").warning("deregistered service %s", name)
@@ -121,8 +118,8 @@ def test_text_escapes_control_characters(capsys: pytest.CaptureFixture[str]) -> 
     assert event.endswith(f'event name="{shown}"')
 
 
-def test_traceback_follows_behind_a_bar(capsys: pytest.CaptureFixture[str]) -> None:
-    """Each line of a traceback begins with a bar, so that none can be taken for a record."""
+def test_traceback_lines_are_prefixed_with_a_bar(capsys: pytest.CaptureFixture[str]) -> None:
+    """Otherwise one could be mistaken for a log record."""
     log.configure("info", as_json=False)
     try:
         raise ValueError("x\n2026-01-01T00:00:00.000Z WARNING member-failed\x1b[2J")
@@ -153,7 +150,7 @@ def _joined(text: str) -> object:
 
 
 def test_plain_messages_carry_their_logger(capsys: pytest.CaptureFixture[str]) -> None:
-    """In JSON a sentence has `logger` and `message`, and an exception its traceback."""
+    """In JSON a message has `logger` and `message`, and an exception its traceback."""
     log.configure("info", as_json=True)
     logger = logging.getLogger("shoal.join")
     logger.warning("not joined through %s yet", "n1")
@@ -166,8 +163,7 @@ def test_plain_messages_carry_their_logger(capsys: pytest.CaptureFixture[str]) -
     assert "ValueError: x" in failed["exception"]
 
 
-def test_level_cuts_off_what_is_below(capsys: pytest.CaptureFixture[str]) -> None:
-    """After `set_level` records and events below the level are dropped."""
+def test_records_below_the_level_are_dropped(capsys: pytest.CaptureFixture[str]) -> None:
     log.configure("error", as_json=True)
     log.log_change(_change(ChangeKind.JOIN))
     assert capsys.readouterr().out == ""
@@ -177,15 +173,13 @@ def test_level_cuts_off_what_is_below(capsys: pytest.CaptureFixture[str]) -> Non
 
 
 def test_configure_again_replaces_the_handler(capsys: pytest.CaptureFixture[str]) -> None:
-    """After a second `configure` each record is logged once."""
     log.configure("info", as_json=True)
     log.configure("info", as_json=True)
     log.log_change(_change(ChangeKind.JOIN))
     assert len(capsys.readouterr().out.splitlines()) == 1
 
 
-def test_log_of_a_members_trouble_before_this_node_came_is_no_warning() -> None:
-    """Members that had failed before this node joined are logged without a warning."""
+def test_failures_from_before_the_join_are_not_warnings() -> None:
     log.configure("info", as_json=False)
     (handler,) = logging.getLogger("shoal").handlers
     assert isinstance(handler, logging.StreamHandler)

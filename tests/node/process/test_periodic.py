@@ -6,8 +6,7 @@ from trio.testing import MockClock
 from shoal.node.process.periodic import sleep_until_due, until_due_s
 
 
-async def test_chores_begun_at_any_time_wake_together(autojump_clock: MockClock) -> None:
-    """Three chores begun apart are due at moments that they share, each as often as its period says."""
+async def test_periodic_tasks_started_at_different_times_wake_together(autojump_clock: MockClock) -> None:
     wakes: dict[float, list[float]] = {10.0: [], 30.0: [], 60.0: []}
 
     async def run(period_s: float) -> None:
@@ -26,8 +25,7 @@ async def test_chores_begun_at_any_time_wake_together(autojump_clock: MockClock)
     assert autojump_clock.current_time() == began + 185.0
 
 
-async def test_chore_is_never_due_at_once(autojump_clock: MockClock) -> None:
-    """At the very moment a chore was due, the next time is a whole period away."""
+async def test_next_run_is_a_full_period_after_a_due_time(autojump_clock: MockClock) -> None:
     await sleep_until_due(10.0)
     assert until_due_s(10.0) == 10.0
     await trio.sleep(9.0)

@@ -53,7 +53,6 @@ def log(monkeypatch: pytest.MonkeyPatch) -> Log:
 
 
 def test_repeated_warning_is_logged_at_once_and_then_counted(log: Log) -> None:
-    """A repeated warning is logged at once, and then once a minute with a count."""
     for _ in range(301):
         log.warning("cannot accept a stream: %s", "Too many open files")
         log.clock.now += 0.2
@@ -79,7 +78,6 @@ def test_warning_that_stopped_is_counted_by_the_next_report(log: Log) -> None:
 
 
 def test_last_report_logs_all_counts(log: Log) -> None:
-    """The last report logs all counts, without waiting for the minute."""
     log.warning("full")
     log.clock.now += 2
     log.warning("full")
@@ -88,15 +86,14 @@ def test_last_report_logs_all_counts(log: Log) -> None:
 
 
 def test_warning_every_two_minutes_is_logged_each_time(log: Log) -> None:
-    """A warning every two minutes is logged each time, without a count."""
     for _ in range(3):
         log.warning("full")
         log.clock.now += 2 * PERIOD_S
     assert log.lines == ["full"] * 3
 
 
-def test_many_sentences_of_one_kind_are_counted_together(log: Log) -> None:
-    """Of one kind 20 sentences a minute are logged, and the last one counts the others."""
+def test_similar_messages_are_counted_together(log: Log) -> None:
+    """Twenty messages of a kind are logged per minute, and the last one counts the rest."""
     for number in range(1_000):
         log.warning("%s is muted", f"n{number}")
     log.clock.now += PERIOD_S
@@ -107,8 +104,7 @@ def test_many_sentences_of_one_kind_are_counted_together(log: Log) -> None:
     ]
 
 
-def test_kinds_do_not_hold_each_other_back(log: Log) -> None:
-    """A flood of one kind of warning holds back no other kind."""
+def test_flood_of_one_warning_does_not_suppress_others(log: Log) -> None:
     for number in range(1_000):
         log.warning("%s is muted", number)
     log.warning("the disk is full")
@@ -116,15 +112,13 @@ def test_kinds_do_not_hold_each_other_back(log: Log) -> None:
 
 
 def test_events_and_lower_levels_always_pass(log: Log) -> None:
-    """Events and records below a warning are never held back."""
     for _ in range(100):
         log.warning("member-failed", fields={"event": "member-failed"})
         log.warning("a token was made", level=logging.INFO)
     assert len(log.lines) == 200
 
 
-def test_records_that_do_not_fit_pass(log: Log) -> None:
-    """A record whose arguments do not fit its sentence passes the limit."""
+def test_records_with_mismatched_arguments_pass(log: Log) -> None:
     record = logging.LogRecord("shoal.x", logging.WARNING, __file__, 1, "%d", ("x",), None)
     assert log.limit.filter(record)
 
@@ -149,7 +143,6 @@ def _logger_names(tree: ast.AST) -> Iterator[str]:
 
 
 def test_every_warning_in_the_source_goes_through_the_limit() -> None:
-    """Every logger in the source that warns has the limit."""
     names = {name for _, name, _, _ in _calls()}
     assert "" not in names
     assert names <= set(LOGGERS)
@@ -172,8 +165,7 @@ def test_no_warning_in_the_source_can_flood_the_log(log: Log, changing: bool) ->
         assert len(log.lines) <= 5 * (MESSAGES_MAX + 1 if changing else 1), where
 
 
-def test_event_is_no_warning_to_be_limited(caplog: pytest.LogCaptureFixture) -> None:
-    """Events logged by `log_event` are never held back."""
+def test_log_event_is_not_rate_limited(caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level(logging.WARNING):
         for _ in range(3):
             log_event(logging.getLogger("shoal.member"), logging.WARNING, "member-failed", name="n1")

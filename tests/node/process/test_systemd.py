@@ -54,7 +54,6 @@ def test_notifier_reload_carries_the_time(manager: socket.socket) -> None:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="abstract names are Linux's")
 def test_notifier_reaches_an_abstract_socket() -> None:
-    """For a socket name that begins with "@" the first byte is zero."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
         listener.bind(f"\0shoal-test-{os.getpid()}")
         listener.settimeout(5)

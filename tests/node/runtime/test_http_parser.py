@@ -40,7 +40,6 @@ def test_pattern_is_replaced(name: str) -> None:
 )
 @given(middle=LINES)
 def test_pattern_reads_what_the_original_reads(name: str, begin: bytes, end: bytes, middle: bytes) -> None:
-    """The same lines, with the same parts."""
     line = begin + middle + end
     found, wanted = getattr(h11._readers, name).fullmatch(line), re.fullmatch(ORIGINAL[name].encode(), line)
     assert (found and found.groupdict()) == (wanted and wanted.groupdict())
@@ -48,8 +47,8 @@ def test_pattern_reads_what_the_original_reads(name: str, begin: bytes, end: byt
 
 @pytest.mark.parametrize("is_server", [True, False])
 @pytest.mark.parametrize("kind", REFUSED)
-def test_run_of_blanks_is_refused_in_linear_time(kind: str, is_server: bool) -> None:
-    """In a request and in an answer; with h11's own patterns this test does not end."""
+def test_whitespace_run_is_rejected_in_linear_time(kind: str, is_server: bool) -> None:
+    """With h11's own patterns, this test does not finish."""
     if is_server:
         parser, first = make_server_parser(2 * BLANKS), b"PUT / HTTP/1.1\r\nHost: a\r\n"
     else:

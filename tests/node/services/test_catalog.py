@@ -61,8 +61,7 @@ class ThreeMembers:
         self.publish(who, service_key(id), Service(id, name, tags).encode())
 
 
-def test_service_is_listed_by_name_and_goes_with_its_end() -> None:
-    """A service is listed with the tags of all its members, until the last removes it."""
+def test_service_is_listed_until_its_last_instance_is_removed() -> None:
     place = ThreeMembers()
     place.offer(1, "web1", "web", "a")
     place.offer(2, "web1", "web", "b")
@@ -74,8 +73,8 @@ def test_service_is_listed_by_name_and_goes_with_its_end() -> None:
     assert tags_of(place.held) == {"renamed": frozenset()}
 
 
-def test_change_touches_the_answers_that_show_it_alone() -> None:
-    """A change of a service, or of its check, touches that name's answers; a check of a node those of all names."""
+def test_change_touches_only_the_affected_topics() -> None:
+    """A service or its check affects one name; a node check affects all of them."""
     place = ThreeMembers()
     topics = (WEB, WEB_CHECKS, OTHER, SERVICES, ALL_CHECKS, NODES)
     assert place.touched(lambda: place.offer(1), *topics) == [True, True, False, True, False, False]
@@ -87,10 +86,9 @@ def test_change_touches_the_answers_that_show_it_alone() -> None:
     assert of_node == [True, True, False, False, True, False]
 
 
-async def test_node_that_leaves_wakes_all_answers(
+async def test_own_leave_empties_and_wakes_all_topics_until_the_node_returns(
     autojump_clock: trio.testing.MockClock, nursery: trio.Nursery
 ) -> None:
-    """When the node itself leaves, every answer is empty and wakes; after its return they have their former content."""
     place = ThreeMembers()
     place.offer(1)
     place.offer(0)
@@ -115,8 +113,7 @@ async def test_node_that_leaves_wakes_all_answers(
     assert len(instances_of(place.held, "web")) == 2
 
 
-def test_names_count_in_any_case() -> None:
-    """Services whose names differ in case are one answer, each with the name that it was registered with."""
+def test_service_names_are_case_insensitive_and_case_preserving() -> None:
     place = ThreeMembers()
     assert place.touched(lambda: place.offer(1, "a", "Web", "x"), WEB, WEB_CHECKS) == [True, True]
     assert place.touched(lambda: place.offer(2, "b", "WEB", "y"), WEB, WEB_CHECKS) == [True, True]
@@ -129,7 +126,6 @@ def test_names_count_in_any_case() -> None:
 
 
 def test_check_is_listed_with_its_service_and_changes_with_it() -> None:
-    """The list of all checks changes with the names and tags of their services."""
     place = ThreeMembers()
     place.offer(1)
     place.publish(1, check_key("c"), Check("c", "c", CheckStatus.PASSING, service_id="web1").encode())
@@ -137,8 +133,7 @@ def test_check_is_listed_with_its_service_and_changes_with_it() -> None:
     assert place.touched(lambda: place.offer(1, "web1", "web", "blue"), ALL_CHECKS) == [False]
 
 
-def test_coordinates_have_an_index() -> None:
-    """A new coordinate wakes the tasks that wait for coordinates, and no others."""
+def test_new_coordinate_wakes_only_coordinate_waiters() -> None:
     place = ThreeMembers()
     moved = Coordinate((0.5, *(0.0,) * 7), 0.5, 0.0, 0.001).encode()
     topics = (COORDINATES, NODES, SERVICES, ALL_CHECKS, ("node", "n2"))
@@ -146,8 +141,7 @@ def test_coordinates_have_an_index() -> None:
     assert touched == [True, False, False, False, False]
 
 
-def test_index_of_an_empty_answer_is_above_the_first() -> None:
-    """The index of an answer that is empty, or became so, is above the first one, and never falls."""
+def test_empty_result_index_is_above_the_initial_one_and_never_decreases() -> None:
     place = ThreeMembers()
     assert place.held.topics.index(OTHER) == FIRST
     place.offer(1, "o", "other")
@@ -156,8 +150,7 @@ def test_index_of_an_empty_answer_is_above_the_first() -> None:
     assert place.held.topics.index(OTHER) > there > FIRST
 
 
-def test_suspicion_wakes_no_answer_and_a_failure_its_own() -> None:
-    """A suspicion wakes nobody; a failure wakes the tasks that wait for answers with the member's checks."""
+def test_failure_wakes_affected_waiters_and_suspicion_wakes_none() -> None:
     place = ThreeMembers()
     place.offer(1)
     victim = place.nodes[1]
@@ -177,8 +170,7 @@ def test_suspicion_wakes_no_answer_and_a_failure_its_own() -> None:
     assert [id for id, _ in instances_of(place.held, "web")] == [victim.id]
 
 
-def test_member_that_leaves_is_shown_no_more() -> None:
-    """A member that has left is not shown, and neither are its services."""
+def test_left_member_and_its_services_are_hidden() -> None:
     place = ThreeMembers()
     place.offer(1)
     topics = (WEB, ALL_CHECKS, NODES, SERVICES)
@@ -193,7 +185,6 @@ def test_member_that_leaves_is_shown_no_more() -> None:
 
 
 async def test_wait_ends_with_a_change_and_leaves_nothing_behind() -> None:
-    """A wait ends with a change of the awaited answer alone, and a cancelled one leaves nothing behind."""
     place = ThreeMembers()
     ended: list[Topic] = []
 
@@ -212,8 +203,7 @@ async def test_wait_ends_with_a_change_and_leaves_nothing_behind() -> None:
     assert not place.held.topics.has_waiters
 
 
-def test_catalog_shows_a_member_accused_before_as_failed() -> None:
-    """A member that was accused before this node met it is shown as failed from the first answer on."""
+def test_member_accused_before_first_contact_is_shown_as_failed() -> None:
     place = ThreeMembers()
     place.offer(1, "web1", "web")
     place.world.crash(place.nodes[1])

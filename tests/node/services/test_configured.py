@@ -31,7 +31,7 @@ async def fixture(
     fixture.stop()
 
 
-async def test_configured_services_are_those_of_the_files_at_each_start(
+async def test_configured_services_follow_the_files_at_each_start(
     autojump_clock: MockClock, fixture: ServiceFixture
 ) -> None:
     """A start adds and removes services as the files do, and keeps what others registered."""

@@ -16,8 +16,7 @@ _entries = st.builds(ExternalEntry, st.integers(0, 3), st.sampled_from((b"", b"x
 
 
 @given(st.lists(_entries, min_size=3, max_size=3))
-def test_all_orders_show_the_same(entries: list[ExternalEntry]) -> None:
-    """Members that received the same entries, in any order, show the same."""
+def test_result_is_independent_of_arrival_order(entries: list[ExternalEntry]) -> None:
     bodies = set()
     for order in permutations(zip((A, B, C), entries, strict=True)):
         held = ExternalEntries()
@@ -39,8 +38,7 @@ def test_put_returns_whether_the_shown_entry_changed() -> None:
     assert (held.has_node("DB1"), held.registered_keys("db1")) == (False, [])
 
 
-def test_dropped_entries_leave_nothing() -> None:
-    """Entries that all members have dropped leave nothing in memory."""
+def test_dropped_entries_are_freed() -> None:
     held = ExternalEntries()
     held.put(A, KEY, ExternalEntry(5, b"x"))
     held.put(A, KEY, None)

@@ -61,7 +61,7 @@ def harness(tmp_path: Path) -> Iterator[RegistryHarness]:
     harness.store.close()
 
 
-async def test_entry_outlives_a_restart(harness: RegistryHarness) -> None:
+async def test_entry_survives_a_restart(harness: RegistryHarness) -> None:
     """After a restart an entry has its former time, so that it replaces no newer one."""
     await harness.registry.save({NODE: b"x", WEB: b"y"})
     harness.start()
@@ -69,16 +69,15 @@ async def test_entry_outlives_a_restart(harness: RegistryHarness) -> None:
     assert harness.entries.body(WEB) == b"y"
 
 
-async def test_same_again_is_not_written(harness: RegistryHarness) -> None:
-    """The same registration again is not written, as programs repeat theirs each minute."""
+async def test_identical_registration_is_not_rewritten(harness: RegistryHarness) -> None:
+    """Clients repeat their registrations every minute."""
     await harness.registry.save({NODE: b"x"})
     harness.now_ms += 60_000
     await harness.registry.save({NODE: b"x"})
     assert harness.own(NODE) == ExternalEntry(NOW_MS, b"x")
 
 
-async def test_entry_counts_before_one_of_a_clock_that_is_ahead(harness: RegistryHarness) -> None:
-    """A new entry replaces one of a member whose clock is ahead."""
+async def test_new_entry_supersedes_one_from_a_fast_clock(harness: RegistryHarness) -> None:
     await harness.put_other(NODE, ExternalEntry(NOW_MS + 5_000, b"theirs"))
     await harness.registry.save({NODE: b"ours"})
     assert harness.entries.newest(NODE) == ExternalEntry(NOW_MS + 5_001, b"ours")
@@ -93,7 +92,6 @@ async def test_entry_that_another_member_replaced_is_dropped(harness: RegistryHa
 
 
 async def test_oldest_live_member_takes_over_orphans(harness: RegistryHarness) -> None:
-    """The oldest live member takes over entries whose holders are gone."""
     entry = ExternalEntry(NOW_MS - 7, b"theirs")
     await harness.put_other(NODE, entry)
     assert harness.own(NODE) is None
@@ -143,7 +141,7 @@ async def test_deregistration_is_remembered_for_thirty_days(harness: RegistryHar
 
 
 async def test_registry_is_bounded(harness: RegistryHarness, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A node refuses entries beyond its limit, and drops its oldest deregistrations beyond theirs."""
+    """A node rejects entries beyond its limit, and drops its oldest deregistrations beyond theirs."""
     monkeypatch.setattr(external_registry, "ENTRIES_MAX", 2)
     monkeypatch.setattr(external_registry, "TOMBSTONES_MAX", 2)
     keys = [ExternalKey(f"n{number}", Part.NODE) for number in range(4)]

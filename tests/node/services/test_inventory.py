@@ -40,15 +40,13 @@ def test_checks_missing_in_a_registration_are_removed_on_demand(inventory: Inven
 
 
 def test_removal_includes_checks_and_maintenance(inventory: Inventory) -> None:
-    """The removal of a service removes its checks and its maintenance; an unknown id is an empty edit."""
     edit = inventory.plan_removal("web1")
     assert edit == Edit({"web1": None}, {"up": None, "port": None}, maintenance={"web1": None})
     assert not inventory.plan_removal("db")
     assert not inventory.plan_check_removal(["db"])
 
 
-def test_plan_for_an_unknown_service_is_refused(inventory: Inventory) -> None:
-    """A check and a maintenance need a registered service."""
+def test_plan_for_an_unknown_service_is_rejected(inventory: Inventory) -> None:
     with pytest.raises(NoSuchService):
         inventory.plan_check(CheckDefinition("c", "c", service_id="db", ttl_s=1.0), token_id="")
     with pytest.raises(NoSuchService):

@@ -35,7 +35,7 @@ async def fixture(
 # --- registering ------------------------------------------------------------------------------------
 
 
-async def test_service_stands_with_its_checks(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
+async def test_service_is_registered_with_its_checks(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
     """Checks without an id are named after their service, numbered if there are several, and published first."""
     registry = await fixture.start()
     await registry.register_service(WEB, [replace(ttl(), notes="n")])
@@ -57,7 +57,6 @@ async def test_service_stands_with_its_checks(autojump_clock: MockClock, fixture
 async def test_service_registered_again_keeps_the_state_of_its_checks(
     autojump_clock: MockClock, fixture: ServiceFixture
 ) -> None:
-    """A service registered again keeps the state of its checks; an equal registration publishes nothing."""
     registry = await fixture.start()
     await registry.register_service(WEB, [ttl("a"), ttl("b")])
     await registry.set_maintenance("web1", enabled=True, reason="")
@@ -74,8 +73,8 @@ async def test_service_registered_again_keeps_the_state_of_its_checks(
     assert check_key("b") not in fixture.published
 
 
-async def test_check_stands_alone_or_with_a_service(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
-    """A check belongs to the node or to a registered service; its id defaults to its name, and its status is kept."""
+async def test_check_belongs_to_the_node_or_a_service(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
+    """Its ID defaults to its name, and its status is kept."""
     registry = await fixture.start()
     await registry.register_check(replace(ttl("disk"), id=""))
     await registry.update_ttl("disk", WARNING, "90 %")
@@ -125,10 +124,9 @@ async def test_deregistration_removes_the_checks_too(autojump_clock: MockClock, 
         ([CheckDefinition(id="c", args=("x" * 20_000,), interval_s=9.0)], "definition of"),
     ],
 )
-async def test_check_that_cannot_be_is_refused(
+async def test_invalid_check_rejects_the_whole_registration(
     autojump_clock: MockClock, fixture: ServiceFixture, checks: list[CheckDefinition], words: str
 ) -> None:
-    """A malformed check is refused in one sentence, and its service is not registered either."""
     fixture.scripts_enabled = True
     registry = await fixture.start()
     with pytest.raises(InvalidRequest, match=words):
@@ -138,8 +136,9 @@ async def test_check_that_cannot_be_is_refused(
     assert (registry.services(), registry.checks(), fixture.published) == ({}, {}, {})
 
 
-async def test_programs_are_run_only_where_they_are_enabled(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
-    """Programs, also in Docker, are refused unless scripts are enabled."""
+async def test_script_and_docker_checks_are_rejected_unless_enabled(
+    autojump_clock: MockClock, fixture: ServiceFixture
+) -> None:
     registry = await fixture.start()
     script = CheckDefinition(id="c", name="c", args=("/bin/true",), interval_s=0.1)
     for definition in (script, replace(script, docker_container="d")):
@@ -153,10 +152,10 @@ async def test_programs_are_run_only_where_they_are_enabled(autojump_clock: Mock
     assert registry.checks()["c"].kind is CheckKind.SCRIPT
 
 
-async def test_node_has_room_for_so_many(
+async def test_registration_limits(
     autojump_clock: MockClock, fixture: ServiceFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Beyond the limits a registration is refused; changes, removals and the node's own maintenance are not."""
+    """Beyond the limits a registration is rejected; changes, removals and the node's own maintenance are not."""
     size = 3 * len(encode_definition(ttl("service:b:2"))) + 100
     monkeypatch.setattr(inventory, "_LIMITS", (("services", 2), ("checks", 3), ("bytes", 5_000), ("bytes", size)))
     registry = await fixture.start()
@@ -183,7 +182,7 @@ async def test_node_has_room_for_so_many(
 # --- states -----------------------------------------------------------------------------------------
 
 
-async def test_ttl_expires_and_returns(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
+async def test_ttl_check_expires_and_recovers(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
     """A TTL check is critical once its time is up, with its last output; any report restarts its time."""
     registry = await fixture.start()
     await registry.register_check(ttl("c", 10.0, status=PASSING))
@@ -221,8 +220,8 @@ async def test_ttl_of_a_check_registered_again_restarts(autojump_clock: MockCloc
         await registry.update_ttl("nobody", PASSING, "")
 
 
-async def test_ttl_output_is_cut(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
-    """Of a reported output the node keeps 4,096 bytes, and publishes 512."""
+async def test_ttl_output_is_truncated(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
+    """The node keeps 4,096 bytes and publishes 512."""
     registry = await fixture.start()
     await registry.register_check(ttl("c"))
     await registry.update_ttl("c", WARNING, "x" * 5_000)
@@ -230,8 +229,9 @@ async def test_ttl_output_is_cut(autojump_clock: MockClock, fixture: ServiceFixt
     assert fixture.published_check("c").output == "x" * 512
 
 
-async def test_check_is_run_and_its_outcome_stands(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
-    """A check that is registered again and again is run all the same, and its result is published."""
+async def test_check_runs_and_publishes_despite_repeated_registration(
+    autojump_clock: MockClock, fixture: ServiceFixture
+) -> None:
     registry = await fixture.start()
     await registry.register_service(WEB, [tcp("c", interval_s=10.0)])
     for _ in range(20):
@@ -277,10 +277,9 @@ async def test_output_alone_is_published_every_ten_seconds(autojump_clock: MockC
     assert received[-1][1] == "28"
 
 
-async def test_publish_that_refuses_changes_nothing_here(
+async def test_publish_failure_is_logged_and_keeps_the_service(
     autojump_clock: MockClock, fixture: ServiceFixture, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A change that cannot be published is logged, and the service stays registered."""
     registry = await fixture.start()
 
     def refuse(key: bytes, value: bytes | None, metadata: bytes) -> None:
@@ -329,8 +328,9 @@ async def test_maintenance_is_a_critical_check(
 
 
 @pytest.mark.parametrize("enabled", [True, False])
-async def test_maintenance_of_no_service(autojump_clock: MockClock, fixture: ServiceFixture, enabled: bool) -> None:
-    """Maintenance of an unknown service is refused, also its end."""
+async def test_maintenance_of_an_unknown_service_is_rejected(
+    autojump_clock: MockClock, fixture: ServiceFixture, enabled: bool
+) -> None:
     registry = await fixture.start()
     with pytest.raises(NoSuchService):
         await registry.set_maintenance("web1", enabled=enabled, reason="")
@@ -339,8 +339,10 @@ async def test_maintenance_of_no_service(autojump_clock: MockClock, fixture: Ser
 # --- reaping ----------------------------------------------------------------------------------------
 
 
-async def test_service_that_is_critical_for_too_long_goes(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
-    """A service whose check was critical for too long is deregistered within 30 s; a recovery restarts the time."""
+async def test_service_critical_for_too_long_is_deregistered(
+    autojump_clock: MockClock, fixture: ServiceFixture
+) -> None:
+    """That takes at most 30 s. A recovery restarts the timer."""
     registry = await fixture.start()
     await registry.register_service(WEB, [ttl("c", 5_000.0, deregister_after_s=1.0), tcp("t")])
     await registry.register_check(ttl("own", 5_000.0, deregister_after_s=60.0))
@@ -409,7 +411,7 @@ REGISTER = {
 @pytest.mark.parametrize("register", REGISTER.values(), ids=REGISTER.keys())
 @pytest.mark.parametrize("definition", FAILING.values(), ids=FAILING.keys())
 async def test_registration_restarts_the_deregistration_timer(autojump_clock, fixture, definition, register) -> None:
-    """A failing service stays while it is registered again and again, and is deregistered once that stops."""
+    """A failing service stays while it is registered repeatedly, and is deregistered once that stops."""
     fixture.outcomes["c"] = CheckResult(CRITICAL, "")
     registry = await fixture.start()
     registry.mirror_from(MissingService())
@@ -454,7 +456,7 @@ async def test_initial_status_does_not_survive_a_restart(autojump_clock, fixture
         (0, 2, 3, "PPPPPWCCPPPWWWWPPPPPPP"),
     ],
 )
-async def test_runs_in_a_row_change_a_check(
+async def test_thresholds_count_consecutive_results(
     autojump_clock: MockClock, fixture: ServiceFixture, successes: int, warns: int, failures: int, shown: str
 ) -> None:
     """Checks with thresholds change as in Consul: the first run counts, and a warning of the service is a success."""
@@ -497,8 +499,7 @@ async def test_first_run_of_a_changed_check_counts(autojump_clock: MockClock, fi
     assert registry.checks()["c"].status is PASSING
 
 
-async def test_owner_of_a_ttl_check_is_believed_at_once(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
-    """Thresholds do not apply to TTL checks."""
+async def test_thresholds_do_not_apply_to_ttl_checks(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
     registry = await fixture.start()
     await registry.register_check(ttl("c", success_before_passing=5, failures_before_critical=5))
     for status in (PASSING, CRITICAL, WARNING):
@@ -506,8 +507,8 @@ async def test_owner_of_a_ttl_check_is_believed_at_once(autojump_clock: MockCloc
         assert registry.checks()["c"].status is status
 
 
-async def test_output_is_cut_as_its_check_wants(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
-    """A check keeps as many bytes of output as it wants, at most 4,096; a cut character becomes U+FFFD."""
+async def test_output_is_truncated_to_the_configured_size(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
+    """The limit is 4,096 bytes, and a split character becomes U+FFFD."""
     registry = await fixture.start()
     await registry.register_check(ttl("c", output_max_size=10))
     for reported, kept in (
@@ -522,8 +523,8 @@ async def test_output_is_cut_as_its_check_wants(autojump_clock: MockClock, fixtu
     assert registry.checks()["c"].output == "x" * 4_096 + " ... (captured 4096 of 5000 bytes)"
 
 
-async def test_long_notes_are_kept_and_travel_clipped(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
-    """Of notes the node keeps 4,096 bytes and publishes 512 characters, also after a restart."""
+async def test_long_notes_are_published_truncated(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
+    """The node keeps 4,096 bytes and publishes 512 characters, even after a restart."""
     registry = await fixture.start()
     await registry.register_check(ttl("c", notes="x" * 5_000))
     await registry.register_service(WEB, [ttl("w", notes="y" * 600)])
@@ -535,8 +536,9 @@ async def test_long_notes_are_kept_and_travel_clipped(autojump_clock: MockClock,
         await trio.sleep(0.1)
 
 
-async def test_two_checks_of_one_id_are_the_last(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
-    """Of two checks with one id the last counts, as in Consul."""
+async def test_last_check_with_a_duplicate_id_wins_as_in_consul(
+    autojump_clock: MockClock, fixture: ServiceFixture
+) -> None:
     registry = await fixture.start()
     await registry.register_service(WEB, [ttl("a", notes="first"), tcp("b"), ttl("a", notes="last")])
     assert {id: check.notes for id, check in registry.checks().items()} == {"a": "last", "b": ""}

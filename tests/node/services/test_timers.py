@@ -14,7 +14,7 @@ async def _take(schedule: Timers, count: int) -> list[tuple[str, float]]:
 
 
 async def test_schedule_returns_names_when_due(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
-    """Names are due in the order of their times, also if one is moved, dropped or armed meanwhile."""
+    """Names are due in the order of their times, even if one is moved, dropped or armed meanwhile."""
     schedule = Timers()
     start = trio.current_time()
     for name, at in (("a", 5.0), ("b", 3.0), ("c", 9.0), ("d", 1.0)):
@@ -36,7 +36,6 @@ async def test_schedule_returns_names_when_due(autojump_clock: MockClock, nurser
 
 
 async def test_schedule_without_names_waits(autojump_clock: MockClock) -> None:
-    """Without a name nothing is due."""
     schedule = Timers()
     with trio.move_on_after(1000) as scope:
         await schedule.next_due()
@@ -44,10 +43,7 @@ async def test_schedule_without_names_waits(autojump_clock: MockClock) -> None:
 
 
 @pytest.mark.parametrize("forth_and_back", [False, True])
-async def test_schedule_name_that_is_armed_again_and_again_costs_one_entry(
-    autojump_clock: MockClock, forth_and_back: bool
-) -> None:
-    """A name that is armed ten times a second for years costs a bounded number of entries, and is due once."""
+async def test_rearming_a_timer_uses_bounded_memory(autojump_clock: MockClock, forth_and_back: bool) -> None:
     schedule = Timers()
     start = trio.current_time()
     for number in range(10_000):
@@ -64,8 +60,7 @@ faults = st.lists(st.tuples(st.sampled_from("abcde"), st.one_of(st.none(), st.in
 
 
 @given(faults)
-def test_schedule_is_what_was_armed_last(faults: list[tuple[str, int | None]]) -> None:
-    """After any sequence of arming and disarming each name is due once, at its last time."""
+def test_each_timer_fires_once_at_its_last_deadline(faults: list[tuple[str, int | None]]) -> None:
     wanted: dict[str, int] = {}
     got: list[tuple[str, float]] = []
 

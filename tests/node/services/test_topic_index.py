@@ -22,10 +22,9 @@ _sources = st.sampled_from((ONE, MANY[0], MANY[1]))
 
 
 @given(st.lists(st.tuples(st.lists(_answers), st.lists(_sources), st.none() | st.tuples(_answers, _sources))))
-def test_index_is_as_if_each_answer_were_touched_by_itself(
+def test_source_change_raises_the_index_of_each_dependent_topic(
     acts: list[tuple[list[Topic], list[Topic], tuple[Topic, Topic] | None]],
 ) -> None:
-    """A change of a source counts as a change of each answer that has it, then and later."""
     sources: dict[Topic, list[Topic]] = {WEB: [*MANY], DB: [], NODES: []}
     index = TopicIndex(FIRST, lambda topic: sources[topic])
     plain = dict.fromkeys(ANSWERS, FIRST)
@@ -39,8 +38,7 @@ def test_index_is_as_if_each_answer_were_touched_by_itself(
         assert {one: index.index(one) for one in ANSWERS} == plain
 
 
-async def test_change_of_a_source_wakes_its_answers() -> None:
-    """A change of a source wakes the tasks that wait for its answers, and no others; cancelled ones leave nothing."""
+async def test_source_change_wakes_only_dependent_topics() -> None:
     sources: dict[Topic, list[Topic]] = {WEB: [ONE, *MANY], DB: [*MANY], NODES: []}
     index = TopicIndex(FIRST, lambda topic: sources[topic])
     woken: list[Topic] = []
@@ -64,8 +62,7 @@ async def test_change_of_a_source_wakes_its_answers() -> None:
     assert not index.has_waiters
 
 
-def test_change_of_a_source_costs_the_same_however_many_answers_have_it() -> None:
-    """The cost of a change does not grow with the answers that have its source: they are computed on demand."""
+def test_source_change_cost_is_independent_of_topic_count() -> None:
     index = TopicIndex(FIRST, lambda topic: MANY)
     for number in range(1_000):
         index.touch([("service", str(number))])

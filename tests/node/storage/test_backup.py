@@ -78,7 +78,7 @@ async def test_backup_of_a_read_only_disk_has_the_last_changes(tmp_path: Path, m
 
 
 async def test_backup_overwrites_nothing_but_an_earlier_backup(tmp_path: Path) -> None:
-    """Another file, a directory or a pipe is refused and stays, as does a file beside it; a link is followed."""
+    """Another file, a directory or a pipe is rejected and stays, as does a file beside it; a link is followed."""
     await (await _opened(tmp_path / "d")).aclose()
     others = tmp_path / "others"
     others.mkdir()
@@ -148,8 +148,9 @@ DAMAGE: dict[str, tuple[Callable[[bytes], bytes], str]] = {
 
 
 @pytest.mark.parametrize(("damage", "sentence"), DAMAGE.values(), ids=DAMAGE)
-async def test_damaged_backup_restores_nothing(damage: Callable[[bytes], bytes], sentence: str, tmp_path: Path) -> None:
-    """What is no whole backup is refused in one sentence that names it, and nothing of it is in the directory."""
+async def test_damaged_backup_is_rejected_and_restores_nothing(
+    damage: Callable[[bytes], bytes], sentence: str, tmp_path: Path
+) -> None:
     file = await _backup(tmp_path)
     file.write_bytes(damage(file.read_bytes()))
     (tmp_path / "new").mkdir(mode=0o700)
@@ -160,8 +161,7 @@ async def test_damaged_backup_restores_nothing(damage: Callable[[bytes], bytes],
     assert {path.name for path in (tmp_path / "new").iterdir()} <= {"lock"}
 
 
-async def test_directory_in_use_is_never_overwritten(tmp_path: Path) -> None:
-    """A restore into a directory that has anything is refused, and changes nothing there."""
+async def test_restore_rejects_a_nonempty_directory(tmp_path: Path) -> None:
     file = await _backup(tmp_path)
     before = {path.name: path.read_bytes() for path in (tmp_path / "former").iterdir()}
     with pytest.raises(StoreError, match="is not empty"):
@@ -169,8 +169,7 @@ async def test_directory_in_use_is_never_overwritten(tmp_path: Path) -> None:
     assert {path.name: path.read_bytes() for path in (tmp_path / "former").iterdir()} == before
 
 
-def test_directory_without_a_node_has_no_backup(tmp_path: Path) -> None:
-    """Where no node was started there is nothing to write, and an earlier backup stays."""
+def test_backup_of_an_unused_directory_fails_and_keeps_the_earlier_backup(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("earlier")
     with pytest.raises(StoreError, match=r"there is no .*state\.db"):
         write_backup(tmp_path, tmp_path / "file")
@@ -192,8 +191,7 @@ async def test_root_restores_for_the_owner_of_the_directory(tmp_path: Path) -> N
     assert os.geteuid() == 0
 
 
-async def test_restored_database_is_that_of_an_earlier_moment(tmp_path: Path) -> None:
-    """A write that is under way when the backup is made is in it whole or not at all."""
+async def test_backup_is_a_consistent_snapshot(tmp_path: Path) -> None:
     state = await _opened(tmp_path / "d")
     await state.store.save_seeds([f"a:{port}" for port in range(1, 200)])
     connection = state.store._connection

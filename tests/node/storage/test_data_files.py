@@ -36,8 +36,7 @@ async def state(tmp_path: Path) -> AsyncIterator[State]:
 
 
 @pytest.mark.parametrize("name", [IDENTITY_FILE_NAME, KEY_FILE_NAME])
-async def test_lost_file_is_written_again(state: State, name: str, caplog: pytest.LogCaptureFixture) -> None:
-    """A lost `identity.key` or `cluster.key` is written again with its content and mode 0600, and logged."""
+async def test_lost_file_is_rewritten(state: State, name: str, caplog: pytest.LogCaptureFixture) -> None:
     file = state.data_dir / name
     before = file.read_bytes()
     file.unlink()
@@ -48,8 +47,7 @@ async def test_lost_file_is_written_again(state: State, name: str, caplog: pytes
     assert not state.failure
 
 
-async def test_damaged_key_file_is_written_again(state: State) -> None:
-    """A damaged `cluster.key`, as after a power cut, is written again."""
+async def test_damaged_key_file_is_rewritten(state: State) -> None:
     file = state.data_dir / KEY_FILE_NAME
     before = file.read_bytes()
     for damage in (b"", before[:50], b"\xff" * 100):
@@ -73,7 +71,6 @@ async def test_key_file_that_an_operator_replaced_stays_and_is_logged_once(
 
 
 async def test_lost_admin_token_is_logged_once(state: State, caplog: pytest.LogCaptureFixture) -> None:
-    """A lost `admin.token` is logged once, and not written again."""
     (state.data_dir / ADMIN_TOKEN_FILE_NAME).unlink()
     for _ in range(3):
         await state.files.check()
@@ -81,8 +78,7 @@ async def test_lost_admin_token_is_logged_once(state: State, caplog: pytest.LogC
     assert not (state.data_dir / ADMIN_TOKEN_FILE_NAME).exists()
 
 
-async def test_revoked_admin_token_is_not_missed(state: State, caplog: pytest.LogCaptureFixture) -> None:
-    """After the admin token was revoked its missing file is not reported."""
+async def test_revoked_admin_token_is_not_reported_missing(state: State, caplog: pytest.LogCaptureFixture) -> None:
     (admin,) = state.tokens.list()
     await state.tokens.create("other", ["admin"], None)
     await state.tokens.revoke(admin.id)
@@ -90,8 +86,7 @@ async def test_revoked_admin_token_is_not_missed(state: State, caplog: pytest.Lo
     assert "is gone" not in caplog.text
 
 
-async def test_nothing_is_written_to_another_directory(state: State) -> None:
-    """Nothing is written to a directory that replaced the data directory."""
+async def test_nothing_is_written_to_a_replaced_directory(state: State) -> None:
     state.data_dir.rename(state.data_dir.with_name("moved"))
     state.data_dir.mkdir()
     await state.files.check()
@@ -102,7 +97,6 @@ async def test_nothing_is_written_to_another_directory(state: State) -> None:
 async def test_read_only_directory_is_reported_until_it_is_writable(
     state: State, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A data directory that became read-only is reported until it is writable again."""
     with monkeypatch.context() as patch:
         patch.setattr(os, "access", lambda path, mode: False)  # root can write everywhere
         await state.files.check()
@@ -114,7 +108,6 @@ async def test_read_only_directory_is_reported_until_it_is_writable(
 
 
 async def test_file_that_cannot_be_written_is_reported(state: State, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A key file that cannot be written is reported until it can be."""
     file = state.data_dir / KEY_FILE_NAME
     file.unlink()
 
@@ -155,7 +148,6 @@ def _cut(file: Path) -> None:
 
 @pytest.mark.parametrize("harm", [_lose, _cut])
 async def test_start_writes_a_lost_key_file_again(tmp_path: Path, harm: Callable[[Path], None]) -> None:
-    """A start writes a lost `cluster.key` again from the keyring in the database."""
     state = await _started(tmp_path)
     await state.aclose()
     before = (tmp_path / KEY_FILE_NAME).read_bytes()
@@ -165,8 +157,7 @@ async def test_start_writes_a_lost_key_file_again(tmp_path: Path, harm: Callable
     await state.aclose()
 
 
-async def test_key_file_of_an_operator_stays(tmp_path: Path) -> None:
-    """A start does not overwrite a key file with keys that the keyring lacks."""
+async def test_start_keeps_a_key_file_with_unknown_keys(tmp_path: Path) -> None:
     state = await _started(tmp_path)
     await state.aclose()
     (tmp_path / KEY_FILE_NAME).unlink()
@@ -177,8 +168,7 @@ async def test_key_file_of_an_operator_stays(tmp_path: Path) -> None:
     await state.aclose()
 
 
-async def test_key_file_of_a_former_cluster_goes_with_its_database(tmp_path: Path) -> None:
-    """A node that is moved to another cluster has that cluster's key file afterwards."""
+async def test_key_file_is_replaced_when_the_node_changes_clusters(tmp_path: Path) -> None:
     state = await _started(tmp_path / "data")
     await state.aclose()
     state.store.path.unlink()
@@ -189,7 +179,6 @@ async def test_key_file_of_a_former_cluster_goes_with_its_database(tmp_path: Pat
 
 
 async def test_lost_identity_is_logged_at_the_start(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    """A start without the former `identity.key` logs that the node begins as a new member."""
     state = await _started(tmp_path)
     await state.aclose()
     assert "begins as a new member" not in caplog.text

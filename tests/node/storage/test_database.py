@@ -59,10 +59,9 @@ LOSSES = {
 
 
 @pytest.mark.parametrize(("lose", "expected"), LOSSES.values(), ids=LOSSES)
-async def test_write_beside_the_data_directory_is_refused(
+async def test_writes_fail_after_the_data_directory_is_moved_or_deleted(
     store: Store, lose: Callable[[Path], None], expected: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """After the data directory was moved or deleted, writes are refused, and the reason is logged and in `failure`."""
     await store.save_seeds(["kept:1"])
     lose(store.path.parent)
     with pytest.raises(
@@ -74,7 +73,6 @@ async def test_write_beside_the_data_directory_is_refused(
 
 
 async def test_loss_is_noticed_without_a_write(store: Store) -> None:
-    """A lost data directory is found by `check` without a write."""
     await store.check()
     assert not store.failure
     _delete(store.path.parent)
@@ -82,8 +80,7 @@ async def test_loss_is_noticed_without_a_write(store: Store) -> None:
     assert "is gone" in store.failure
 
 
-async def test_right_directory_that_comes_back_is_written_again(store: Store, caplog: pytest.LogCaptureFixture) -> None:
-    """When the data directory is back, writes succeed again; those refused meanwhile are not in it."""
+async def test_writes_resume_when_the_data_directory_is_back(store: Store, caplog: pytest.LogCaptureFixture) -> None:
     directory = store.path.parent
     await store.save_seeds(["kept:1"])
     _move(directory)
@@ -99,8 +96,7 @@ async def test_right_directory_that_comes_back_is_written_again(store: Store, ca
         assert again.load_seeds() == ["kept:1"]
 
 
-async def test_deleted_log_loses_no_commit(store: Store) -> None:
-    """If `state.db-wal` is deleted, neither earlier nor later commits are lost."""
+async def test_deleted_wal_loses_no_commit(store: Store) -> None:
     await store.save_seeds(["early:1"])
     for suffix in ("-wal", "-shm"):
         store.path.with_name(DATABASE_NAME + suffix).unlink()
@@ -111,9 +107,7 @@ async def test_deleted_log_loses_no_commit(store: Store) -> None:
         assert (again.load_seeds(), again.load_own().reserve) == (["early:1"], 7)
 
 
-async def test_log_that_cannot_be_replaced_is_tried_again(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    """If no file can be opened after the log was deleted, the next write tries again."""
-
+async def test_failed_wal_replacement_is_retried(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(path: Path) -> None:
         raise StoreError(f"{path} cannot be opened: Too many open files")
 
@@ -130,7 +124,6 @@ async def test_log_that_cannot_be_replaced_is_tried_again(store: Store, monkeypa
 
 
 async def test_close_changes_nothing_in_a_directory_that_replaced_it(store: Store) -> None:
-    """A close changes nothing in a directory that replaced the data directory."""
     directory = store.path.parent
     await store.save_seeds(["a:1"])
     _replace_by_a_copy(directory)
@@ -149,8 +142,7 @@ async def test_lost_lock_is_acquired_again(store: Store) -> None:
         Store.open(store.path.parent)
 
 
-async def test_agent_that_came_in_meanwhile_is_named(store: Store) -> None:
-    """If another agent locked the directory meanwhile, writes are refused with its process id."""
+async def test_lock_taken_by_another_agent_is_reported_with_its_pid(store: Store) -> None:
     (store.path.parent / LOCK_FILE_NAME).unlink()
     with Store.open(store.path.parent) as second:
         with pytest.raises(StoreError, match="in use by another agent"):
@@ -160,7 +152,7 @@ async def test_agent_that_came_in_meanwhile_is_named(store: Store) -> None:
     assert store.load_own().reserve == 3
 
 
-async def test_full_disk_is_a_failure_until_it_takes_a_write(store: Store) -> None:
+async def test_full_disk_is_reported_until_a_write_succeeds(store: Store) -> None:
     """`failure` holds after a full disk until a write succeeds, which `check` tries by itself."""
     connection = store._connection
     connection.execute(f"PRAGMA max_page_count = {connection.execute('PRAGMA page_count').fetchone()[0]}")
@@ -191,8 +183,7 @@ async def test_start_is_all_or_nothing(tmp_path: Path) -> None:
     assert [file.name for file in tmp_path.iterdir() if file.name.startswith(DATABASE_NAME)] == [DATABASE_NAME]
 
 
-async def test_draft_of_a_killed_first_start_is_replaced(tmp_path: Path) -> None:
-    """A draft left by a killed first start is replaced, whatever it contains."""
+async def test_temporary_database_of_a_killed_first_start_is_replaced(tmp_path: Path) -> None:
     store = Store.begin(tmp_path / "killed")
     await store.save_meta({"reserve": 5})
     shutil.copytree(tmp_path / "killed", tmp_path / "left")

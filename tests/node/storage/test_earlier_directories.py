@@ -33,15 +33,14 @@ def unpack(version: int, directory: Path) -> Path:
     return directory
 
 
-def test_each_version_has_a_directory() -> None:
-    """Each version of the database has its copy here: who adds a migration adds one of the version before it."""
+def test_each_schema_version_has_a_fixture() -> None:
+    """When you add a migration, add a directory written by the version before it."""
     assert {one.name for one in EARLIER.iterdir()} == {f"schema_{n + 1}.tar.xz" for n in range(len(MIGRATIONS))}
 
 
 @pytest.mark.end_to_end
 @pytest.mark.parametrize("version", range(1, len(MIGRATIONS) + 1))
-async def test_node_goes_on_in_the_directory_of_an_earlier_version(version: int, tmp_path: Path) -> None:
-    """Keys, tags, revocations, tokens, services, checks and external nodes are there, at this start and the next."""
+async def test_node_keeps_all_state_from_an_earlier_version(version: int, tmp_path: Path) -> None:
     directory = unpack(version, tmp_path)
     keys = parse_key_file((directory / "cluster.key").read_text())
     id = (directory / "identity.key").read_bytes()[8:24]
@@ -64,8 +63,7 @@ async def test_node_goes_on_in_the_directory_of_an_earlier_version(version: int,
             assert names == ["printer"] * (version >= EXTERNAL_NODES)
 
 
-async def test_directory_of_a_later_version_is_refused_in_words(tmp_path: Path) -> None:
-    """A database that a later version wrote is refused, says so, and stays as it is."""
+async def test_directory_from_a_newer_version_is_rejected_and_unchanged(tmp_path: Path) -> None:
     directory = unpack(len(MIGRATIONS), tmp_path)
     path = directory / "state.db"
     with sqlite3.connect(path) as database:

@@ -9,8 +9,7 @@ from shoal.node.process.regular_file import open_file
 from shoal.node.storage.file import decode_text
 
 
-def test_directory_device_or_pipe_is_refused_at_once(tmp_path: Path) -> None:
-    """A directory, a device or a named pipe is refused without blocking."""
+def test_directory_device_or_pipe_is_rejected_at_once(tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(b"x")
     with open_file(tmp_path / "file") as file:
         assert file.read() == b"x"
@@ -28,8 +27,7 @@ def test_directory_device_or_pipe_is_refused_at_once(tmp_path: Path) -> None:
         open_file(Path("/dev/zero"))
 
 
-def test_text_is_utf_8_with_a_mark_or_without() -> None:
-    """UTF-8 is read with or without a byte order mark; UTF-16 is refused by name."""
+def test_utf8_is_read_with_or_without_a_bom_and_utf16_is_rejected() -> None:
     assert decode_text("é\r\n".encode()) == decode_text("é\r\n".encode("utf-8-sig")) == "é\r\n"
     with pytest.raises(ValueError, match="UTF-16: save it as UTF-8"):
         decode_text("x".encode("utf-16"))

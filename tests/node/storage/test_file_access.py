@@ -34,15 +34,15 @@ def status(mode: int, owner: int = ME) -> os.stat_result:
         (0o644, ROOT, "run chown me /etc/shoal/cluster.key, and chmod 600 /etc/shoal/cluster.key"),
     ],
 )  # fmt: skip
-def test_access_secret_is_for_its_owner_and_what_root_gives_a_group(mode: int, owner: int, remedy: str) -> None:
-    """Only the owner may read a secret, and the group one of mode 0440 that root owns, as Kubernetes mounts them."""
+def test_secret_may_be_group_readable_only_if_root_owns_it(mode: int, owner: int, remedy: str) -> None:
+    """Kubernetes mounts secrets that way, with mode 0440."""
     sentence = explain_exposure(PATH, status(mode, owner))
     assert remedy in sentence
     assert bool(sentence) is bool(remedy)
 
 
-def test_access_credential_of_systemd_may_be_the_groups(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The group may read a secret in systemd's credentials directory, and none that a path with ".." leads to."""
+def test_systemd_credential_may_be_group_readable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A path that escapes the credentials directory with ".." does not qualify."""
     monkeypatch.setenv(CREDENTIALS_VARIABLE, str(tmp_path))
     assert explain_exposure(tmp_path / "key", status(0o440)) == ""
     assert "chmod 600" in explain_exposure(tmp_path / "key", status(0o444))
@@ -50,7 +50,6 @@ def test_access_credential_of_systemd_may_be_the_groups(tmp_path: Path, monkeypa
 
 
 def test_access_error_for_a_read_only_mount_names_its_mode(monkeypatch: pytest.MonkeyPatch) -> None:
-    """For a secret on a read-only mount the error names the mode of the mount instead of chmod."""
     monkeypatch.setattr(file_access, "is_read_only", lambda path: True)
     assert "mount it with mode 0440" in explain_exposure(PATH, status(0o644, ROOT))
 
@@ -61,8 +60,8 @@ def test_access_error_in_a_service_names_load_credential(monkeypatch: pytest.Mon
     assert "LoadCredential=" in explain_exposure(PATH, status(0o644, ROOT))
 
 
-def test_access_file_of_another_user_does_not_count() -> None:
-    """A file that another user than root owns is refused, as its owner can change it."""
+def test_file_owned_by_another_user_is_rejected() -> None:
+    """Its owner could change it. Root is exempt."""
     assert explain_owner(PATH, status(0o600)) == explain_owner(PATH, status(0o600, ROOT)) == ""
     assert explain_owner(PATH, status(0o600, OTHER)) == (
         "/etc/shoal/cluster.key belongs to user eve, who can change it: run chown me /etc/shoal/cluster.key"

@@ -18,7 +18,7 @@ def mode(path: Path) -> int:
     return path.stat().st_mode & 0o777
 
 
-def test_directory_is_made_for_this_user_alone(tmp_path: Path) -> None:
+def test_new_directory_is_private(tmp_path: Path) -> None:
     """A new data directory has mode 0700; an existing one keeps its mode if others cannot write to it."""
     assert prepare_directory(tmp_path / "a" / "b") == tmp_path / "a" / "b"
     assert mode(tmp_path / "a" / "b") == 0o700
@@ -28,10 +28,9 @@ def test_directory_is_made_for_this_user_alone(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("shared", [0o770, 0o2775, 0o1777])
-def test_directory_that_others_write_to_gets_one_inside(
+def test_shared_directory_gets_a_stable_private_subdirectory(
     tmp_path: Path, shared: int, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """In a directory that others can write to the state is in an inner directory, the same at each start."""
     tmp_path.chmod(shared)
     (tmp_path / "admin.token").write_text("of somebody else")
     with caplog.at_level("INFO", "shoal.state"), Store.open(tmp_path) as store:
@@ -42,18 +41,16 @@ def test_directory_that_others_write_to_gets_one_inside(
     assert prepare_directory(tmp_path) == tmp_path / INNER_NAME
 
 
-def test_directory_that_cannot_be_created_is_refused(tmp_path: Path) -> None:
-    """If the data directory cannot be created, the error names --data-dir."""
+def test_directory_that_cannot_be_created_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     wanted = tmp_path / "file" / "shoal"
     with pytest.raises(StoreError, match=f"^the data directory {wanted} cannot be made: .*; give another"):
         prepare_directory(wanted)
 
 
-def test_identity_of_another_user_is_named_when_it_is_passed_over(
+def test_identity_of_another_user_is_ignored_and_logged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """An identity of another user in the data directory is ignored, and named in the log."""
     tmp_path.chmod(0o770)
     (tmp_path / IDENTITY_FILE_NAME).write_bytes(b"x")
     monkeypatch.setattr("shoal.node.storage.lock._has_own_state", lambda _: False)  # as for another user
@@ -78,8 +75,8 @@ def test_directory_opened_to_the_group_is_closed_again(tmp_path: Path) -> None:
     assert mode(inner) == 0o700
 
 
-def test_inner_directory_of_another_user_is_refused(tmp_path: Path) -> None:
-    """An inner directory that is a link, or another user's, is refused."""
+def test_inner_directory_of_another_user_is_rejected(tmp_path: Path) -> None:
+    """An inner directory that is a link, or another user's, is rejected."""
     tmp_path.chmod(0o770)
     (tmp_path / INNER_NAME).symlink_to("/")
     with pytest.raises(StoreError, match="is not a directory of this user's: move it away"):
@@ -87,8 +84,7 @@ def test_inner_directory_of_another_user_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
-def test_file_that_another_user_put_there_is_refused(tmp_path: Path) -> None:
-    """If another user put a file there while the directory was open, the start is refused."""
+def test_file_that_another_user_put_there_is_rejected(tmp_path: Path) -> None:
     (tmp_path / IDENTITY_FILE_NAME).write_bytes(b"x")
     (tmp_path / "state.db").write_bytes(b"x")
     os.chown(tmp_path / "state.db", 4_242, 4_242)
@@ -111,8 +107,9 @@ def test_world_writable_volume_gets_a_private_directory(
         prepare_directory(tmp_path)
 
 
-def test_directory_that_any_user_can_empty_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A user's directory in which any user can delete files is refused with two remedies, both of which work."""
+def test_directory_that_any_user_can_empty_is_rejected_with_working_remedies(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("shoal.node.storage.lock.ROOT", os.geteuid() + 1)
     tmp_path.chmod(0o777)
     with pytest.raises(StoreError, match=f"chmod 700 {tmp_path}, or give --data-dir {tmp_path / INNER_NAME}"):
@@ -120,9 +117,7 @@ def test_directory_that_any_user_can_empty_is_refused(tmp_path: Path, monkeypatc
     assert prepare_directory(tmp_path / INNER_NAME) == tmp_path / INNER_NAME
 
 
-def test_directory_of_another_users_node_names_the_remedy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where root's agent ran first, the error has the command that hands its files over."""
-
+def test_directory_owned_by_another_user_suggests_chown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(path: Path, *_: object) -> int:
         raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), str(path))
 

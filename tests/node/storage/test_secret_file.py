@@ -23,8 +23,7 @@ from shoal.node.storage.secret_file import (
 NOW_MS = 1_700_000_000_000
 
 
-def test_identity_is_made_once(tmp_path: Path) -> None:
-    """The first start creates an identity of mode 0600, and each later one reads it."""
+def test_identity_is_created_once_with_mode_0600(tmp_path: Path) -> None:
     first = open_identity(tmp_path, NOW_MS, os.urandom)
     again = open_identity(tmp_path, NOW_MS + 5, os.urandom)
     assert (first.id, first.public_key) == (again.id, again.public_key)
@@ -32,8 +31,8 @@ def test_identity_is_made_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("cut", [0, 1, 30, 55])
-def test_identity_that_is_damaged_is_never_replaced(cut: int, tmp_path: Path) -> None:
-    """A damaged identity is refused and stays: a new one would be another member."""
+def test_damaged_identity_is_never_replaced(cut: int, tmp_path: Path) -> None:
+    """A new identity would be a different member."""
     open_identity(tmp_path, NOW_MS, os.urandom)
     path = tmp_path / IDENTITY_FILE_NAME
     for damaged in (path.read_bytes()[:cut], bytes([path.read_bytes()[0] ^ 1]) + path.read_bytes()[1:]):
@@ -44,7 +43,7 @@ def test_identity_that_is_damaged_is_never_replaced(cut: int, tmp_path: Path) ->
 
 
 def test_admin_token_may_be_written_by_an_operator(tmp_path: Path) -> None:
-    """The admin token has 64 letters; one that an operator wrote is accepted, and an invalid one refused."""
+    """The admin token has 64 characters; one that an operator wrote is accepted, and an invalid one rejected."""
     assert read_admin_token(tmp_path) is None
     token = make_admin_token(tmp_path, os.urandom)
     assert len(token) == 64
@@ -61,7 +60,6 @@ def test_admin_token_may_be_written_by_an_operator(tmp_path: Path) -> None:
 
 
 def test_secret_set_aside_can_be_put_back_or_dropped(tmp_path: Path) -> None:
-    """A secret that was set aside can be put back or deleted; neither fails if there is none."""
     path = tmp_path / "secret"
     assert set_aside(path) is False
     write_secret(path, b"x")
@@ -77,7 +75,6 @@ def test_secret_set_aside_can_be_put_back_or_dropped(tmp_path: Path) -> None:
 
 
 def test_secret_that_cannot_be_set_aside_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """If the directory cannot be written, `set_aside` raises StoreError, and the file stays."""
     path = tmp_path / "secret"
     write_secret(path, b"x")
 
@@ -90,8 +87,7 @@ def test_secret_that_cannot_be_set_aside_stays(tmp_path: Path, monkeypatch: pyte
     assert read_secret(path) == b"x"
 
 
-def test_secret_open_to_others_is_refused(tmp_path: Path) -> None:
-    """A secret that others can read is refused."""
+def test_secret_open_to_others_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "secret"
     write_secret(path, b"x")
     path.chmod(0o604)
@@ -100,8 +96,8 @@ def test_secret_open_to_others_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
-def test_secret_of_another_user_is_refused_by_a_node(tmp_path: Path) -> None:
-    """A node refuses a secret that another user owns; a command accepts it."""
+def test_secret_of_another_user_is_rejected_by_a_node(tmp_path: Path) -> None:
+    """A node rejects a secret that another user owns; a command accepts it."""
     path = tmp_path / ADMIN_TOKEN_FILE_NAME
     write_secret(path, b"A" * 64)
     os.chown(path, 4_242, 4_242)
@@ -110,8 +106,7 @@ def test_secret_of_another_user_is_refused_by_a_node(tmp_path: Path) -> None:
         read_admin_token(tmp_path)
 
 
-def test_secret_write_that_fails_leaves_the_old_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """If the disk is full, the old content stays, and no draft is left."""
+def test_failed_secret_write_keeps_the_old_content(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "secret"
     write_secret(path, b"old")
 
@@ -125,8 +120,7 @@ def test_secret_write_that_fails_leaves_the_old_one(tmp_path: Path, monkeypatch:
     assert [file.name for file in tmp_path.iterdir()] == ["secret"]
 
 
-def test_secret_draft_of_a_crash_is_replaced(tmp_path: Path) -> None:
-    """A draft left by a kill -9 is never read, and replaced by the next write."""
+def test_temporary_file_left_by_a_crash_is_ignored_and_replaced(tmp_path: Path) -> None:
     path = tmp_path / "secret"
     (tmp_path / "secret.new").write_bytes(b"half")
     assert read_secret(path) is None
@@ -134,8 +128,7 @@ def test_secret_draft_of_a_crash_is_replaced(tmp_path: Path) -> None:
     assert read_secret(path) == b"whole"
 
 
-def test_secret_that_is_something_else_is_refused(tmp_path: Path) -> None:
-    """A file that is too large, or a directory, is refused in a sentence."""
+def test_oversized_file_or_directory_is_rejected_as_a_secret(tmp_path: Path) -> None:
     path = tmp_path / "secret"
     write_secret(path, b"x" * (SECRET_SIZE_MAX + 1))
     with pytest.raises(StoreError, match="larger than 4096 bytes"):

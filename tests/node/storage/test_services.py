@@ -62,8 +62,7 @@ async def test_row_of_another_version_is_read(
     assert fixture.runs == ["c"]
 
 
-async def test_store_returns_services_and_checks(tmp_path: Path) -> None:
-    """Every field of services and checks is the same after a restart."""
+async def test_services_and_checks_round_trip(tmp_path: Path) -> None:
     service = Service("a/\N{SNOWMAN} \0", "n", ("t",), "h", 1, (("k", "v"),), True, (3, 4))
     check = CheckDefinition(
         id="c",
@@ -119,7 +118,7 @@ async def test_store_syncs_definitions_and_not_states(tmp_path: Path) -> None:
     assert levels[3:] in (["FULL"], ["NORMAL", "FULL"]), "written together, as the strictest of them"
 
 
-async def test_restart_has_all_that_was_registered(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
+async def test_restart_restores_all_registrations(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
     """After a restart checks begin critical and run, maintenance keeps its reason, and all is published again."""
     registry = await fixture.start()
     await registry.register_service(WEB, [tcp("run", status=PASSING), ttl("t", status=PASSING)])
@@ -196,10 +195,9 @@ async def test_restart_knows_the_tokens_of_registrations(autojump_clock: MockClo
     assert kept() == {}
 
 
-async def test_registration_that_is_the_same_is_not_written_again(
+async def test_identical_registration_is_not_rewritten(
     autojump_clock: MockClock, fixture: ServiceFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A repeated registration with the same token is not written again, not even after a restart."""
     registry = await fixture.start()
     await registry.register_service(WEB, [ttl("t")], token_id="0a")
     registry = await fixture.start()
@@ -207,7 +205,7 @@ async def test_registration_that_is_the_same_is_not_written_again(
     await registry.register_service(WEB, [ttl("t")], token_id="0a")
 
 
-async def test_new_ttl_status_is_on_the_disk_at_once(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
+async def test_new_ttl_status_is_on_disk_at_once(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
     """A TTL check's new status is on disk at once, and so is one without which the stored state would expire."""
     registry = await fixture.start()
     await registry.register_check(ttl("c", 10.0))
@@ -280,7 +278,7 @@ async def test_new_ttl_statuses_are_written_together(tmp_path: Path) -> None:
 async def test_repeated_ttl_status_waits_for_the_first_write(
     autojump_clock: MockClock, fixture: ServiceFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A repeated status is answered after the first one that is being written is on the disk."""
+    """A repeated status is answered after the first one that is being written is on disk."""
     registry = await fixture.start()
     await registry.register_check(ttl("c", 1_000.0))
     await registry.update_ttl("c", PASSING, "")
@@ -305,10 +303,9 @@ async def test_repeated_ttl_status_waits_for_the_first_write(
     assert sorted(answered) == ["down", "still down", "up"]
 
 
-async def test_restart_drops_what_cannot_be_read(
+async def test_restart_logs_and_drops_unreadable_rows(
     autojump_clock: MockClock, fixture: ServiceFixture, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A row that cannot be read is logged and deleted, and all others are kept."""
     fixture.scripts_enabled = True
     registry = await fixture.start()
     await registry.register_service(WEB, [ttl("t")])
@@ -340,11 +337,9 @@ async def test_restart_drops_what_cannot_be_read(
 
 
 @pytest.mark.parametrize("call", ["register", "check", "deregister", "drop check", "enable", "disable"])
-async def test_change_the_disk_refuses_has_not_happened(
+async def test_change_on_a_full_disk_has_no_effect(
     autojump_clock: MockClock, fixture: ServiceFixture, monkeypatch: pytest.MonkeyPatch, call: str
 ) -> None:
-    """If the disk is full, a change has no effect here, at other members, or after a restart."""
-
     async def act(registry: ServiceRegistry) -> None:
         match call:
             case "register":
@@ -397,7 +392,6 @@ async def test_ttl_status_after_a_full_disk_is_written_later(
 async def test_unwritten_ttl_status_does_not_outlive_its_check(
     autojump_clock: MockClock, fixture: ServiceFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An unwritten status of a deleted check does not apply to a later check of the same id."""
     registry = await fixture.start()
     await registry.register_check(ttl("c", 1_000.0))
     with monkeypatch.context() as broken:
@@ -411,10 +405,9 @@ async def test_unwritten_ttl_status_does_not_outlive_its_check(
     assert registry.checks()["c"].status is CRITICAL
 
 
-async def test_change_of_a_client_that_went_away_is_whole(
+async def test_client_disconnect_keeps_memory_and_disk_consistent(
     autojump_clock: MockClock, fixture: ServiceFixture, monkeypatch: pytest.MonkeyPatch, nursery: trio.Nursery
 ) -> None:
-    """If the client disconnects during a write, memory and disk agree."""
     registry = await fixture.start()
     begun, proceed = trio.Event(), trio.Event()
     real = Store._save

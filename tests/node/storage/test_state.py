@@ -34,7 +34,6 @@ async def _opened(directory: Path, **settings: Any) -> State:
 
 
 async def test_first_start_creates_all_files(tmp_path: Path) -> None:
-    """The first start creates identity, token, keyring and key file, and the second finds them."""
     state = await _opened(tmp_path / "d")
     made = (state.identity.id, state.tokens.list(), state.keyring.cluster_id)
     assert (state.reserve, state.left, list(state.contacts), state.seeds) == (0, False, [], [])
@@ -46,8 +45,7 @@ async def test_first_start_creates_all_files(tmp_path: Path) -> None:
     await again.aclose()
 
 
-async def test_flushed_state_is_there_after_a_kill(tmp_path: Path, nursery: trio.Nursery) -> None:
-    """What `flush` returned for is there after a kill, with the newer of two effects on one subject."""
+async def test_flushed_state_survives_a_kill(tmp_path: Path, nursery: trio.Nursery) -> None:
     state = await _opened(tmp_path / "d")
     nursery.start_soon(state.run)
     state.put(PersistPresence(True))
@@ -67,8 +65,7 @@ async def test_flushed_state_is_there_after_a_kill(tmp_path: Path, nursery: trio
         assert store.load_seeds() == ["a:1", "b:2"]
 
 
-async def test_reserve_lies_a_step_ahead(tmp_path: Path) -> None:
-    """A start reserves the incarnations that it may use before anything is sent."""
+async def test_start_reserves_incarnations_before_sending(tmp_path: Path) -> None:
     state = await open_state(tmp_path / "d")
     await state.commit_start(1_000)
     await state.aclose()
@@ -78,7 +75,6 @@ async def test_reserve_lies_a_step_ahead(tmp_path: Path) -> None:
 
 
 async def test_close_writes_what_is_queued(tmp_path: Path) -> None:
-    """A close without a flush writes what is queued."""
     state = await _opened(tmp_path / "d")
     state.put(PersistPresence(True))
     await state.aclose()
@@ -87,14 +83,13 @@ async def test_close_writes_what_is_queued(tmp_path: Path) -> None:
     await again.aclose()
 
 
-async def test_failed_write_is_reported_and_repeated(
+async def test_failed_write_is_reported_and_retried(
     tmp_path: Path,
     nursery: trio.Nursery,
     autojump_clock: MockClock,
     caplog: pytest.LogCaptureFixture,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """After a full disk `flush` raises an error, and the queue is written later."""
     state = await _opened(tmp_path / "d")
     nursery.start_soon(state.run)
     with monkeypatch.context() as broken:
@@ -116,10 +111,10 @@ async def test_failed_write_is_reported_and_repeated(
         await state.aclose()
 
 
-async def test_flush_does_not_wait_for_the_next_repetition(
+async def test_flush_retries_a_failed_write_immediately(
     tmp_path: Path, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """While writes fail each `flush` has one made at once, so that a request is answered before its client gives up."""
+    """Otherwise the client could time out before it gets a response."""
     state = await _opened(tmp_path / "d")
     nursery.start_soon(state.run)
     monkeypatch.setattr(Store, "_commit", refuse_commit)
@@ -135,7 +130,6 @@ async def test_flush_does_not_wait_for_the_next_repetition(
 async def test_stale_key_file_is_named_in_the_log(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, is_stale: bool
 ) -> None:
-    """An operator who expects the file to take effect reads why it does not."""
     key_file = tmp_path / "cluster.key"
     write_key_file(key_file)
     state = await _opened(tmp_path / "d", key_file=key_file)
@@ -151,7 +145,7 @@ async def test_stale_key_file_is_named_in_the_log(
 
 
 async def test_key_file_brings_its_keys_and_cluster(tmp_path: Path) -> None:
-    """A key file is used at the first start, merged at later ones, and refused if it is of another cluster."""
+    """A key file is used at the first start, merged at later ones, and rejected if it is of another cluster."""
     key_file, other = tmp_path / "cluster.key", tmp_path / "other.key"
     write_key_file(key_file)
     write_key_file(other)
@@ -171,9 +165,7 @@ async def test_key_file_brings_its_keys_and_cluster(tmp_path: Path) -> None:
     await once_more.aclose()
 
 
-async def test_cluster_that_nobody_joined_is_given_up_for_a_key_file(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_unjoined_cluster_is_abandoned_for_a_key_file(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """A node first started without a key file can be started with one until it has met a member; its old key stays."""
     key_file, other = tmp_path / "cluster.key", tmp_path / "other.key"
     write_key_file(key_file)
@@ -203,8 +195,7 @@ async def test_cluster_that_nobody_joined_is_given_up_for_a_key_file(
         await _opened(tmp_path / "d", key_file=other)
 
 
-async def test_key_file_may_be_put_in_the_place_of_the_former_one(tmp_path: Path) -> None:
-    """A key file that was copied over the node's `cluster.key` stays there, also if the start with it fails."""
+async def test_key_file_copied_over_cluster_key_is_kept_even_if_the_start_fails(tmp_path: Path) -> None:
     await (await _opened(tmp_path / "d")).aclose()
     key_file = tmp_path / "d" / KEY_FILE_NAME
     key_file.unlink()
@@ -218,7 +209,7 @@ async def test_key_file_may_be_put_in_the_place_of_the_former_one(tmp_path: Path
     await state.aclose()
 
 
-async def test_cluster_that_somebody_joined_is_never_given_up(tmp_path: Path) -> None:
+async def test_joined_cluster_is_never_abandoned(tmp_path: Path) -> None:
     """A node that has met a member stays in the cluster that it made, even if that member has left since."""
     key_file = tmp_path / "cluster.key"
     write_key_file(key_file)
@@ -232,8 +223,7 @@ async def test_cluster_that_somebody_joined_is_never_given_up(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("content", [b"", b"\xff\xfe\x00", b"x" * 100_000, b"shoal-key-file: 1\ncheck: 00\n"])
-async def test_bad_key_file_is_refused_by_name(tmp_path: Path, content: bytes) -> None:
-    """An invalid key file is refused by its name, and the data directory stays usable."""
+async def test_bad_key_file_is_rejected_by_name(tmp_path: Path, content: bytes) -> None:
     bad = tmp_path / "bad.key"
     bad.write_bytes(content)
     with pytest.raises(InvalidRequest, match=r"bad\.key"):
@@ -242,8 +232,7 @@ async def test_bad_key_file_is_refused_by_name(tmp_path: Path, content: bytes) -
     await state.aclose()
 
 
-async def test_second_opening_is_refused(tmp_path: Path) -> None:
-    """A data directory in use is refused to a second node."""
+async def test_data_directory_in_use_is_rejected(tmp_path: Path) -> None:
     state = await _opened(tmp_path / "d")
     with pytest.raises(StoreError, match="in use"):
         await _opened(tmp_path / "d")

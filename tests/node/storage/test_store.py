@@ -45,8 +45,7 @@ def _reopened(store: Store) -> Store:
     return Store.open(store.path.parent)
 
 
-async def test_store_returns_all_it_saved(store: Store) -> None:
-    """Each kind of state is the same after a close and an open."""
+async def test_all_state_round_trips(store: Store) -> None:
     token = StoredToken(b"h" * 32, "ci", ("peers.read", "admin"), 5.0, 9.0)
     await store.save_meta({"reserve": 2**62})
     await store.save_meta({"left": True})
@@ -72,16 +71,14 @@ async def test_store_returns_all_it_saved(store: Store) -> None:
         assert again.load_tokens() == [StoredToken(b"h" * 32, "ci", ("peers.read", "admin"), 5.0, 9.0, 8.0)]
 
 
-def test_store_of_a_first_start_is_empty(store: Store) -> None:
-    """A new store is empty, and can be read without an error."""
+def test_new_store_is_empty(store: Store) -> None:
     assert store.load_own() == OwnState(0, False)
     assert store.load_keyring() is None
     assert not any((store.load_contacts(), store.load_seeds(), store.load_revocations(), store.load_tokens()))
     assert store.load_display_names() == {}
 
 
-def test_store_files_are_the_owners_alone(store: Store) -> None:
-    """The data directory has mode 0700 and every file in it 0600, whatever the umask."""
+def test_store_files_are_private_regardless_of_umask(store: Store) -> None:
     directory = store.path.parent
     assert directory.stat().st_mode & 0o777 == 0o700
     assert {file.name: file.stat().st_mode & 0o777 for file in directory.iterdir()} == dict.fromkeys(
@@ -89,8 +86,7 @@ def test_store_files_are_the_owners_alone(store: Store) -> None:
     )
 
 
-async def test_store_writes_off_the_trio_thread_and_together(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Saves that wait while one is written share one transaction, in the order of the calls."""
+async def test_store_batches_writes_in_order_off_the_trio_thread(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     trio_thread = threading.get_ident()
     written: list[int] = []
     commit = store._commit
@@ -122,8 +118,7 @@ async def test_store_keeps_the_newest_revocation_of_an_id(store: Store) -> None:
     assert store.load_revocations() == [b"other six"]
 
 
-async def test_store_keeps_for_how_long_the_subject_was_a_member(store: Store) -> None:
-    """A newer revocation without the duration of membership keeps the stored one."""
+async def test_newer_revocation_keeps_the_stored_membership_duration(store: Store) -> None:
     older, newer = (
         Revocation(raw=raw, issuer=_id(1), issuer_key=b"k" * 32, subject=_id(2), version=version, revoked=True)
         for version, raw in ((5, b"five"), (6, b"six"))
@@ -135,8 +130,7 @@ async def test_store_keeps_for_how_long_the_subject_was_a_member(store: Store) -
     assert (store.load_revocations(), store.load_former_members()) == ([], {})
 
 
-async def test_store_cancelled_save_is_on_the_disk_all_the_same(store: Store) -> None:
-    """A save whose caller is cancelled is written completely, with those that share its transaction."""
+async def test_canceled_save_is_still_written(store: Store) -> None:
     with trio.CancelScope() as scope:
         scope.cancel()
         await store.save_meta({"reserve": 5})
@@ -144,8 +138,7 @@ async def test_store_cancelled_save_is_on_the_disk_all_the_same(store: Store) ->
     assert store.load_own().reserve == 5
 
 
-async def test_store_full_disk_keeps_what_was_there(store: Store) -> None:
-    """If the disk is full, a save is refused as a whole in a sentence, and later ones succeed."""
+async def test_save_on_a_full_disk_fails_atomically_and_later_saves_succeed(store: Store) -> None:
     await store.save_seeds(["kept:1"])
     connection = store._connection
     pages = connection.execute("PRAGMA page_count").fetchone()[0]
@@ -158,10 +151,9 @@ async def test_store_full_disk_keeps_what_was_there(store: Store) -> None:
     assert store.load_seeds() == ["new:1"]
 
 
-async def test_store_value_that_no_database_holds_fails_for_all_beside_it(
+async def test_unstorable_value_fails_every_save_in_its_transaction(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A value that SQLite cannot hold fails all saves of its transaction, and all callers get the error."""
     raised: list[str] = []
 
     async def save(number: int) -> None:
@@ -182,16 +174,15 @@ async def test_store_value_that_no_database_holds_fails_for_all_beside_it(
     assert store.load_own().reserve == 0
 
 
-async def test_store_returns_contacts_known_for_longest(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    """More contacts than the bound are cut to those that were members for the longest time."""
+async def test_store_keeps_the_longest_known_contacts(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store_module, "CONTACTS_MAX", 2)
     known = [replace(_contact(number), member_s=3_600.0) for number in (1, 2)]
     await store.save_contacts([(known[1], 2.0), (known[0], 1.0), *((_contact(n), 10.0 + n) for n in range(3, 9))])
     assert store.load_contacts() == known
 
 
-async def test_store_bounds_are_kept(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The oldest contacts beyond the bound are deleted; names and seeds beyond theirs are refused."""
+async def test_store_enforces_its_limits(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The oldest contacts beyond the bound are deleted; names and seeds beyond theirs are rejected."""
     monkeypatch.setattr(store_module, "TRIM_EVERY", 10)
     monkeypatch.setattr(store_module, "_TRIM_CONTACTS", (store_module._TRIM_CONTACTS[0], (4,)))
     monkeypatch.setattr(store_module, "DISPLAY_NAMES_MAX", 1)
@@ -214,8 +205,7 @@ async def test_store_bounds_are_kept(store: Store, monkeypatch: pytest.MonkeyPat
     assert store.load_display_names() == {_id(1): "uno"}
 
 
-async def test_store_closed_refuses_and_closes_once(store: Store) -> None:
-    """After a close reads and writes raise StoreError, and a second close does nothing."""
+async def test_closed_store_raises_and_close_is_idempotent(store: Store) -> None:
     store.close()
     store.close()
     with pytest.raises(StoreError, match="is closed"):
@@ -224,8 +214,7 @@ async def test_store_closed_refuses_and_closes_once(store: Store) -> None:
         store.load_seeds()
 
 
-async def test_store_closed_while_a_save_waits_writes_it(store: Store) -> None:
-    """A close writes the saves that wait."""
+async def test_close_writes_pending_saves(store: Store) -> None:
     async with trio.open_nursery() as nursery, store._save_lock:
         nursery.start_soon(store.save_meta, {"reserve": 7})
         await wait_all_tasks_blocked()
@@ -235,7 +224,7 @@ async def test_store_closed_while_a_save_waits_writes_it(store: Store) -> None:
 
 
 def test_store_admits_one_agent(store: Store) -> None:
-    """A second agent is refused with the process id of the first, and admitted after its close."""
+    """A second agent is rejected with the process id of the first, and admitted after its close."""
     directory = store.path.parent
     with pytest.raises(StoreError, match=rf"in use by another agent \(process {os.getpid()}\): .*--data-dir"):
         Store.open(directory)
@@ -244,7 +233,6 @@ def test_store_admits_one_agent(store: Store) -> None:
 
 
 def test_store_of_a_newer_version_is_not_touched(store: Store) -> None:
-    """A database of a newer version is refused and unchanged, and the lock released."""
     store.close()
     with sqlite3.connect(store.path) as connection:
         connection.execute("PRAGMA user_version = 99")
@@ -254,7 +242,6 @@ def test_store_of_a_newer_version_is_not_touched(store: Store) -> None:
 
 
 def test_store_of_another_program_is_not_touched(tmp_path: Path) -> None:
-    """Another program's database is refused and unchanged."""
     with sqlite3.connect(tmp_path / DATABASE_NAME) as connection:
         connection.execute("CREATE TABLE theirs (x)")
     connection.close()
@@ -266,7 +253,6 @@ def test_store_of_another_program_is_not_touched(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("version", [1, 2])
 async def test_store_migrates_from_each_version(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: int) -> None:
-    """A database of each older version is migrated once, and keeps its content."""
     from shoal.node.storage import schema
 
     every = schema.MIGRATIONS
@@ -285,7 +271,6 @@ async def test_store_migrates_from_each_version(tmp_path: Path, monkeypatch: pyt
 
 
 def test_store_failed_migration_changes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A migration that fails half-way leaves version and tables unchanged."""
     from shoal.node.storage import schema
 
     Store.open(tmp_path).close()

@@ -40,8 +40,7 @@ def fixture(tmp_path: Path) -> Any:
 # --- making and checking ----------------------------------------------------------------------------
 
 
-async def test_token_authorizes_from_its_making_on(fixture: TokenFixture) -> None:
-    """A new token's secret is valid at once and after a crash; a similar one is not."""
+async def test_new_token_is_valid_immediately_and_after_a_crash(fixture: TokenFixture) -> None:
     tokens = await fixture.start()
     secret, made = await tokens.create("ci", ["node:read", "peers.write", "node:read"], None)
     assert secret.startswith("shoal-")
@@ -55,8 +54,7 @@ async def test_token_authorizes_from_its_making_on(fixture: TokenFixture) -> Non
             assert again.find(near) is None
 
 
-async def test_token_secret_is_nowhere_on_the_disk(fixture: TokenFixture) -> None:
-    """No file contains a token's secret, nor the bytes that it was made from."""
+async def test_token_secret_is_nowhere_on_disk(fixture: TokenFixture) -> None:
     tokens = await fixture.start()
     secret, made = await tokens.create("ci", ["node:read"], None)
     assert made.stored.hash == hash_secret(secret)
@@ -67,7 +65,7 @@ async def test_token_secret_is_nowhere_on_the_disk(fixture: TokenFixture) -> Non
 
 
 def test_token_id_is_a_hash_of_the_hash() -> None:
-    """A token's id is 16 hex letters that do not reveal its hash, and differs between secrets."""
+    """A token's id is 16 hex characters that do not reveal its hash, and differs between secrets."""
     assert token_id(hash_secret("a")) == "2e6da88fe49b3538"
     assert hash_secret("a").hex()[:16] != token_id(hash_secret("a"))
     assert token_id(hash_secret("a")) != token_id(hash_secret("b"))
@@ -92,7 +90,6 @@ async def test_token_check_compares_with_every_token(fixture: TokenFixture, monk
 
 
 async def test_token_expires_and_stays_listed(fixture: TokenFixture) -> None:
-    """An expired token is invalid, here and after a restart, and listed until it is revoked."""
     tokens = await fixture.start()
     secret, made = await tokens.create("short", ["node:read"], 90.0)
     fixture.clock.now = START + 89.999
@@ -125,10 +122,9 @@ async def test_token_expires_and_stays_listed(fixture: TokenFixture) -> None:
         ("ok", ["two words"], None),
     ],
 )
-async def test_token_out_of_bounds_is_refused(
+async def test_token_with_an_invalid_name_scope_or_expiry_is_rejected(
     fixture: TokenFixture, name: str, scopes: list[str], expires_in_s: float | None
 ) -> None:
-    """A token with an invalid name, scope or expiry is refused in one sentence."""
     tokens = await fixture.start()
     with pytest.raises(InvalidRequest):
         await tokens.create(name, scopes, expires_in_s)
@@ -137,8 +133,7 @@ async def test_token_out_of_bounds_is_refused(
 
 
 @given(st.text(max_size=80))
-def test_token_name_is_printable_or_refused(name: str) -> None:
-    """Every accepted name is printable and at most 64 characters long."""
+def test_token_name_is_printable_or_rejected(name: str) -> None:
     try:
         check_name(name)
     except InvalidRequest:
@@ -148,8 +143,10 @@ def test_token_name_is_printable_or_refused(name: str) -> None:
     name.encode()
 
 
-async def test_expired_token_makes_room_for_a_new_one(fixture: TokenFixture, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Once no more can be held, the token that expired first goes, also from the disk; one that counts never does."""
+async def test_earliest_expired_token_is_evicted_at_capacity(
+    fixture: TokenFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A valid token is never evicted."""
     monkeypatch.setattr(tokens_module, "TOKENS_MAX", 4)
     tokens = await fixture.start()
     for number, expires_in_s in enumerate((20.0, 10.0, None)):
@@ -165,7 +162,6 @@ async def test_expired_token_makes_room_for_a_new_one(fixture: TokenFixture, mon
 async def test_tokens_are_bounded_and_leave_room_for_the_admin(
     fixture: TokenFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The number of tokens is bounded, with one place reserved for `admin.token`."""
     monkeypatch.setattr(tokens_module, "TOKENS_MAX", 4)
     assert TOKENS_MAX == 256
     tokens = await fixture.start()
@@ -187,8 +183,7 @@ async def test_tokens_are_bounded_and_leave_room_for_the_admin(
 # --- revoking ---------------------------------------------------------------------------------------
 
 
-async def test_token_revoked_is_dead_at_once_and_for_ever(fixture: TokenFixture) -> None:
-    """A revoked token is invalid and not listed, also after a restart; to revoke it again returns False."""
+async def test_revocation_is_immediate_and_permanent(fixture: TokenFixture) -> None:
     tokens = await fixture.start()
     secret, made = await tokens.create("ci", ["node:read"], None)
     assert await tokens.revoke(made.id) is True
@@ -199,8 +194,7 @@ async def test_token_revoked_is_dead_at_once_and_for_ever(fixture: TokenFixture)
         assert [held.stored.name for held in again.list()] == [ADMIN_TOKEN_NAME]
 
 
-async def test_last_admin_token_that_lasts_is_kept(fixture: TokenFixture) -> None:
-    """The last admin token without an expiry cannot be revoked, whatever other tokens there are."""
+async def test_last_nonexpiring_admin_token_cannot_be_revoked(fixture: TokenFixture) -> None:
     tokens = await fixture.start()
     (admin,) = tokens.list()
     _, short = await tokens.create("short", ["admin"], 3600.0)
@@ -220,8 +214,7 @@ async def test_last_admin_token_that_lasts_is_kept(fixture: TokenFixture) -> Non
     assert not fixture.admin_file.exists(), "another admin token is there: none is made"
 
 
-async def test_two_revocations_at_once_leave_one_admin(fixture: TokenFixture) -> None:
-    """Of two admin tokens revoked at once one remains."""
+async def test_concurrent_revocations_leave_one_admin_token(fixture: TokenFixture) -> None:
     tokens = await fixture.start()
     await tokens.create("other", ["admin"], None)
     refused: list[str] = []
@@ -242,8 +235,7 @@ async def test_two_revocations_at_once_leave_one_admin(fixture: TokenFixture) ->
 # --- the file admin.token ---------------------------------------------------------------------------
 
 
-async def test_admin_token_is_made_at_the_first_start(fixture: TokenFixture) -> None:
-    """The first start creates `admin.token` with 64 letters and mode 0600, and later ones keep it."""
+async def test_admin_token_is_created_at_the_first_start(fixture: TokenFixture) -> None:
     tokens = await fixture.start()
     secret = fixture.admin_secret()
     assert len(secret) == 64
@@ -274,7 +266,6 @@ async def test_admin_token_follows_its_file(fixture: TokenFixture) -> None:
 
 
 async def test_admin_token_without_a_row_stays_valid(fixture: TokenFixture) -> None:
-    """An `admin.token` without a row in the database stays valid."""
     fixture.directory.mkdir(mode=0o700)
     fixture.admin_file.write_text("0123456789abcdef" * 4 + "\n")
     fixture.admin_file.chmod(0o600)
@@ -282,8 +273,7 @@ async def test_admin_token_without_a_row_stays_valid(fixture: TokenFixture) -> N
     assert tokens.find("0123456789abcdef" * 4) is not None
 
 
-async def test_admin_file_with_an_expiring_admin_beside_it_is_made_anew(fixture: TokenFixture) -> None:
-    """If all other admin tokens will expire, a start creates a missing `admin.token`."""
+async def test_missing_admin_file_is_recreated_if_all_other_admin_tokens_expire(fixture: TokenFixture) -> None:
     tokens = await fixture.start()
     await tokens.create("short", ["admin"], 3600.0)
     fixture.admin_file.unlink()
@@ -309,10 +299,9 @@ async def test_admin_file_with_a_users_secret_makes_it_the_admin_token(
 # --- times of use -----------------------------------------------------------------------------------
 
 
-async def test_use_is_noted_at_once_and_written_once_a_minute(
+async def test_last_use_is_recorded_immediately_and_written_once_a_minute(
     fixture: TokenFixture, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A thousand uses within a minute cause two writes."""
     tokens = await fixture.start()
     secret, made = await tokens.create("ci", ["node:read"], None)
     written: list[dict[bytes, float]] = []
@@ -336,8 +325,7 @@ async def test_use_is_noted_at_once_and_written_once_a_minute(
     assert written == [{made.stored.hash: START}, {made.stored.hash: START + 999}]
 
 
-async def test_use_outlives_a_restart(fixture: TokenFixture) -> None:
-    """The time of last use is there after a restart; a token that was never used has none."""
+async def test_last_use_survives_a_restart(fixture: TokenFixture) -> None:
     tokens = await fixture.start()
     secret, _ = await tokens.create("ci", ["node:read"], None)
     fixture.clock.now += 7
@@ -347,8 +335,9 @@ async def test_use_outlives_a_restart(fixture: TokenFixture) -> None:
     assert {held.stored.name: held.last_used_at for held in tokens.list()} == {ADMIN_TOKEN_NAME: None, "ci": START + 7}
 
 
-async def test_use_never_fails_for_the_disk(fixture: TokenFixture, monkeypatch: pytest.MonkeyPatch) -> None:
-    """If the disk is full, tokens are still valid, and the times of use are written later."""
+async def test_full_disk_only_delays_saving_the_last_use(
+    fixture: TokenFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
     tokens = await fixture.start()
     secret, _ = await tokens.create("ci", ["node:read"], None)
     gone, other = await tokens.create("gone", ["node:read"], None)
@@ -379,9 +368,7 @@ _acts = st.lists(
 
 @settings(max_examples=examples(40), deadline=None)
 @given(acts=_acts)
-async def test_law_exactly_the_answered_tokens_are_valid(
-    acts: list[tuple[str, Any, Any]], tmp_path_factory: Any
-) -> None:
+async def test_valid_tokens_match_the_model(acts: list[tuple[str, Any, Any]], tmp_path_factory: Any) -> None:
     """After any operations exactly the created, unexpired, unrevoked tokens are valid, one of them an admin's."""
     fixture = TokenFixture(tmp_path_factory.mktemp("law"))
     try:

@@ -72,7 +72,6 @@ async def test_address_of_the_default_route_is_followed(make: Make, own_hosts: s
 
 
 async def test_address_stays_without_a_default_route(make: Make, own_hosts: set[str]) -> None:
-    """Without a default route the address is unchanged."""
     node, watch = make()
     own_hosts.clear()
     watch.check()
@@ -120,10 +119,9 @@ async def test_configured_address_that_seems_wrong_is_logged(
     assert advertised(node) == Address(OLD, PORT)
 
 
-async def test_node_that_is_seldom_accused_logs_nothing(
+async def test_occasional_refutations_log_no_warning(
     make: Make, caplog: pytest.LogCaptureFixture, mock_clock: MockClock
 ) -> None:
-    """Two refutations within a minute cause no warning."""
     node, watch = make(OLD)
     for _ in range(2 * REFUTATIONS_MIN):
         node.driver.perform([Refuted()])

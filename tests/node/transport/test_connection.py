@@ -121,8 +121,7 @@ async def test_refusals_reach_both_sides(autojump_clock: MockClock, nursery: tri
             assert not side.link.established
 
 
-async def test_node_that_dials_itself_recognises_itself(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
-    """A stream that leads back to its node ends as such, not as a refusal."""
+async def test_node_that_dials_itself_recognizes_itself(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
     here, there = memory_stream_pair()
     a = NodeHarness("a", 1)
     dialled, accepted = _initiator(a, here, a), _responder(a, there)
@@ -136,7 +135,6 @@ async def test_node_that_dials_itself_recognises_itself(autojump_clock: MockCloc
 
 
 async def test_silent_peer_ends_the_handshake_in_time(autojump_clock: MockClock) -> None:
-    """A handshake without an answer ends after the profile's stream timeout."""
     here, _there = memory_stream_pair()
     side = _responder(NodeHarness("b", 2), here)
     start = trio.current_time()
@@ -146,7 +144,6 @@ async def test_silent_peer_ends_the_handshake_in_time(autojump_clock: MockClock)
 
 
 async def test_slow_peer_does_not_prolong_a_handshake(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
-    """A peer that sends one byte now and then does not prolong a handshake."""
     here, there = memory_stream_pair()
     side = _responder(NodeHarness("b", 2), here)
 
@@ -173,10 +170,9 @@ async def test_slow_peer_does_not_prolong_a_handshake(autojump_clock: MockClock,
         (b"", "closed the connection during the handshake"),
     ],
 )
-async def test_peer_without_a_valid_hello_gets_no_answer(
+async def test_peer_without_a_valid_hello_gets_no_response(
     autojump_clock: MockClock, opening: bytes, reason: str
 ) -> None:
-    """A peer that sends no valid hello gets no answer, and the reason is for the log."""
     here, there = memory_stream_pair()
     side = _responder(NodeHarness("b", 2), here)
     await there.send_all(opening)
@@ -251,10 +247,9 @@ async def _be_silent(stream: Stream, channel: Channel) -> None:
         (_be_silent, "was silent for 10 s"),
     ],
 )
-async def test_broken_stream_ends_with_its_reason(
+async def test_protocol_violation_ends_the_stream_with_its_reason(
     autojump_clock: MockClock, nursery: trio.Nursery, act: Act, reason: str
 ) -> None:
-    """Each protocol violation after the handshake ends the stream with its reason."""
     a = NodeHarness("a", 1)
     b = NodeHarness("b", 2, a.keyring)
     side, stream, channel = await _shaken(nursery, b, a)
@@ -300,8 +295,8 @@ async def test_peer_that_reads_nothing_loses_the_stream(autojump_clock: MockCloc
     assert "took no bytes for 10 s" in str(side.ended) or "was silent for 10 s" in str(side.ended)
 
 
-async def test_peer_that_reads_for_long_is_not_silent(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
-    """A peer that reads slowly is not silent; after the last byte it must answer in time."""
+async def test_slow_reader_does_not_time_out(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
+    """The response timeout starts after the last byte is read."""
     a = NodeHarness("a", 1)
     b = NodeHarness("b", 2, a.keyring)
     side, _stream, _channel = await _shaken(nursery, b, a)
@@ -321,10 +316,9 @@ async def test_peer_that_reads_for_long_is_not_silent(autojump_clock: MockClock,
     assert trio.current_time() - start == pytest.approx(10 * QUIET_MIN_S / 2 + QUIET_MIN_S)
 
 
-async def test_stream_brings_a_bounded_number_of_bytes(
+async def test_received_bytes_are_bounded(
     autojump_clock: MockClock, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A stream ends when its peer has sent the maximum of bytes."""
     assert RECEIVED_MAX >= 16 * 1024 * 1024
     monkeypatch.setattr("shoal.node.transport.connection.RECEIVED_MAX", 100)
     a = NodeHarness("a", 1)
@@ -336,8 +330,7 @@ async def test_stream_brings_a_bounded_number_of_bytes(
     assert "sent over 100 bytes" in str(side.ended)
 
 
-async def test_false_statement_on_a_stream_mutes_its_sender(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
-    """A record with a false signature ends the stream, and the sender's datagrams are dropped for a minute."""
+async def test_forged_statement_on_a_stream_mutes_its_sender(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
     a = NodeHarness("a", 1)
     b = NodeHarness("b", 2, a.keyring)
     side, stream, channel = await _shaken(nursery, b, a, Purpose.JOIN)
@@ -350,8 +343,7 @@ async def test_false_statement_on_a_stream_mutes_its_sender(autojump_clock: Mock
     assert b.cipher._muted.covers(trio.current_time(), a.identity.id)
 
 
-async def test_repeated_frame_is_refused(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
-    """A repeated frame is refused, and the first one was answered."""
+async def test_replayed_frame_is_rejected(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
     a = NodeHarness("a", 1)
     b = NodeHarness("b", 2, a.keyring)
     side, stream, channel = await _shaken(nursery, b, a, Purpose.PING)
@@ -361,8 +353,7 @@ async def test_repeated_frame_is_refused(autojump_clock: MockClock, nursery: tri
     assert side.ended is None or "broke the protocol" in str(side.ended)
 
 
-async def test_peer_that_drips_is_silent(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
-    """A peer that sends a byte now and then, and no whole message, loses the stream as one that sends nothing."""
+async def test_peer_that_never_completes_a_message_times_out(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
     a = NodeHarness("a", 1)
     b = NodeHarness("b", 2, a.keyring)
     side, stream, _channel = await _shaken(nursery, b, a)

@@ -13,7 +13,6 @@ def refused_by(count: int, refusals: ContactRefusals | None = None) -> ContactRe
 
 
 def test_reason_names_the_newest_and_counts_the_others() -> None:
-    """The reason quotes the three newest refusals and counts the others."""
     reason = refused_by(5).reason
     assert reason == (
         "refused by all former members that answer: n4 does not hold the key; n3 does not hold the key; "
@@ -22,7 +21,7 @@ def test_reason_names_the_newest_and_counts_the_others() -> None:
 
 
 def test_reason_holds_until_a_node_admits_this_one() -> None:
-    """The reason holds until a node admits this one, and a contact that refuses twice counts once."""
+    """The reason holds until a node admits this one, and a contact that rejects twice counts once."""
     refusals = refused_by(1, refused_by(1))
     assert refusals.reason.count("n0 ") == 1
     refusals.clear()
@@ -30,7 +29,6 @@ def test_reason_holds_until_a_node_admits_this_one() -> None:
 
 
 def test_refusals_are_bounded() -> None:
-    """At most 64 refusals are kept, the newest ones."""
     refusals = refused_by(2 * REFUSALS_MAX)
     assert len(refusals._reasons) == REFUSALS_MAX
     assert f"n{2 * REFUSALS_MAX - 1} " in refusals.reason

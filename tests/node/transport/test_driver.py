@@ -41,8 +41,7 @@ def test_lateness_is_counted_in_its_bucket() -> None:
     assert lateness.total == pytest.approx(64.003)
 
 
-async def test_driver_hands_effects_on_in_order() -> None:
-    """Each subscriber gets the effects of its types, in order."""
+async def test_driver_dispatches_effects_by_type_in_order() -> None:
     parts = NodeHarness("a", 1)
     streams: list[object] = []
     others: list[object] = []
@@ -69,14 +68,12 @@ async def test_driver_sends_datagrams_that_the_peer_can_open() -> None:
 
 
 async def test_driver_sends_nothing_without_a_public_key() -> None:
-    """Nothing is sent to a member whose public key is unknown."""
     a, b = NodeHarness("a", 1), NodeHarness("b", 2)
     a.driver.perform([Send(b.identity.id, b.address, Packet((Ping(5),)))])
     assert a.datagrams.sent == []
 
 
 async def test_driver_logs_a_packet_that_is_too_large(caplog: pytest.LogCaptureFixture) -> None:
-    """A packet that exceeds a datagram is dropped with a warning."""
     a = NodeHarness("a", 1)
     b = NodeHarness("b", 2, a.keyring)
     a.meet(b)
@@ -101,15 +98,13 @@ async def test_driver_logs_a_packet_that_is_too_large(caplog: pytest.LogCaptureF
     ],
 )
 async def test_driver_counts_invalid_datagrams(datagram: bytes, reason: DropReason) -> None:
-    """Each invalid datagram is counted under its reason, and changes nothing."""
     parts = NodeHarness("a", 1)
     parts.driver.handle_datagram(datagram)
     assert parts.driver.drops == dict.fromkeys(DropReason, 0) | {reason: 1}
     assert len(list(parts.engine.membership)) == 1
 
 
-async def test_driver_counts_a_payload_that_is_no_packet() -> None:
-    """A sealed payload that is no packet counts as malformed, and does not mute its sender."""
+async def test_malformed_payload_is_counted_without_muting_its_sender() -> None:
     a = NodeHarness("a", 1)
     b = NodeHarness("b", 2, a.keyring)
     b.meet(a)
@@ -123,8 +118,7 @@ async def test_driver_counts_a_payload_that_is_no_packet() -> None:
     assert a.engine.membership.get(b.identity.id) is not None
 
 
-async def test_false_statement_mutes_its_sender(autojump_clock: MockClock, caplog: pytest.LogCaptureFixture) -> None:
-    """The sender of a falsely signed statement is muted for a minute."""
+async def test_forged_statement_mutes_its_sender(autojump_clock: MockClock, caplog: pytest.LogCaptureFixture) -> None:
     a = NodeHarness("a", 1)
     b = NodeHarness("b", 2, a.keyring)
     b.meet(a)
@@ -149,8 +143,7 @@ async def test_false_statement_mutes_its_sender(autojump_clock: MockClock, caplo
 # --- time -------------------------------------------------------------------------------------------
 
 
-async def test_timer_serves_each_deadline_in_its_time(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
-    """Timers are served when they are due, also those set or moved while the task slept."""
+async def test_timers_fire_on_time_even_if_set_during_a_sleep(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
     parts = NodeHarness("a", 1)
     served: list[float] = []
     timers = parts.engine.context.timers
@@ -180,7 +173,6 @@ async def test_timer_serves_each_deadline_in_its_time(autojump_clock: MockClock,
 
 @pytest.mark.parametrize(("late_s", "order"), [(1.0, ["datagram", "timer"]), (0.0, ["timer"])])
 async def test_late_timer_drains_the_socket_first(autojump_clock: MockClock, late_s: float, order: list[str]) -> None:
-    """Before a late timer is served the waiting datagrams are handled."""
     parts = NodeHarness("a", 1)
     received: list[str] = []
     served: list[str] = received
@@ -198,8 +190,7 @@ async def test_late_timer_drains_the_socket_first(autojump_clock: MockClock, lat
     assert received == order
 
 
-async def test_silent_member_is_failed_in_its_time(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
-    """A member that never answers is suspected and then failed, within the time of the profile."""
+async def test_silent_member_is_declared_failed_on_time(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
     a = NodeHarness("a", 1)
     b = NodeHarness("b", 2, a.keyring)
     nursery.start_soon(a.driver.run_timer)
@@ -212,8 +203,7 @@ async def test_silent_member_is_failed_in_its_time(autojump_clock: MockClock, nu
 # --- keyrings ---------------------------------------------------------------------------------------
 
 
-async def test_change_of_keys_is_merged_stored_and_passed_on() -> None:
-    """A new change of keys is merged, passed on for storage, and spread; a known one is ignored."""
+async def test_new_key_change_is_merged_stored_and_gossiped() -> None:
     a = NodeHarness("a", 1)
     b = NodeHarness("b", 2, a.keyring)
     a.meet(b)

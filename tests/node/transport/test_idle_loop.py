@@ -89,9 +89,7 @@ def test_idle_loop_works_with_the_locked_trio(directory: Path) -> None:
     assert trio.run(main) == (1, 0)
 
 
-def test_tasks_serve_under_a_mock_clock(directory: Path) -> None:
-    """With a mock clock tasks serve."""
-
+def test_mock_clock_falls_back_to_tasks(directory: Path) -> None:
     async def main() -> int:
         async with running(directory, "n1"):
             return idle_loop_count()
@@ -99,8 +97,7 @@ def test_tasks_serve_under_a_mock_clock(directory: Path) -> None:
     assert trio.run(main, clock=MockClock(rate=1.0)) == 0
 
 
-def test_tasks_serve_if_trio_differs(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """If Trio's internals differ, tasks serve."""
+def test_changed_trio_internals_fall_back_to_tasks(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(idle_loop, "_trio_loop", lambda: None)
 
     async def main() -> tuple[int, int]:
@@ -110,9 +107,7 @@ def test_tasks_serve_if_trio_differs(directory: Path, monkeypatch: pytest.Monkey
     assert trio.run(main) == (0, 2)
 
 
-def test_deadlines_of_tasks_are_kept(directory: Path) -> None:
-    """A sleep in another task ends on time while the node is idle."""
-
+def test_other_tasks_wake_on_time(directory: Path) -> None:
     async def main() -> list[float]:
         async with running(directory, "n1"):
             late = []
@@ -125,9 +120,7 @@ def test_deadlines_of_tasks_are_kept(directory: Path) -> None:
     assert trio.run(main)[10] < 0.03  # it would take minutes
 
 
-def test_all_others_blocked_is_noticed(directory: Path) -> None:
-    """`wait_all_tasks_blocked` returns, again and again."""
-
+def test_wait_all_tasks_blocked_returns(directory: Path) -> None:
     async def main() -> int:
         async with running(directory, "n1"):
             await until(idle_loop_count)
@@ -139,8 +132,6 @@ def test_all_others_blocked_is_noticed(directory: Path) -> None:
 
 
 def test_threads_and_sockets_wake_trio(directory: Path) -> None:
-    """Results of threads, and sockets of other tasks, wake Trio."""
-
     async def main() -> tuple[int, bytes]:
         async with running(directory, "n1"):
             value = await trio.to_thread.run_sync(slow_seven)
@@ -153,8 +144,6 @@ def test_threads_and_sockets_wake_trio(directory: Path) -> None:
 
 
 def test_signals_wake_trio(directory: Path) -> None:
-    """A signal is received while the node is idle."""
-
     async def main() -> int:
         async with running(directory, "n1"):
             with trio.open_signal_receiver(signal.SIGUSR1) as signals:
@@ -164,9 +153,7 @@ def test_signals_wake_trio(directory: Path) -> None:
     assert trio.run(main) == signal.SIGUSR1
 
 
-def test_interrupt_ends_an_idle_node(directory: Path) -> None:
-    """Ctrl-C reaches the main task while the node is idle."""
-
+def test_interrupt_stops_an_idle_node(directory: Path) -> None:
     async def main() -> None:
         async with running(directory, "n1"):
             threading.Timer(0.05, os.kill, (os.getpid(), signal.SIGINT)).start()
@@ -177,8 +164,8 @@ def test_interrupt_ends_an_idle_node(directory: Path) -> None:
     assert isinstance(caught.value, KeyboardInterrupt) or caught.group_contains(KeyboardInterrupt)
 
 
-def test_error_while_serving_ends_the_node(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An error in the engine ends the node, although Trio catches errors of instruments."""
+def test_error_while_serving_stops_the_node(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """An error in the engine stops the node, although Trio catches errors of instruments."""
 
     def fail(now: float) -> list[Effect]:
         raise LookupError("broken")
@@ -194,9 +181,7 @@ def test_error_while_serving_ends_the_node(directory: Path, monkeypatch: pytest.
         trio.run(main)
 
 
-def test_tasks_that_never_sleep_do_not_keep_the_detector_waiting(directory: Path) -> None:
-    """Probes are sent on time while tasks run without a pause."""
-
+def test_busy_tasks_do_not_delay_probes(directory: Path) -> None:
     async def main() -> tuple[int, int]:
         async with pair(directory) as (first, second):
             before, begun = first.engine.counters.probes, time.monotonic()
@@ -238,9 +223,7 @@ async def served(handle: Callable[[bytes], None]) -> AsyncIterator[DatagramSocke
         datagrams.close()
 
 
-def test_task_that_a_datagram_wakes_is_not_slept_over_when_trio_has_something_too() -> None:
-    """A task that a datagram wakes runs at once, even if a socket of Trio became readable with it."""
-
+def test_task_woken_by_a_datagram_runs_when_a_trio_socket_is_also_ready() -> None:
     async def main() -> bool:
         ended = trio.Event()
         left, right = socket.socketpair()
@@ -265,9 +248,7 @@ def test_task_that_a_datagram_wakes_is_not_slept_over_when_trio_has_something_to
     assert trio.run(main)
 
 
-def test_task_that_a_datagram_wakes_is_not_slept_over_while_another_waits_for_all_to_block() -> None:
-    """A task that a datagram wakes runs at once, even if another waits until all are blocked."""
-
+def test_task_woken_by_a_datagram_runs_during_wait_all_tasks_blocked() -> None:
     async def main() -> float:
         woken = trio.Event()
         async with served(lambda _: woken.set()) as datagrams, trio.open_nursery() as nursery:
@@ -282,9 +263,7 @@ def test_task_that_a_datagram_wakes_is_not_slept_over_while_another_waits_for_al
     assert trio.run(main) < 1
 
 
-def test_exit_in_a_signal_handler_ends_an_idle_node(directory: Path) -> None:
-    """A SystemExit raised in a signal handler ends an idle node."""
-
+def test_exit_in_a_signal_handler_stops_an_idle_node(directory: Path) -> None:
     def leave(_number: int, _frame: object) -> None:
         raise SystemExit(3)
 

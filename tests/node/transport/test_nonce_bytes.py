@@ -7,15 +7,13 @@ from shoal.node.transport.nonce_bytes import BATCH_SIZE, draw_nonce_bytes
 SIZE = 8
 
 
-def test_no_bytes_are_drawn_twice() -> None:
-    """Over several batches each nonce gets other bytes, of the size that was asked for."""
+def test_nonce_bytes_are_never_reused() -> None:
     drawn = {draw_nonce_bytes(SIZE) for _ in range(3 * BATCH_SIZE // SIZE + 1)}
     assert {len(one) for one in drawn} == {SIZE}
     assert len(drawn) == 3 * BATCH_SIZE // SIZE + 1
 
 
-def test_fork_draws_others_than_its_parent() -> None:
-    """A forked process begins with bytes that its parent does not have."""
+def test_forked_child_gets_different_bytes() -> None:
     draw_nonce_bytes(SIZE)
     reading, writing = os.pipe()
     child = os.fork()

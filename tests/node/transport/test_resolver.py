@@ -58,10 +58,9 @@ def test_advertise_of_a_wildcard_is_the_default_route(host: str, monkeypatch: py
 
 
 @pytest.mark.parametrize(("advertise", "sentence"), [(None, "give --advertise"), (Address("0.0.0.0", 1), "no address")])
-def test_advertise_without_a_reachable_address_is_refused(
+def test_advertise_without_a_reachable_address_is_rejected(
     advertise: Address | None, sentence: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Without a default route, or with a wildcard to advertise, the start is refused in a sentence."""
     monkeypatch.setattr(resolver, "default_route_host", lambda version: None)
     with pytest.raises(InvalidRequest, match=sentence):
         advertise_address(Address("0.0.0.0", 7), advertise)
@@ -79,21 +78,20 @@ def test_advertise_without_a_reachable_address_is_refused(
         ("::", "::", "no address that others can reach"),
     ],
 )
-def test_advertise_refuses_an_address_that_is_not_received(bound: str, advertise: str | None, sentence: str) -> None:
-    """An address of a version of IP that is not received, or a link-local one, is refused."""
+def test_advertise_rejects_a_link_local_address_or_an_unbound_ip_version(
+    bound: str, advertise: str | None, sentence: str
+) -> None:
     with pytest.raises(InvalidRequest, match=sentence):
         advertise_address(Address(bound, 7), Address(advertise, 0) if advertise else None)
 
 
-def test_advertise_of_both_versions_falls_back_to_ipv4(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Bound to [::] without an IPv6 route, the node advertises its IPv4 address."""
+def test_dual_stack_bind_advertises_ipv4_without_an_ipv6_route(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(resolver, "default_route_host", {4: "10.1.2.3"}.get)
     assert advertise_address(Address("::", 7), None) == Address("10.1.2.3", 7)
 
 
 @pytest.mark.parametrize("version", [4, 6])
-def test_default_route_host_is_of_its_version_or_none(version: int) -> None:
-    """The default route's address is none or one of the right version that is no wildcard."""
+def test_default_route_host_has_the_requested_ip_version_or_is_none(version: int) -> None:
     host = default_route_host(version)
     assert host is None or not is_wildcard(Address(host, 0))
 
@@ -108,12 +106,10 @@ def test_default_route_host_is_of_its_version_or_none(version: int) -> None:
     ],
 )
 async def test_resolve_returns_ip_addresses_unchanged(text: str, found: Address) -> None:
-    """An IP address is returned without the resolver, with the default port if it has none."""
     assert await Resolver().resolve(text, 7946) == [found]
 
 
-async def test_resolve_returns_each_address_once_and_few(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A name's addresses are returned in the resolver's order, each once, at most 4,096."""
+async def test_resolve_deduplicates_and_caps_addresses_in_order(monkeypatch: pytest.MonkeyPatch) -> None:
     _answer_with([f"10.{n // 512}.{n // 2 % 256}.1" for n in range(10_000)], monkeypatch)
     found = await Resolver().resolve("pods.example:99", 1)
     assert found == [Address(f"10.{n // 256}.{n % 256}.1", 99) for n in range(RESOLVED_MAX)]
@@ -126,8 +122,6 @@ async def test_resolve_returns_each_address_once_and_few(monkeypatch: pytest.Mon
 async def test_resolve_distinguishes_no_such_name_from_no_answer(
     code: int, is_nobody: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """NoSuchName is raised if a name does not exist, another error if the DNS server does not answer."""
-
     def getaddrinfo(*_: Any, **__: Any) -> Any:
         raise socket.gaierror(code, "the resolver's reason")
 
@@ -153,17 +147,15 @@ def test_own_hosts_are_known() -> None:
         ("http://x", "is no port"),
     ],
 )
-async def test_resolve_refuses_invalid_and_unknown_names(
+async def test_resolve_rejects_invalid_and_unknown_names(
     text: str, sentence: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An invalid address or an unknown name is refused in a sentence."""
     _answer_with([], monkeypatch)
     with pytest.raises(InvalidRequest, match=sentence):
         await Resolver().resolve(text, 7946)
 
 
-def test_bind_sentence_of_a_port_in_use_names_the_address() -> None:
-    """Errors of real sockets at binding become a sentence with the address and a remedy."""
+def test_bind_error_names_the_address_and_a_remedy() -> None:
     with socket.socket() as first, socket.socket() as second:
         first.bind(("127.0.0.1", 0))
         address = Address("127.0.0.1", first.getsockname()[1])
@@ -179,8 +171,8 @@ def test_bind_sentence_of_a_port_in_use_names_the_address() -> None:
     )
 
 
-async def test_resolve_refuses_a_long_name_unasked(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Anybody may ask for a join, and Python took five seconds to encode a name of 3,500 letters."""
+async def test_resolve_rejects_a_long_name_without_a_lookup(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Anyone can request a join, and Python takes five seconds to encode a name of 3,500 characters."""
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: pytest.fail("it was asked"))
     with pytest.raises(InvalidRequest, match="not a host name"):
         await Resolver().resolve("\u4e00" * (resolver.HOST_LENGTH_MAX + 1), 1)

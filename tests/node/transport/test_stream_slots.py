@@ -45,10 +45,9 @@ HELD: dict[str, tuple[list[MemberId], MemberId, int]] = {
 
 
 @pytest.mark.parametrize(("peers", "newcomer", "expected"), HELD.values(), ids=HELD)
-def test_stream_to_end_is_chosen_by_standing_and_number(
+def test_eviction_goes_by_standing_then_stream_count_then_age(
     peers: list[MemberId], newcomer: MemberId, expected: int
 ) -> None:
-    """The stream that ends is chosen by standing and number of streams, the oldest first."""
     held = places(*peers)
     assert len(held) == PROVEN_MAX
     assert held.open(PROVEN_MAX) is None
@@ -57,16 +56,14 @@ def test_stream_to_end_is_chosen_by_standing_and_number(
 
 
 @pytest.mark.parametrize("choose", [lambda number: STRANGERS[number % 8], lambda number: MEMBERS[number % 8]])
-def test_member_comes_in_while_eight_identities_hold_all_places(choose: Callable[[int], MemberId]) -> None:
-    """A member gets and keeps a place while eight identities open streams without end."""
+def test_member_gets_a_slot_while_eight_identities_flood_streams(choose: Callable[[int], MemberId]) -> None:
     held = places(*map(choose, range(PROVEN_MAX)))
     for stream in range(PROVEN_MAX, PROVEN_MAX + 40):
         held.open(stream)
         assert held.prove(stream, OLD if stream == PROVEN_MAX else choose(stream)) not in (None, PROVEN_MAX)
 
 
-def test_member_comes_in_while_as_many_identities_as_places_hold_one_each() -> None:
-    """Members that were known before keep their places against as many new identities as there are places."""
+def test_known_members_keep_their_slots_against_many_new_identities() -> None:
     held = places(*MEMBERS)
     for stream in range(PROVEN_MAX, 3 * PROVEN_MAX):
         held.open(stream)
@@ -75,7 +72,6 @@ def test_member_comes_in_while_as_many_identities_as_places_hold_one_each() -> N
 
 
 def test_unproven_connections_displace_only_each_other() -> None:
-    """Connections without a proven identity displace only each other."""
     held = places(*MEMBERS)
     ended = [held.open(stream) for stream in range(1_000, 1_000 + UNPROVEN_MAX + 3)]
     assert ended == [None] * UNPROVEN_MAX + [1_000, 1_001, 1_002]

@@ -78,8 +78,7 @@ async def _newcomer(nursery: trio.Nursery, served: Served) -> Served:
     return newcomer
 
 
-async def test_join_over_tcp_ends_well(served: Served, nursery: trio.Nursery) -> None:
-    """A join over TCP connects two engines, and both count one successful handshake."""
+async def test_join_over_tcp_succeeds(served: Served, nursery: trio.Nursery) -> None:
     newcomer = await _newcomer(nursery, served)
     ended = await newcomer.join(served.address)
     assert ended.peer == served.parts.identity.id
@@ -88,7 +87,6 @@ async def test_join_over_tcp_ends_well(served: Served, nursery: trio.Nursery) ->
 
 
 async def test_join_of_a_closed_port_names_the_address(served: Served) -> None:
-    """A refused connection is one sentence with the address."""
     address = Address("127.0.0.1", free_port())
     ended = await served.join(address)
     assert ended.peer is None
@@ -96,9 +94,7 @@ async def test_join_of_a_closed_port_names_the_address(served: Served) -> None:
     assert served.server.handshakes["unreachable"] == 1
 
 
-async def test_join_of_another_protocol_has_that_reason(served: Served, nursery: trio.Nursery) -> None:
-    """A peer with another protocol is reported as such, not as a refusal."""
-
+async def test_join_reports_a_peer_that_speaks_another_protocol(served: Served, nursery: trio.Nursery) -> None:
     async def babble(stream: trio.SocketStream) -> None:
         await stream.send_all(b"HTTP/1.1 400 Bad Request\r\n\r\n")
         await stream.receive_some()
@@ -111,7 +107,6 @@ async def test_join_of_another_protocol_has_that_reason(served: Served, nursery:
 async def test_refusal_of_a_former_member_is_kept_while_alone(
     served: Served, nursery: trio.Nursery, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The reason of a former member's refusal is kept until another node admits this one."""
     away = Served(NodeHarness("a", 1))
     await away.start(nursery)
     engine, id = away.parts.engine, served.parts.identity.id
@@ -142,16 +137,14 @@ async def test_refusal_as_revoked_is_an_error_unless_it_comes_with_an_invitation
     assert f"b refuses this node: {Refusal.REVOKED.sentence}" in caplog.text
 
 
-async def test_dials_beyond_the_bound_are_refused_at_once(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A dial beyond the maximum fails at once with that reason."""
+async def test_dials_beyond_the_bound_are_rejected_at_once(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(tcp.DIALED_MAX, Purpose.JOIN, 0)
     ended = await served.join(Address("127.0.0.1", 9))
     assert "dials as many streams as it may" in ended.reason
 
 
 @pytest.mark.parametrize("purpose", [Purpose.PING, Purpose.JOIN, Purpose.INVITE])
-async def test_other_streams_leave_syncs_their_places(served: Served, purpose: Purpose) -> None:
-    """However many streams of another purpose are to be dialled, a sync is, too."""
+async def test_other_streams_cannot_use_up_the_sync_slots(served: Served, purpose: Purpose) -> None:
     for one in (*[purpose] * 100, Purpose.SYNC):
         stream = served.parts.engine.new_stream()
         served.parts.driver.perform([Dial(stream, served.parts.identity.id, Address("127.0.0.1", 9), one)])
@@ -176,10 +169,9 @@ async def open_and_hold(parts: NodeHarness, address: Address) -> trio.SocketStre
     return stream
 
 
-async def test_stream_has_its_place_until_its_peer_hangs_up(
+async def test_stream_keeps_its_slot_until_the_peer_closes(
     served: Served, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Peers that ask one question and keep their streams open hold no more sockets than there are places."""
     monkeypatch.setattr(stream_slots, "PROVEN_MAX", 4)
     newcomer = await _newcomer(nursery, served)
     await newcomer.join(served.address)
@@ -205,17 +197,15 @@ async def test_local_dial_error_is_logged(
     assert (errno.errorcode[code] in caplog.text and str(served.address) in caplog.text) == is_logged
 
 
-async def test_dial_before_the_server_runs_is_refused() -> None:
-    """A dial before the server runs fails at once."""
+async def test_dial_before_the_server_runs_is_rejected() -> None:
     served = Served(NodeHarness("b", 2))
     ended = await served.join(Address("127.0.0.1", 9))
     assert ended.peer is None
 
 
-async def test_places_held_by_older_members_refuse_as_busy(
+async def test_newcomer_is_rejected_as_busy_when_older_members_fill_the_slots(
     served: Served, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """If all places are held by members known for longer, the next one is refused as `busy`."""
     monkeypatch.setattr(served.server._slots, "prove", lambda stream, peer: stream)
     newcomer = await _newcomer(nursery, served)
     ended = await newcomer.join(served.address)
@@ -225,10 +215,9 @@ async def test_places_held_by_older_members_refuse_as_busy(
             await trio.testing.wait_all_tasks_blocked()
 
 
-async def test_silent_connections_keep_no_member_out(
+async def test_silent_connections_do_not_block_a_join(
     served: Served, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A node can join while silent connections hold all places."""
     monkeypatch.setattr(stream_slots, "UNPROVEN_MAX", 3)
     strangers = [await connect(served.address, 5) for _ in range(3)]
     await trio.testing.wait_all_tasks_blocked()
@@ -240,7 +229,6 @@ async def test_silent_connections_keep_no_member_out(
 
 
 async def test_handshakes_are_counted_by_result(served: Served) -> None:
-    """Each result of a handshake has its own count."""
     stranger = NodeHarness("x", 9)
     machine = Initiator(
         stranger.identity,
@@ -296,14 +284,12 @@ async def test_dial_ends_when_the_engine_closes_it(
     assert closed == [stream]
 
 
-async def test_effects_about_streams_that_are_gone_do_nothing(served: Served) -> None:
-    """Effects on a stream that has ended are ignored."""
+async def test_effects_for_closed_streams_are_ignored(served: Served) -> None:
     for effect in (StreamVerdict(99, None), StreamSend(99, StreamPing(1)), StreamClose(99)):
         served.parts.driver.perform([effect])
 
 
-async def test_dial_to_a_certain_member_refuses_another(served: Served, nursery: trio.Nursery) -> None:
-    """A dial for one id fails if another node answers."""
+async def test_dial_fails_if_a_different_member_responds(served: Served, nursery: trio.Nursery) -> None:
     newcomer = await _newcomer(nursery, served)
     third = NodeHarness("c", 3, served.parts.keyring)
     stream = newcomer.parts.engine.new_stream()
@@ -314,11 +300,9 @@ async def test_dial_to_a_certain_member_refuses_another(served: Served, nursery:
     assert cast(dict[str, int], newcomer.server.handshakes) == {"failed": 1}
 
 
-async def test_node_without_free_descriptors_logs_it_and_goes_on(
+async def test_descriptor_exhaustion_is_logged_once_and_the_node_recovers(
     autojump_clock: trio.testing.MockClock, nursery: trio.Nursery, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A node without free file descriptors logs one warning, and accepts streams again later."""
-
     class OutOfFiles:
         """A listener of a process without free file descriptors."""
 

@@ -29,7 +29,6 @@ def _send(to: Address, *texts: bytes) -> None:
 
 
 async def test_drain_takes_at_most_a_batch(datagrams: DatagramSocket) -> None:
-    """One call handles at most one batch, in order, and the next call continues."""
     count = BATCH_MAX + 10
     _send(datagrams.address, *(b"%d" % number for number in range(count)))
     received: list[bytes] = []
@@ -41,7 +40,7 @@ async def test_drain_takes_at_most_a_batch(datagrams: DatagramSocket) -> None:
     assert datagrams.traffic.bytes_in == sum(map(len, received))
 
 
-async def test_too_long_datagram_is_seen_to_be(datagrams: DatagramSocket) -> None:
+async def test_oversized_datagram_is_detected(datagrams: DatagramSocket) -> None:
     """An oversized datagram is read with one byte more than allowed, so that it is dropped and counted."""
     _send(datagrams.address, bytes(9_000), b"next")
     received: list[bytes] = []
@@ -50,7 +49,6 @@ async def test_too_long_datagram_is_seen_to_be(datagrams: DatagramSocket) -> Non
 
 
 async def test_icmp_error_does_not_end_the_drain(datagrams: DatagramSocket) -> None:
-    """An ICMP error for a sent datagram neither ends the task nor hides the datagrams behind it."""
     gone = DatagramSocket(ANY)
     address = gone.address
     gone.close()
@@ -67,8 +65,7 @@ async def test_icmp_error_does_not_end_the_drain(datagrams: DatagramSocket) -> N
 
 @pytest.mark.parametrize("bound", ["127.0.0.1", "::1", "::"])
 @pytest.mark.parametrize("target", ["127.0.0.1", "::1"])
-async def test_each_version_of_ip_is_sent_from_any_socket(bound: str, target: str) -> None:
-    """A socket of either IP version sends to members of both."""
+async def test_either_socket_family_sends_to_both_ip_versions(bound: str, target: str) -> None:
     sender, receiver = DatagramSocket(Address(bound, 0)), DatagramSocket(Address(target, 0))
     try:
         for _ in range(2):
@@ -86,8 +83,7 @@ async def test_each_version_of_ip_is_sent_from_any_socket(bound: str, target: st
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
-async def test_socket_bound_to_all_addresses_of_ipv6_receives_ipv4(host: str) -> None:
-    """Bound to [::], both sockets of the pair receive IPv4 as well."""
+async def test_ipv6_wildcard_sockets_receive_ipv4(host: str) -> None:
     datagrams, listener = bind_pair(Address("::", 0))
     try:
         port = datagrams.address.port
@@ -107,7 +103,6 @@ async def test_socket_bound_to_all_addresses_of_ipv6_receives_ipv4(host: str) ->
 
 
 async def test_unsent_datagram_is_counted(datagrams: DatagramSocket) -> None:
-    """A datagram that the kernel refuses is counted, without an exception."""
     datagrams.send(b"x", Address("127.255.255.255", 9))
     datagrams.send(bytes(70_000), datagrams.address)
     assert datagrams.traffic.unsent == 2
@@ -116,8 +111,9 @@ async def test_unsent_datagram_is_counted(datagrams: DatagramSocket) -> None:
     assert datagrams.traffic.datagrams_out == 1
 
 
-async def test_receive_forever_handles_as_they_come(datagrams: DatagramSocket, nursery: trio.Nursery) -> None:
-    """Datagrams are handled as they arrive, also after a pause."""
+async def test_receive_forever_handles_datagrams_as_they_arrive(
+    datagrams: DatagramSocket, nursery: trio.Nursery
+) -> None:
     received: list[bytes] = []
     woken = trio.Event()
 
@@ -134,15 +130,13 @@ async def test_receive_forever_handles_as_they_come(datagrams: DatagramSocket, n
     assert received == [b"0", b"1", b"2"]
 
 
-async def test_close_twice_does_nothing_more() -> None:
-    """A second close does nothing."""
+async def test_close_is_idempotent() -> None:
     bound = DatagramSocket(ANY)
     bound.close()
     bound.close()
 
 
 async def test_pair_shares_one_port() -> None:
-    """UDP and TCP are bound to one port, which the system chooses if it is 0."""
     datagrams, listener = bind_pair(ANY)
     try:
         assert datagrams.address == Address(*listener.getsockname())
@@ -154,7 +148,6 @@ async def test_pair_shares_one_port() -> None:
 
 @pytest.mark.parametrize("kind", [socket.SOCK_STREAM, socket.SOCK_DGRAM])
 async def test_pair_names_a_port_in_use(kind: socket.SocketKind) -> None:
-    """A port that either kind of socket holds is refused in one sentence, and nothing stays bound."""
     with socket.socket(socket.AF_INET, kind) as holder:
         address = Address("127.0.0.1", free_port())  # the system assigns it to no other socket meanwhile
         holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)  # it may be in TIME_WAIT
@@ -168,7 +161,7 @@ async def test_pair_names_a_port_in_use(kind: socket.SocketKind) -> None:
     listener.close()
 
 
-async def test_pair_tries_other_ports_where_one_is_taken_for_tcp(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_pair_retries_when_the_tcp_port_is_taken(monkeypatch: pytest.MonkeyPatch) -> None:
     """With port 0 another port is tried if TCP's is used, a bounded number of times."""
     from shoal.node.transport import udp
 
@@ -184,7 +177,6 @@ async def test_pair_tries_other_ports_where_one_is_taken_for_tcp(monkeypatch: py
     assert len(tried) == 4
 
 
-async def test_pair_refuses_an_address_of_another_machine() -> None:
-    """An address that this machine does not have is refused by name."""
+async def test_pair_rejects_an_address_of_another_machine() -> None:
     with pytest.raises(InvalidRequest, match=r"192\.0\.2\.1"):
         bind_pair(Address("192.0.2.1", 0))

@@ -128,8 +128,9 @@ async def test_alias_of_an_unknown_node_or_service(
     assert await mirror.now() == WELL
 
 
-async def test_alias_of_a_node(harness: CatalogHarness, nursery: trio.Nursery, mock_clock: MockClock) -> None:
-    """An alias without a service mirrors the node's own checks alone."""
+async def test_node_alias_mirrors_only_node_checks(
+    harness: CatalogHarness, nursery: trio.Nursery, mock_clock: MockClock
+) -> None:
     mirror = Mirror(harness)
     mirror.runner.start(alias("n2"))
     nursery.start_soon(mirror.runner.run)
@@ -142,7 +143,6 @@ async def test_alias_of_a_node(harness: CatalogHarness, nursery: trio.Nursery, m
 async def test_stopped_alias_reports_nothing(
     harness: CatalogHarness, nursery: trio.Nursery, mock_clock: MockClock
 ) -> None:
-    """A stopped alias reports nothing, and neither does the former one after a restart."""
     mirror = Mirror(harness)
     nursery.start_soon(mirror.runner.run)
     await wait_all_tasks_blocked()
@@ -158,8 +158,7 @@ async def test_stopped_alias_reports_nothing(
     assert mirror.count == count
 
 
-async def test_alias_registered_while_the_node_stops(harness: CatalogHarness) -> None:
-    """An alias that is registered while the node stops is not run, and nothing fails."""
+async def test_alias_registered_during_shutdown_is_not_run(harness: CatalogHarness) -> None:
     mirror = Mirror(harness)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(mirror.runner.run)
@@ -169,16 +168,15 @@ async def test_alias_registered_while_the_node_stops(harness: CatalogHarness) ->
     assert mirror.count == 0
 
 
-def test_aliases_of_a_node_do_not_hold_each_other() -> None:
-    """Aliases of a whole node do not count for each other, or both would stay critical for ever; a service's do."""
+def test_node_aliases_ignore_each_other() -> None:
+    """Otherwise both would stay critical forever. Service aliases do count."""
     checks = [Check("other", "other", CRITICAL, kind=CheckKind.ALIAS), Check("a", "a", PASSING, service_id="web1")]
     assert mirror(alias(service="web1"), checks) == WELL
     checks.append(Check("b", "b", CRITICAL, service_id="web1", output="down", kind=CheckKind.ALIAS))
     assert mirror(alias(service="web1"), checks) == failing("b", output="down")
 
 
-async def test_aliases_read_their_checks_one_a_turn(harness: CatalogHarness, nursery: trio.Nursery) -> None:
-    """One change of a node wakes all its aliases; other tasks run between them, and each gets the change."""
+async def test_aliases_yield_to_other_tasks_between_updates(harness: CatalogHarness, nursery: trio.Nursery) -> None:
     results: list[CheckResult] = []
     runner = CheckRunner(lambda id, result: results.append(result), Random(1))
     runner.aliases = Aliases(harness.catalog, harness.membership)

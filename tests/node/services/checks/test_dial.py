@@ -106,7 +106,7 @@ async def test_address_is_accepted(address: str, monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.parametrize(("address", "words"), REFUSED, ids=lambda value: ascii(value[:40]))
-async def test_address_is_refused(address: str, words: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_address_is_rejected(address: str, words: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A malformed address is critical with the reason, and an invalid name is not looked up."""
 
     async def refuse(host: str, port: int) -> trio.SocketStream:
@@ -132,6 +132,6 @@ async def test_address_is_refused(address: str, words: str, monkeypatch: pytest.
         ("\u00fc" * 64, "\u00fc" * 64),
     ],
 )
-def test_name_in_ascii(name: str, ascii_name: str) -> None:
+def test_host_name_is_encoded_as_ascii(name: str, ascii_name: str) -> None:
     """A name is encoded in ASCII as Consul 1.8.7 does for URLs; one that cannot be encoded stays, and is unknown."""
     assert encode_host(name) == ascii_name

@@ -65,8 +65,7 @@ async def test_docker_exit_code_decides(path: str, code: int, status: CheckStatu
     assert json.loads(server.bodies[1]) == {"Detach": False, "Tty": False}
 
 
-async def test_docker_long_output_is_kept_to_its_end(path: str) -> None:
-    """Of a long output the end is kept, as of a script's."""
+async def test_docker_keeps_the_tail_of_long_output(path: str) -> None:
     start = b"HTTP/1.1 200 OK\r\n\r\n" + _frame(1, b"a" * 5_000) + _frame(1, b"b" * 4_000)
     async with serving(_docker(start=start), path=path):
         result = await check_docker(CHECK)
@@ -86,16 +85,14 @@ async def test_docker_long_output_is_kept_to_its_end(path: str) -> None:
     ],
     ids=str,
 )
-async def test_docker_refusal_is_critical(path: str, answers: dict[str, bytes], words: str) -> None:
-    """A refusal by Docker is critical, with its reason as the output."""
+async def test_docker_error_is_critical(path: str, answers: dict[str, bytes], words: str) -> None:
     async with serving(_docker(**answers), path=path):
         result = await check_docker(CHECK)
     assert result.status is CheckStatus.CRITICAL
     assert words in result.output
 
 
-async def test_docker_is_not_there(path: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without Docker's socket, or with a malformed DOCKER_HOST, the check is critical with the reason."""
+async def test_unreachable_docker_is_critical(path: str, monkeypatch: pytest.MonkeyPatch) -> None:
     result = await check_docker(CHECK)
     assert result == CheckResult(CheckStatus.CRITICAL, "cannot reach Docker: no such file or directory")
     monkeypatch.setenv("DOCKER_HOST", "tcp://10.0.0.1:2375")
@@ -103,8 +100,6 @@ async def test_docker_is_not_there(path: str, monkeypatch: pytest.MonkeyPatch) -
 
 
 async def test_docker_program_that_hangs_is_critical(path: str) -> None:
-    """A program that exceeds the timeout is critical."""
-
     async def hang(stream: trio.abc.Stream, head: bytes) -> None:
         await trio.sleep_forever()
 

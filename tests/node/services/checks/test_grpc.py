@@ -50,8 +50,8 @@ from tests.node.services.checks.sample import definition
     ],
     ids=lambda value: value[:40] if isinstance(value, str) else "",
 )
-async def test_grpc_answers(server: Server, status: CheckStatus, output: str) -> None:
-    """SERVING passes, and every other answer is critical with the message of Consul 1.8.7."""
+async def test_grpc_passes_only_when_serving(server: Server, status: CheckStatus, output: str) -> None:
+    """The outputs match Consul 1.8.7."""
     async with serving(server.serve) as port:
         target = f"127.0.0.1:{port}/web"
         assert await check_grpc(definition(grpc=target)) == CheckResult(status, output.format(target))
@@ -90,7 +90,7 @@ async def test_grpc_call_outlasts_a_graceful_goaway(last_stream_id: int) -> None
 async def test_grpc_unprocessed_call_is_retried_once(
     rejection: bytes, rejection_count: int, status: CheckStatus
 ) -> None:
-    """A call that the server did not process is repeated on a new connection, as by Consul 1.8.7."""
+    """A call that the server did not process is repeated on a new connection, as in Consul 1.8.7."""
     server, extras = Server(HEAD, SERVING, OK), [b"", *[rejection] * rejection_count]
     async with serving(lambda stream: server.serve(_Inserting(stream, extras.pop()))) as port:
         assert (await check_grpc(definition(grpc=f"127.0.0.1:{port}"))).status is status
@@ -107,8 +107,7 @@ async def test_grpc_extras_in_the_response_are_ignored(server: Server) -> None:
         assert (await check_grpc(definition(grpc=f"127.0.0.1:{port}"))).status is CheckStatus.PASSING
 
 
-async def test_grpc_of_no_server(closed_address: str) -> None:
-    """A port where nothing listens, and a malformed address, are critical."""
+async def test_grpc_closed_port_or_malformed_address_is_critical(closed_address: str) -> None:
     words = 'rpc error: code = Unavailable desc = connection error: desc = "transport: Error while dialing {}"'
     for target, reason in (
         (closed_address, f"dial tcp {closed_address}: connect: connection refused"),
@@ -119,9 +118,7 @@ async def test_grpc_of_no_server(closed_address: str) -> None:
 
 
 @pytest.mark.parametrize("answer", [b"HTTP/1.1 400 Bad Request\r\n\r\n", b"", b"\0" * 99], ids=ascii)
-async def test_grpc_of_another_protocol(answer: bytes) -> None:
-    """A server that does not speak HTTP/2 is critical."""
-
+async def test_grpc_server_without_http2_is_critical(answer: bytes) -> None:
     async def serve(stream: trio.SocketStream) -> None:
         await stream.receive_some()
         await stream.send_all(answer)
@@ -161,8 +158,6 @@ async def test_grpc_over_tls(certificate: tuple[Path, Path], monkeypatch: pytest
 
 
 async def test_grpc_silence_is_critical_after_the_timeout(autojump_clock: trio.testing.MockClock) -> None:
-    """A server that accepts the call and does not answer is critical after the timeout."""
-
     async def serve(stream: trio.SocketStream) -> None:
         await trio.sleep_forever()
 
@@ -171,15 +166,13 @@ async def test_grpc_silence_is_critical_after_the_timeout(autojump_clock: trio.t
     assert result.output == "rpc error: code = DeadlineExceeded desc = context deadline exceeded"
 
 
-def test_grpc_request_of_a_long_name() -> None:
-    """The length of a long service name has two bytes."""
+def test_grpc_long_service_name_has_a_two_byte_length() -> None:
     assert encode_request("x" * 300)[:8] == b"\0\0\0\x01\x2f\x0a\xac\x02"
     assert encode_request("") == b"\0\0\0\0\0"
 
 
 @given(st.binary(max_size=12))
-def test_grpc_response_of_any_bytes(body: bytes) -> None:
-    """Any bytes are decoded to a status or refused."""
+def test_arbitrary_grpc_response_is_decoded_or_rejected(body: bytes) -> None:
     try:
         assert 0 <= decode_response(body) < 0x80
     except CallFailed:

@@ -30,8 +30,7 @@ def test_long_host_is_read_in_linear_time(host: str) -> None:
     assert _clean_host(host) == host
 
 
-def test_dots_are_resolved_in_linear_time() -> None:
-    """Each `..` copied all that was before it."""
+def test_dot_segments_are_resolved_in_linear_time() -> None:
     assert Url.parse("../" * (LONG // 4), Url.parse("http://a/" + "b/" * (LONG // 4))).target == "/"
 
 
@@ -44,8 +43,8 @@ async def test_relative_redirects_do_not_grow_without_a_bound() -> None:
     assert result.status.value == "critical"
 
 
-async def test_frames_of_grpc_are_read_in_turns_and_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """For each frame of settings h2 goes through all that it has got."""
+async def test_grpc_frames_are_throttled_and_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    """For each SETTINGS frame, h2 iterates over all the settings that it has received."""
     own, service = memory_stream_pair()
     empty_settings = struct.pack(">3sBBI", bytes(3), 4, 0, 0)
     await service.send_all(empty_settings * 8 * grpc.EVENTS_MAX)
@@ -63,10 +62,10 @@ async def test_frames_of_grpc_are_read_in_turns_and_bounded(monkeypatch: pytest.
 
 @pytest.mark.parametrize("round_s", [-1.0, inf], ids=["turns", "none"])
 @pytest.mark.parametrize("kind", ["tcp", "http", "grpc"])
-async def test_tls_handshakes_of_checks_take_turns(
+async def test_tls_handshakes_are_throttled(
     monkeypatch: pytest.MonkeyPatch, certificate: tuple[Path, Path], kind: str, round_s: float
 ) -> None:
-    """A service may answer 128 checks at one moment, and it chooses the keys that they compute with."""
+    """A service can respond to 128 checks at the same moment, and can choose expensive keys."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(*certificate)
     monkeypatch.setattr(tls, "_contexts", {})

@@ -79,8 +79,7 @@ async def test_http_body_is_capped() -> None:
     assert result.output.endswith("Output: " + "x" * 4_096)
 
 
-async def test_http_body_that_breaks_off_does_not_count_against_its_status() -> None:
-    """A body that breaks off does not change the status."""
+async def test_http_truncated_body_does_not_change_the_status() -> None:
     async with serving(answer_with(b"HTTP/1.1 200 OK\r\nContent-Length: 20\r\n\r\nhalf")) as server:
         result = await _check(server)
     assert (result.status, result.output[-4:]) == (CheckStatus.PASSING, "half")
@@ -89,8 +88,7 @@ async def test_http_body_that_breaks_off_does_not_count_against_its_status() -> 
 @pytest.mark.parametrize(
     "data", [b"", b"SSH-2.0-OpenSSH\r\n", b"\x00" * 100, b"HTTP/1.1 200 OK\r\n" + b"a: " + b"x" * 300_000], ids=len
 )
-async def test_http_server_of_another_protocol(data: bytes) -> None:
-    """A server that does not speak HTTP is critical, with a reason."""
+async def test_non_http_server_is_critical(data: bytes) -> None:
     async with serving(answer_with(data)) as server:
         result = await _check(server)
     assert result.status is CheckStatus.CRITICAL
@@ -98,8 +96,7 @@ async def test_http_server_of_another_protocol(data: bytes) -> None:
     assert len(result.output) < 800
 
 
-async def test_http_without_a_listener() -> None:
-    """A port where nothing listens is critical, with the system's reason."""
+async def test_http_closed_port_is_critical() -> None:
     async with serving(answer_with(OK)) as server:
         pass
     result = await _check(server)
@@ -114,15 +111,13 @@ async def test_http_without_a_listener() -> None:
     ["nonsense", "ftp://host/", "http://", "http://host:99999/", "http://[::1", "http://\ud800/", "http://a b/"],
     ids=ascii,
 )
-async def test_http_url_that_cannot_be_requested(url: str) -> None:
-    """A URL that cannot be requested is critical, with the reason."""
+async def test_http_invalid_url_is_critical(url: str) -> None:
     result = await check_http(definition(http=url))
     assert result.status is CheckStatus.CRITICAL
     assert len(result.output) > len(url) + 8
 
 
 async def test_http_request_with_a_line_break_is_not_sent() -> None:
-    """A method or header with a line break is never sent."""
     async with serving(answer_with(OK)) as server:
         for fields in ({"method": "GET / HTTP/1.1\r\nX: y"}, {"headers": (("X", ("a\r\nb: c",)),)}):
             result = await _check(server, **fields)
@@ -153,7 +148,7 @@ async def _drip(stream: trio.abc.Stream, head: bytes) -> None:
     ids=str,
 )
 async def test_http_silence_is_critical_after_the_timeout(fields: dict[str, Any], timeout_s: float) -> None:
-    """A server that does not answer is critical after the timeout, also beyond the interval; the default is 10 s."""
+    """A server that does not respond is critical after the timeout, also beyond the interval; the default is 10 s."""
     clock = MockClock(rate=50.0)
     result: list[CheckResult] = []
     took: list[float] = []
@@ -170,8 +165,7 @@ async def test_http_silence_is_critical_after_the_timeout(fields: dict[str, Any]
     assert took[0] >= timeout_s
 
 
-async def test_http_body_that_drips_ends_with_the_timeout() -> None:
-    """A body that is still being sent at the timeout is kept as far as it was received."""
+async def test_http_slow_body_is_truncated_at_the_timeout() -> None:
     result: list[CheckResult] = []
 
     async def main() -> None:
@@ -200,7 +194,7 @@ async def test_http_body_that_drips_ends_with_the_timeout() -> None:
     ],
 )
 async def test_http_body_is_sent(method: str, body: str, length: bytes | None) -> None:
-    """A body is sent with any method, with its length where there is one or servers expect it, as by Consul 1.8.7."""
+    """A body is sent with any method, with its length where there is one or servers expect it, as in Consul 1.8.7."""
     answer = answer_with(b"HTTP/1.1 204 No Content\r\n\r\n")
     async with serving(answer) as server:
         result = await _check(server, method=method, body=body)
@@ -211,7 +205,7 @@ async def test_http_body_is_sent(method: str, body: str, length: bytes | None) -
 
 
 async def test_http_method_is_sent_as_it_was_written() -> None:
-    """A method is sent in the case that it was registered with, as by Consul 1.8.7."""
+    """A method is sent in the case that it was registered with, as in Consul 1.8.7."""
     async with serving(answer_with(OK)) as server:
         assert (await _check(server, method="post")).output.startswith("HTTP post ")
         refused = await _check(server, method="B AD")
@@ -231,8 +225,8 @@ async def test_http_method_is_sent_as_it_was_written() -> None:
         ((("Host", ()),), ""),
     ],
 )
-async def test_http_host_of_the_header(headers: tuple[tuple[str, tuple[str, ...]], ...], host: str) -> None:
-    """The first Host header counts, formatted as by Go; an empty one is ignored."""
+async def test_http_first_host_header_wins(headers: tuple[tuple[str, tuple[str, ...]], ...], host: str) -> None:
+    """It is formatted as in Go, and an empty one is ignored."""
     async with serving(answer_with(OK)) as server:
         await _check(server, headers=headers)
     hosts = [line[6:] for line in server.heads[0].split(b"\r\n") if line.startswith(b"host: ")]
@@ -242,8 +236,7 @@ async def test_http_host_of_the_header(headers: tuple[tuple[str, tuple[str, ...]
 @pytest.mark.parametrize(
     ("name", "value"), [("b ad", "x"), ("", "x"), ("X-\u00e9", "x"), ("X", "a\nb"), ("Host", "x\ny")], ids=ascii
 )
-async def test_http_header_that_cannot_be_sent(name: str, value: str) -> None:
-    """A malformed header is critical, the output names it, and nothing is sent."""
+async def test_http_malformed_header_is_critical_and_not_sent(name: str, value: str) -> None:
     async with serving(answer_with(OK)) as server:
         result = await _check(server, headers=((name, (value,)),))
     assert (result.status, f'"{name}"' in result.output) == (CheckStatus.CRITICAL, True)
@@ -273,7 +266,6 @@ def _redirects(to: str) -> Answer:
 
 @pytest.mark.parametrize("method", ["GET", "HEAD"])
 async def test_http_redirect_is_followed(method: str) -> None:
-    """A redirect is followed, and the last answer counts."""
     async with serving(_redirects("/end?x=1")) as server:
         result = await _check(server, method=method)
     assert result.status is CheckStatus.PASSING
@@ -294,8 +286,8 @@ async def test_http_redirect_is_followed(method: str) -> None:
         (308, "PUT", "PUT", "words"),
     ],
 )
-async def test_http_redirect_of_any_method(status: int, method: str, then: str, body: str) -> None:
-    """307 and 308 repeat method and body, others redirect to GET or HEAD; the Referer is sent, as by Consul 1.8.7."""
+async def test_http_redirect_status_decides_the_method(status: int, method: str, then: str, body: str) -> None:
+    """307 and 308 repeat method and body, others redirect to GET or HEAD; the Referer is sent, as in Consul 1.8.7."""
 
     async def answer(stream: trio.abc.Stream, head: bytes) -> None:
         if b" /end " in head:
@@ -313,8 +305,7 @@ async def test_http_redirect_of_any_method(status: int, method: str, then: str, 
     assert server.bodies == [b"words", body.encode()]
 
 
-async def test_http_redirect_is_not_followed_where_the_check_turns_that_off() -> None:
-    """With `disable_redirects` the redirect itself is the answer, also one that leads nowhere."""
+async def test_http_disable_redirects_reports_the_redirect_itself() -> None:
     for to in ("/end", "gopher://x/"):
         async with serving(_redirects(to)) as server:
             result = await _check(server, disable_redirects=True)
@@ -322,16 +313,14 @@ async def test_http_redirect_is_not_followed_where_the_check_turns_that_off() ->
         assert len(server.heads) == 1
 
 
-async def test_http_redirect_without_a_location() -> None:
-    """A redirect without a location is critical, with the reason."""
+async def test_http_redirect_without_a_location_is_critical() -> None:
     async with serving(answer_with(b"HTTP/1.1 302 Found\r\nContent-Length: 0\r\n\r\n")) as server:
         result = await _check(server)
     assert result.output == f'Get "{server.url("/health")}": 302 response missing Location header'
 
 
 @pytest.mark.parametrize(("to", "reason"), [("/again", "stopped after 10 redirects"), ("gopher://x/", "scheme")])
-async def test_http_redirect_that_leads_nowhere(to: str, reason: str) -> None:
-    """A redirect to a malformed or endless location is critical, with the reason."""
+async def test_http_malformed_or_looping_redirect_is_critical(to: str, reason: str) -> None:
     async with serving(_redirects(to)) as server:
         result = await _check(server)
     assert result.status is CheckStatus.CRITICAL
@@ -340,7 +329,6 @@ async def test_http_redirect_that_leads_nowhere(to: str, reason: str) -> None:
 
 
 async def test_http_redirect_to_another_host_drops_the_token() -> None:
-    """Credentials for one host are not sent to another after a redirect."""
     headers = (("Authorization", ("Bearer s3",)), ("X-Other", ("o",)))
     async with serving(answer_with(OK)) as other:
         async with serving(_redirects(f"http://localhost:{other.port}/end")) as server:
@@ -378,8 +366,7 @@ async def test_https_is_verified_by_default(certificate: tuple[Path, Path], monk
         assert (await check_http(named)).status is CheckStatus.PASSING
 
 
-async def test_https_of_a_server_without_tls() -> None:
-    """HTTPS to a server without TLS is critical, with OpenSSL's reason."""
+async def test_https_to_a_plaintext_server_is_critical() -> None:
     async with trio.open_nursery() as nursery:
         listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
 

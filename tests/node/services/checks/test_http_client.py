@@ -13,8 +13,8 @@ CHECKS, CHUNKS = 8, 50
 
 
 @pytest.mark.parametrize(("round_s", "is_one_a_round"), [(-1.0, True), (inf, False)])
-async def test_events_of_many_answers_take_turns(round_s: float, is_one_a_round: bool) -> None:
-    """128 checks whose service sends chunks of one byte kept a node from its members for seconds."""
+async def test_tiny_chunks_do_not_starve_other_tasks(round_s: float, is_one_a_round: bool) -> None:
+    """Without throttling, 128 checks that receive one-byte chunks stall gossip for seconds."""
     answer = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + b"1\r\na\r\n" * CHUNKS + b"0\r\n\r\n"
 
     async def check() -> None:

@@ -9,8 +9,7 @@ from shoal.protocol.catalog.check import clip_text
 
 
 @given(st.lists(st.binary(max_size=3_000), max_size=12))
-def test_tail_is_the_end(parts: list[bytes]) -> None:
-    """In pieces of any size, the last 4,096 bytes are kept, with a note if there were more."""
+def test_tail_keeps_the_last_4096_bytes_and_notes_truncation(parts: list[bytes]) -> None:
     tail = Tail()
     for part in parts:
         tail.add(part)
@@ -32,6 +31,5 @@ def test_clip_text_cuts_at_4096_bytes() -> None:
 @pytest.mark.parametrize(
     ("seconds", "text"), [(0.1, "100ms"), (1, "1s"), (30.0, "30s"), (1.5, "1.5s"), (90, "1m30s"), (3_600, "1h0m0s")]
 )
-def test_duration_is_shown_as_go_does(seconds: float, text: str) -> None:
-    """Times are formatted as by Go, which programs that read outputs know."""
+def test_duration_is_formatted_as_in_go(seconds: float, text: str) -> None:
     assert f"({text})" in timed_out(seconds).output

@@ -41,10 +41,9 @@ class SlowRuns:
         self.reports.append((id, trio.current_time()))
 
 
-async def test_runner_begins_within_the_interval_and_goes_on_behind_each_run(
+async def test_first_run_is_jittered_and_later_runs_wait_one_interval(
     autojump_clock: MockClock, nursery: trio.Nursery
 ) -> None:
-    """The first run comes after a random part of the interval, the next an interval after the last has ended."""
     house = SlowRuns()
     nursery.start_soon(house.runner.run)
     start = trio.current_time()
@@ -76,7 +75,7 @@ async def test_runner_that_is_stopped_reports_nothing(autojump_clock: MockClock,
     assert all(later - earlier == pytest.approx(51.0) for earlier, later in pairwise(times))
 
 
-async def test_runner_runs_a_bounded_number_at_once(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
+async def test_runner_limits_concurrency(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
     """Hung programs block only other programs, not the checks over the network."""
     house = SlowRuns()
     nursery.start_soon(house.runner.run)

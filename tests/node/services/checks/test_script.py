@@ -42,8 +42,7 @@ async def test_script_exit_code_decides(code: int, status: CheckStatus) -> None:
     assert await _sh(f"echo out; echo err >&2; exit {code}") == CheckResult(status, "out\nerr\n")
 
 
-async def test_script_output_is_kept_as_its_check_wants() -> None:
-    """A check with a largest output keeps that much of the end, and a note of the whole size."""
+async def test_script_output_respects_the_configured_size() -> None:
     result = await check_script(definition(args=("/bin/sh", "-c", "printf 0123456789abcdefghij"), output_max_size=10))
     assert result == CheckResult(CheckStatus.PASSING, "Captured 10 of 20 bytes\n...\nabcdefghij")
 
@@ -54,7 +53,7 @@ async def test_script_killed_by_a_signal_is_critical() -> None:
     assert (await check_script(definition(args=(sys.executable, "-c", program)))).status is CheckStatus.CRITICAL
 
 
-async def test_script_gets_arguments_as_they_are_and_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_script_gets_verbatim_arguments_and_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     """A program gets its arguments unchanged, without a shell, and the node's environment; its input is empty."""
     monkeypatch.setenv("CHECK_WORD", "here")
     program = "import os, sys; print(sys.argv[1:], os.environ['CHECK_WORD'], sys.stdin.read() == '')"
@@ -71,14 +70,13 @@ async def test_script_runs_below_the_nodes_priority() -> None:
 
 
 @pytest.mark.parametrize("args", [("/nonexistent/program",), ("/",), ("a\0b",)], ids=repr)
-async def test_script_that_cannot_be_started(args: tuple[str, ...]) -> None:
-    """A program that cannot be started is critical, with the reason."""
+async def test_script_that_cannot_start_is_critical(args: tuple[str, ...]) -> None:
     result = await check_script(definition(args=args))
     assert result.status is CheckStatus.CRITICAL
     assert result.output.startswith(args[0] + ": ")
 
 
-async def test_script_output_is_kept_to_its_end() -> None:
+async def test_script_keeps_the_tail_of_long_output() -> None:
     """The last 4,096 bytes of the output are kept, with a note of the whole size; malformed text is replaced."""
     result = await _sh("head -c 100000 /dev/zero | tr '\\0' 'x'; printf 'the end\\377'")
     head, _, tail = result.output.partition("\n...\n")
@@ -87,8 +85,8 @@ async def test_script_output_is_kept_to_its_end() -> None:
     assert len(tail) == 4_096
 
 
-async def test_script_is_killed_with_all_it_started(tmp_path: Path) -> None:
-    """At the timeout the whole process group is killed, also if it ignores SIGTERM; the output is kept."""
+async def test_script_timeout_kills_the_process_group(tmp_path: Path) -> None:
+    """At the timeout the whole process group is killed, even if it ignores SIGTERM; the output is kept."""
     ids = tmp_path / "ids"
     result = await _sh(f"trap '' TERM; sleep 600 & echo $! $$ > {ids}; echo words; wait; wait", timeout_s=1.0)
     assert result == CheckResult(CheckStatus.CRITICAL, "Timed out (1s) running check\n\nwords\n")
@@ -97,7 +95,6 @@ async def test_script_is_killed_with_all_it_started(tmp_path: Path) -> None:
 
 
 async def test_script_that_is_stopped_is_killed(tmp_path: Path) -> None:
-    """A check that is deregistered while its program runs leaves no process behind."""
     ids = tmp_path / "ids"
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_sh, f"sleep 600 & echo $! $$ > {ids}; wait")
@@ -109,8 +106,7 @@ async def test_script_that_is_stopped_is_killed(tmp_path: Path) -> None:
         await _wait_gone(int(id))
 
 
-async def test_script_that_leaves_something_running_has_ended(tmp_path: Path) -> None:
-    """A program that leaves a child with its output open has ended all the same."""
+async def test_script_finishes_even_if_a_child_keeps_its_output_open(tmp_path: Path) -> None:
     begun = trio.current_time()
     result = await _sh("sleep 15 & echo $!; exit 1")
     assert result.status is CheckStatus.WARNING

@@ -33,8 +33,9 @@ async def test_tcp_connection_passes(host: str, asked: str) -> None:
         assert result == CheckResult(CheckStatus.PASSING, f"TCP connect {text}: Success")
 
 
-async def test_tcp_with_tls(certificate: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch) -> None:
-    """With `tcp_use_tls` the port has to agree on TLS, with a certificate of the right name."""
+async def test_tcp_use_tls_needs_a_handshake_and_a_matching_certificate(
+    certificate: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch
+) -> None:
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(*certificate)
 
@@ -54,8 +55,7 @@ async def test_tcp_with_tls(certificate: tuple[Path, Path], monkeypatch: pytest.
         assert result.status is CheckStatus.CRITICAL
 
 
-async def test_tcp_without_a_listener() -> None:
-    """A port where nothing listens is critical with the system's reason, for one address and for several."""
+async def test_tcp_closed_port_is_critical() -> None:
     port = free_port()
     for host in ("127.0.0.1", "localhost"):
         result = await check_tcp(definition(tcp=f"{host}:{port}"))
@@ -65,8 +65,7 @@ async def test_tcp_without_a_listener() -> None:
 @pytest.mark.parametrize(
     "text", ["host", "127.0.0.1:99999", ":80", "a b:80", "\ud800:80", "x" * 300 + ":80"], ids=ascii
 )
-async def test_tcp_of_no_address(text: str) -> None:
-    """A malformed address is critical, with the reason."""
+async def test_tcp_malformed_address_is_critical(text: str) -> None:
     result = await check_tcp(definition(tcp=text))
     assert result.status is CheckStatus.CRITICAL
     assert result.output.startswith("dial tcp")
@@ -75,8 +74,6 @@ async def test_tcp_of_no_address(text: str) -> None:
 async def test_tcp_silence_is_critical_after_the_timeout(
     monkeypatch: pytest.MonkeyPatch, autojump_clock: object
 ) -> None:
-    """An address that never answers is critical after the timeout."""
-
     async def hang(host: str, port: int) -> trio.SocketStream:
         await trio.sleep_forever()
         raise AssertionError

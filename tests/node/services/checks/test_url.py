@@ -180,8 +180,7 @@ async def test_url_is_requested(
 
 
 @pytest.mark.parametrize("url", REFUSED, ids=lambda value: ascii(value[:60]))
-async def test_url_that_cannot_be_requested(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The check is critical without connecting anywhere."""
+async def test_invalid_url_is_critical_without_connecting(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(trio, "open_tcp_stream", lambda *address: pytest.fail(f"connected to {address}"))
     assert (await check_http(definition(http=url.replace("PORT", "21888")))).status is CheckStatus.CRITICAL
 
@@ -210,14 +209,13 @@ def test_port_defaults_to_that_of_the_scheme(url: str, address: str) -> None:
         ("nonsense", "nonsense"),
     ],
 )
-def test_url_without_its_password(url: str, shown: str) -> None:
-    """No output has any part of a password, even if the text is no valid URL: it is published to all members."""
+def test_url_password_is_redacted(url: str, shown: str) -> None:
+    """Outputs are published to all members, so this applies to invalid URLs too."""
     assert hide_password(url) == shown
 
 
 @pytest.mark.parametrize("password", ["pa%zz", "pa/ss", "pa?ss", "p[s", "p q", "pass"])
-async def test_url_with_a_password_that_makes_it_invalid(password: str, closed_address: str) -> None:
-    """The error about a password that makes its URL invalid does not contain it."""
+async def test_invalid_url_error_omits_the_password(password: str, closed_address: str) -> None:
     result = await check_http(definition(http=f"http://user:{password}@{closed_address}/"))
     assert result.status is CheckStatus.CRITICAL
     assert f":{password[:2]}" not in result.output
@@ -242,13 +240,12 @@ async def test_url_with_a_password_that_makes_it_invalid(password: str, closed_a
         ("http://u:p@h/a", "/b c", "http://h/b%20c"),
     ],
 )
-def test_url_of_a_redirect(base: str, location: str, led: str) -> None:
-    """The relative URL of a redirect is resolved as in RFC 3986."""
+def test_relative_redirect_follows_rfc_3986(base: str, location: str, led: str) -> None:
     assert str(Url.parse(location, Url.parse(base))) == led
 
 
 @given(st.text(alphabet="htp:/[]@%25?#. a\u00e9\x00", max_size=40) | st.text(max_size=40))
-def test_any_text_is_a_url_or_refused(text: str) -> None:
+def test_any_text_is_a_url_or_rejected(text: str) -> None:
     """Any text is a URL or a BadUrl, and what is sent has no control character."""
     for url in (text, f"http://{text}", f"http://h/{text}"):
         try:
