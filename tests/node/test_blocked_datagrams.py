@@ -12,6 +12,7 @@ from shoal.node.node import Node
 from shoal.node.startup import bring_up
 from shoal.protocol.address import Address
 from shoal.simulations.processes.port_block import free_port
+from tests.support.polling import until
 
 SAID_WITHIN_S = 20.0
 """Real seconds; the warnings take some two."""
@@ -34,7 +35,7 @@ async def _forward(port: int, stream: trio.SocketStream) -> None:
 
 
 def _blocked(node: Node, other: Node) -> str:
-    return f"{other.config.name} answers by TCP only: open UDP between {other.address} and {node.address}"
+    return f"{other.config.name} responds only over TCP: allow UDP between {other.address} and {node.address}"
 
 
 async def test_blocked_datagrams_are_logged_on_both_sides(
@@ -53,8 +54,9 @@ async def test_blocked_datagrams_are_logged_on_both_sides(
                 await nursery.start(partial(trio.serve_tcp, carry, address.port, host=address.host))
                 (attempt,) = await second.join([str(first.address)])
                 assert attempt.joined, attempt.reason
-                with trio.fail_after(SAID_WITHIN_S):
-                    while not (_blocked(first, second) in caplog.text and _blocked(second, first) in caplog.text):
-                        await trio.sleep(0.1)
+                await until(
+                    lambda: _blocked(first, second) in caplog.text and _blocked(second, first) in caplog.text,
+                    SAID_WITHIN_S,
+                )
                 assert first.engine.counters.datagrams_blocked == second.engine.counters.datagrams_blocked == 1
                 assert [member.is_live for member in first.members()] == [True, True]

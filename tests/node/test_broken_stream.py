@@ -59,7 +59,7 @@ async def test_stream_that_breaks_in_both_directions_raises_one_error() -> None:
             stream.reset()
 
         nursery.start_soon(reset)
-        with pytest.raises(ConnectionEnded, match="broke the protocol"):
+        with pytest.raises(ConnectionEnded, match="violated the protocol"):
             await link._exchange_messages(machine.channel, cast(PeerHello, machine.peer), 5.0)
 
 

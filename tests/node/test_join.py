@@ -40,14 +40,14 @@ async def test_join_limits_concurrent_attempts(node: Node, monkeypatch: pytest.M
     attempts = await node.join([f"127.0.0.1:{port}" for port in range(1, 65)], timeout_s=0.3)
     assert sorted(address.port for address in tried) == list(range(1, JOINS_AT_ONCE_MAX + 3))
     assert [attempt.joined for attempt in attempts] == [True, True] + [False] * 62
-    assert attempts[2].reason == "127.0.0.1:3 did not answer within 0.3 s"
+    assert attempts[2].reason == "127.0.0.1:3 did not respond within 0.3 s"
     assert attempts[63].reason == "127.0.0.1:64 was not tried within 0.3 s"
 
 
 @pytest.mark.parametrize(
     ("reason", "shown"),
     [
-        (Refusal.UNKNOWN_KEY.sentence, "10.0.0.4:7946 does not hold this node's cluster key, which is "),
+        (Refusal.UNKNOWN_KEY.sentence, "10.0.0.4:7946 does not have this node's cluster key, which is "),
         (Refusal.REVOKED.sentence, "10.0.0.4:7946: this node's identity was revoked in the cluster: "),
         (Refusal.REVOKED.own_sentence, "10.0.0.4:7946's identity was revoked in the cluster: "),
         (Refusal.NAME_IN_USE.sentence, "10.0.0.4:7946: another live member uses this node's name: "),
@@ -82,4 +82,4 @@ async def test_unresolvable_join_after_a_leave_does_not_resume_the_seeds(node: N
 async def test_leave_is_logged_with_its_requester(node: Node, caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level("INFO", logger="shoal"):
         await node.leave(stay=True, why="asked by HTTP with the token 5f0c2d1e9ab34478 from 10.0.0.9")
-    assert "leaving, and staying out: asked by HTTP with the token 5f0c2d1e9ab34478 from 10.0.0.9" in caplog.messages
+    assert "leaving and staying out: asked by HTTP with the token 5f0c2d1e9ab34478 from 10.0.0.9" in caplog.messages

@@ -12,6 +12,7 @@ from shoal import Config, open_node
 from shoal.node.node import Node
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.keys.rotation import RotationDone
+from tests.support.polling import until
 
 pytestmark = pytest.mark.end_to_end
 
@@ -75,6 +76,4 @@ async def test_member_gets_a_key_that_its_author_never_sent(tmp_path: Path, monk
         await second.join([str(first.address)])
         monkeypatch.setattr("shoal.protocol.swim.sync.sync_limiter.SyncLimiter.may_begin", lambda *_, **__: False)
         key_id = await first.keyring.add()
-        with trio.fail_after(DONE_WITHIN_S):
-            while key_id not in second.keyring.keyring.key_ids:
-                await trio.sleep(0.05)
+        await until(lambda: key_id in second.keyring.keyring.key_ids, DONE_WITHIN_S)

@@ -1,13 +1,13 @@
 """The number of fsyncs at a start: on a slow disk each takes seconds."""
 
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
 from tests.support import ROOT
+from tests.support.programs import run
 
 STARTED = """
 import os, sys, trio
@@ -33,16 +33,11 @@ RESTART = 3
 
 def _count_syncs(directory: Path) -> int:
     trace = directory.with_name("trace")
-    subprocess.run(
-        [*STRACE, str(trace), sys.executable, "-c", STARTED, str(directory)],
-        cwd=ROOT,
-        check=True,
-        timeout=60,
-    )
+    run(*STRACE, trace, sys.executable, "-c", STARTED, directory, cwd=ROOT, check=True, timeout_s=60)
     return sum("sync" in line and "resumed" not in line for line in trace.read_text().splitlines())
 
 
-@pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not there")
+@pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not installed")
 def test_first_start_needs_four_fsyncs_and_a_restart_three(tmp_path: Path) -> None:
     directory = tmp_path / "data"
     assert _count_syncs(directory) == FIRST_START

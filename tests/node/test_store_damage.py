@@ -20,6 +20,7 @@ from shoal.protocol.swim.effects import Contact
 from shoal.protocol.ulid import MemberId
 from tests.support import ROOT
 from tests.support.effort import examples
+from tests.support.programs import running
 
 KILLS = 4
 ACKNOWLEDGED_BEFORE_KILL = 25
@@ -49,9 +50,7 @@ trio.run(write)
 def test_store_killed_writer_loses_no_acknowledged_save(tmp_path: Path) -> None:
     acknowledged = 0
     for round_number in range(KILLS):
-        with subprocess.Popen(
-            [sys.executable, "-c", WRITER, str(tmp_path)], stdout=subprocess.PIPE, cwd=ROOT
-        ) as writer:
+        with running([sys.executable, "-c", WRITER, str(tmp_path)], stdout=subprocess.PIPE, cwd=ROOT) as writer:
             assert writer.stdout is not None
             for _ in range(ACKNOWLEDGED_BEFORE_KILL + round_number):
                 acknowledged = int(writer.stdout.readline())
@@ -69,7 +68,7 @@ def test_store_killed_writer_loses_no_acknowledged_save(tmp_path: Path) -> None:
 @pytest.mark.parametrize("garbage", [b"not a database at all", b"\0" * 8192, b"SQLite format 3\0" + b"\xff" * 8192])
 def test_file_that_is_not_a_database_is_rejected_and_unchanged(garbage: bytes, tmp_path: Path) -> None:
     (tmp_path / DATABASE_NAME).write_bytes(garbage)
-    with pytest.raises(StoreError, match=r"state\.db is damaged .*start again with --join") as refused:
+    with pytest.raises(StoreError, match=r"state\.db is damaged .*restart with --join") as refused:
         Store.open(tmp_path)
     assert "\n" not in str(refused.value)
     assert (tmp_path / DATABASE_NAME).read_bytes() == garbage
@@ -139,7 +138,7 @@ def test_file_in_the_data_directory_path_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("x")
     with pytest.raises(StoreError, match="is not a directory"):
         Store.open(tmp_path / "file")
-    with pytest.raises(StoreError, match=r"cannot be made: .+"):
+    with pytest.raises(StoreError, match=r"cannot be created: .+"):
         Store.open(tmp_path / "file" / "data")
 
 

@@ -9,6 +9,7 @@ from shoal import Config, open_node
 from shoal.node.transport.stream_slots import UNPROVEN_MAX
 from shoal.protocol.wire.message import Claim, Packet
 from tests.protocol.wire.sample import author
+from tests.support.polling import until
 
 pytestmark = pytest.mark.end_to_end
 
@@ -28,9 +29,8 @@ async def test_idle_outsider_connections_do_not_block_a_join(tmp_path: Path) -> 
 
         for _ in range(UNPROVEN_MAX + 8):
             nursery.start_soon(hold)
-        with trio.fail_after(DONE_WITHIN_S):
-            while a.streams.handshakes["displaced"] < 8:  # a stranger's connection causes no event
-                await trio.sleep(0.01)
+        # a stranger's connection causes no event
+        await until(lambda: a.streams.handshakes["displaced"] >= 8, DONE_WITHIN_S)
         second = Config.local(
             name="b", bind="127.0.0.1:0", data_dir=tmp_path / "b", key_file=tmp_path / "a" / "cluster.key"
         )

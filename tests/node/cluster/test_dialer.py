@@ -87,7 +87,7 @@ async def test_first_success_cancels_the_remaining_attempts(autojump_clock: Mock
         ((ELSEWHERE, NAMESAKE), NAMESAKE),
         ((STRANGE, SILENT), Attempt(reason="wrong key")),
         ((ECHO, SILENT, JOINED), JOINED),
-        ((), Attempt(reason="all has no address")),
+        ((), Attempt(reason="all did not resolve to any address")),
     ],
 )
 async def test_name_reports_its_most_hopeful_result(

@@ -97,23 +97,23 @@ async def test_lookup_accepts_every_body_framing(raw: bytes) -> None:
 @pytest.mark.parametrize(
     ("raw", "sentence"),
     [
-        (http(IDENTITY, "404 Not Found"), "answers HTTP with 404"),
-        (http(IDENTITY, "400 Bad Request"), "answers HTTP with 400"),
-        (http(b"", "302 Found", "Location: http://127.0.0.1:1/"), "answers HTTP with 302"),
-        (http(b"", "204 No Content"), "answers HTTP with 204"),
-        (http(b"<html>"), "is no node"),
-        (http(b""), "is no node"),
-        (http(b"[" * 10_000), "is no node"),
-        (http(b'{"address": 5}'), "is no node"),
-        (http(b'{"address": "\xff"}'), "is no node"),
-        (http(b'{"address": "\\ud800:1"}'), "is no node"),
-        (http(b'{"address": "example.org:7946"}'), "is no node"),
-        (http(b'{"address": "10.0.0.7"}'), "is no node"),
-        (http(b'{"address": "10.0.0.7:65536"}'), "is no node"),
-        (http(b'{"address": "10.0.0.7:0"}'), "is no node"),
-        (http(b'{"address": "10.0.0.7:00000000099999"}'), "is no node"),
-        (http(b" " * (BODY_SIZE_MAX + 1)), f"over {BODY_SIZE_MAX} bytes"),
-        (b"HTTP/1.1 200 OK\r\nContent-Length: 9999999\r\n\r\n" + b" " * 100_000, f"over {BODY_SIZE_MAX} bytes"),
+        (http(IDENTITY, "404 Not Found"), "responded with HTTP 404"),
+        (http(IDENTITY, "400 Bad Request"), "responded with HTTP 400"),
+        (http(b"", "302 Found", "Location: http://127.0.0.1:1/"), "responded with HTTP 302"),
+        (http(b"", "204 No Content"), "responded with HTTP 204"),
+        (http(b"<html>"), "is not a Shoal node"),
+        (http(b""), "is not a Shoal node"),
+        (http(b"[" * 10_000), "is not a Shoal node"),
+        (http(b'{"address": 5}'), "is not a Shoal node"),
+        (http(b'{"address": "\xff"}'), "is not a Shoal node"),
+        (http(b'{"address": "\\ud800:1"}'), "is not a Shoal node"),
+        (http(b'{"address": "example.org:7946"}'), "is not a Shoal node"),
+        (http(b'{"address": "10.0.0.7"}'), "is not a Shoal node"),
+        (http(b'{"address": "10.0.0.7:65536"}'), "is not a Shoal node"),
+        (http(b'{"address": "10.0.0.7:0"}'), "is not a Shoal node"),
+        (http(b'{"address": "10.0.0.7:00000000099999"}'), "is not a Shoal node"),
+        (http(b" " * (BODY_SIZE_MAX + 1)), f"larger than {BODY_SIZE_MAX} bytes"),
+        (b"HTTP/1.1 200 OK\r\nContent-Length: 9999999\r\n\r\n" + b" " * 100_000, f"larger than {BODY_SIZE_MAX} bytes"),
         (b"HTTP/1.1 200 OK\r\nx: " + b"y" * (HEAD_SIZE_MAX + 1), "does not speak HTTP"),
         (b"SSH-2.0-OpenSSH_9.2\r\n", "does not speak HTTP"),
         (b"\x00" * 64, "does not speak HTTP"),
@@ -153,12 +153,12 @@ async def test_lookup_times_out_on_a_silent_or_slow_server(monkeypatch: pytest.M
 
     for serve in (drip, stay_silent):
         with trio.fail_after(5):
-            assert "did not give an HTTP answer within 0.1 s" in await _failure(serve)
+            assert "did not send an HTTP response within 0.1 s" in await _failure(serve)
 
 
 async def test_lookup_of_a_closed_port_fails() -> None:
     with trio.socket.socket() as held:
         await held.bind(("127.0.0.1", 0))
         address = Address("127.0.0.1", held.getsockname()[1])
-        with pytest.raises(LookupFailed, match="broke the connection"):
+        with pytest.raises(LookupFailed, match="dropped the connection"):
             await look_up_gossip_address(address)

@@ -92,9 +92,9 @@ async def test_queued_invitation_times_out_with_its_own_reason(node: Node, monke
         async with trio.open_nursery() as nursery:
             found = await invite_all(node, nursery, "127.0.0.1:9", "127.0.0.1:9", "127.0.0.1:9")
     assert sorted(invitation.reason for invitation in found) == [
-        "127.0.0.1:9 did not answer within 0.1 s",
-        "127.0.0.1:9: other invitations to this address took all of 0.1 s; ask again",
-        "127.0.0.1:9: other invitations to this address took all of 0.1 s; ask again",
+        "127.0.0.1:9 did not respond within 0.1 s",
+        "127.0.0.1:9: timed out after 0.1 s behind other invitations to this address; try again",
+        "127.0.0.1:9: timed out after 0.1 s behind other invitations to this address; try again",
     ]
     assert len(doors.dialled) == 1
     assert len(node.inviter._queues) == 0
@@ -109,7 +109,7 @@ async def test_invitation_queue_is_bounded(node: Node, monkeypatch: pytest.Monke
             found = await invite_all(node, nursery, *[closed_address] * 4)
             await trio.testing.wait_all_tasks_blocked(0.05)
             assert [invitation.reason for invitation in found] == [
-                f"{closed_address}: 3 invitations to this address are under way already"
+                f"{closed_address}: 3 invitations to this address are already in progress"
             ]
             doors.opened.set()
     assert [invitation.reason for invitation in found[1:]] == [NOT_THERE.reason] * 3
@@ -123,7 +123,10 @@ async def test_missing_key_advice_depends_on_whether_the_inviter_is_revoked(
     doors.opened.set()
     assert "start it with a copy of this agent's" in (await node.inviter.invite("127.0.0.1:9")).reason
     monkeypatch.setattr(node.membership.revocations, "is_revoked", lambda _id: True)
-    assert "this node was revoked: invite this one at a member" in (await node.inviter.invite("127.0.0.1:9")).reason
+    assert (
+        "this node was revoked: invite this node from a current member"
+        in (await node.inviter.invite("127.0.0.1:9")).reason
+    )
 
 
 async def test_earlier_reinstatement_survives_a_failed_invitation(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:

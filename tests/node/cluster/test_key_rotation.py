@@ -93,7 +93,7 @@ async def test_unconfirmed_rotation_keeps_the_old_key() -> None:
     rotating = Rotating()
     rotating.is_cut_off = True
     old = rotating.a.keyring.primary
-    with pytest.raises(RotationIncomplete, match="no other member has shown the new key"):
+    with pytest.raises(RotationIncomplete, match="no other member confirmed the new key"):
         rotating.run()
     assert rotating.changes == [KeyStep.ADD, KeyStep.RETIRE]
     assert rotating.a.keyring.key_ids == (old,)
@@ -173,5 +173,5 @@ async def test_rotation_needs_the_operator_key_if_one_is_set(tmp_path: Path) -> 
         done = await keys.rotate([added, *others])
         assert keys.keyring.key_ids == (done.key_id,) == (added.key_id,)
         stranger = SigningKey.generate(lambda size: b"s" * size)
-        with pytest.raises(InvalidRequest, match="does not count here"):
+        with pytest.raises(InvalidRequest, match="signer is not authorized"):
             keys.open_change(sign_key_change(stranger, cluster_id, KeyStep.ADD, START_MS, bytes(32)))

@@ -60,7 +60,7 @@ async def test_key_cannot_be_used_until_every_live_member_confirms_it(
     pair: KeyedPair, autojump_clock: MockClock
 ) -> None:
     added = await pair.keys.add(bytes(range(32)))
-    with pytest.raises(InvalidRequest, match=r"1 of 2 live members have not shown .* \(b\)"):
+    with pytest.raises(InvalidRequest, match=r"1 of 2 live members have not confirmed .* \(b\)"):
         await pair.keys.use(added)
     assert pair.a.datagrams.sent, "it was asked"
     pair.exchange()
@@ -75,7 +75,7 @@ async def test_force_uses_an_unconfirmed_key(pair: KeyedPair) -> None:
 
 
 async def test_unknown_key_cannot_be_used_or_retired(pair: KeyedPair) -> None:
-    with pytest.raises(InvalidRequest, match="no key deadbeef is held"):
+    with pytest.raises(InvalidRequest, match="key deadbeef is not installed"):
         await pair.keys.use(bytes.fromhex("deadbeef"))
     with pytest.raises(InvalidRequest):
         await pair.keys.retire(bytes.fromhex("deadbeef"), force=True)
@@ -97,7 +97,7 @@ async def test_old_key_stays_until_every_live_member_confirms_the_new_one(
 ) -> None:
     first = pair.keys.keyring.primary
     await pair.keys.use(await pair.keys.add(), force=True)
-    with pytest.raises(InvalidRequest, match="have not shown"):
+    with pytest.raises(InvalidRequest, match="have not confirmed"):
         await pair.keys.retire(first, force=False)
     assert first in pair.keys.keyring.key_ids
 
@@ -131,6 +131,6 @@ async def test_members_are_polled_until_they_confirm_a_new_key(
 
 @pytest.mark.parametrize("text", ["", "0011223", "001122334", "0011223x", "00112233 4"])
 def test_invalid_key_id_is_rejected(text: str) -> None:
-    with pytest.raises(InvalidRequest, match="is no key id"):
+    with pytest.raises(InvalidRequest, match="invalid key ID"):
         parse_key_id(text)
     assert parse_key_id("0011aaFF") == bytes.fromhex("0011aaff")

@@ -72,11 +72,11 @@ def test_license_issuer_is_checked_only_if_issuers_are_configured(tmp_path: Path
     [
         (None, r"license.json cannot be read: No such file"),
         (b"", "license.json cannot be used: the license is not JSON"),
-        (b"\xff\xfe", "license.json is no license: it is UTF-16: save it as UTF-8"),
-        (b"\x80", "license.json is no license: it is not text"),
-        (make_license(key=STRANGER).text.encode(), "license.json cannot be used: .* none of the trusted"),
+        (b"\xff\xfe", "license.json is not a license: it is UTF-16: save it as UTF-8"),
+        (b"\x80", "license.json is not a license: it is not valid UTF-8"),
+        (make_license(key=STRANGER).text.encode(), "license.json cannot be used: .* not one of the trusted"),
         (make_license().text.replace("A", "B", 1).encode(), "license.json cannot be used: "),
-        (make_license().text.encode() + b" " * 9_000, "at most 8192"),
+        (make_license().text.encode() + b" " * 9_000, "the limit is 8192"),
     ],
 )
 def test_invalid_license_file_is_named_in_the_error(
@@ -112,7 +112,7 @@ async def test_license_ignores_a_renewal_of_another_license(tmp_path: Path, stor
 @pytest.mark.parametrize("stored", ["", "{}", make_license().text[:-9]])
 async def test_license_rejects_a_damaged_stored_renewal(tmp_path: Path, store: Store, file: Path, stored: str) -> None:
     await store.save_license(stored)
-    with pytest.raises(StoreError, match=r"state.db is damaged \(the stored license: "):
+    with pytest.raises(StoreError, match=r"state.db is damaged \(invalid stored license: "):
         open_licensing(config_with(tmp_path, license=file), store)
 
 
@@ -140,10 +140,10 @@ async def test_license_applies_a_renewal(store: Store) -> None:
     ("text", "sentence"),
     [
         ("", "not JSON"),
-        (make_license(0).text, "not later"),
-        (make_license(-1).text, "not later"),
-        (make_license(1, license_id="beta").text, "another license"),
-        (make_license(1, key=STRANGER).text, "none of the trusted"),
+        (make_license(0).text, "not newer"),
+        (make_license(-1).text, "not newer"),
+        (make_license(1, license_id="beta").text, "different license"),
+        (make_license(1, key=STRANGER).text, "not one of the trusted"),
         (make_license(1).text.replace("e", "f", 9), "not a license"),
     ],
 )
@@ -196,7 +196,7 @@ async def test_later_issue_wins_among_concurrent_renewals(store: Store) -> None:
         try:
             await licensing.apply(license.text)
         except InvalidRequest as error:
-            assert "not later" in str(error)
+            assert "not newer" in str(error)
 
     async with trio.open_nursery() as nursery:
         for day in (2, 1, 3):
@@ -247,9 +247,9 @@ async def test_license_reload_leaves_an_applied_renewal_alone(tmp_path: Path, st
 @pytest.mark.parametrize(
     ("content", "sentence"),
     [
-        (make_license(-1).text, "not taken: .*not later"),
-        (make_license(1, license_id="beta").text, "not taken: another license"),
-        (make_license(1, key=STRANGER).text, "not taken: another license"),
+        (make_license(-1).text, "was rejected: .*not newer"),
+        (make_license(1, license_id="beta").text, "was rejected: different license"),
+        (make_license(1, key=STRANGER).text, "was rejected: different license"),
         ("{", "not JSON"),
     ],
 )
@@ -272,14 +272,14 @@ def test_reload_cannot_add_or_remove_a_license(tmp_path: Path, store: Store, fil
     with pytest.raises(InvalidRequest, match="restart without --license"):
         licensing.prepare_reload(config_with(tmp_path))()
     is_open = open_licensing(config_with(tmp_path), store)
-    with pytest.raises(InvalidRequest, match="at its start"):
+    with pytest.raises(InvalidRequest, match="to a license file requires a restart"):
         is_open.prepare_reload(config)()
     is_open.prepare_reload(config_with(tmp_path))()
 
 
 def test_reload_replaces_the_trusted_issuers(tmp_path: Path, store: Store, file: Path) -> None:
     licensing, config, _ = reloading_licensing(tmp_path, store, file)
-    with pytest.raises(InvalidRequest, match="none of the trusted"):
+    with pytest.raises(InvalidRequest, match="not one of the trusted"):
         licensing.prepare_reload(config.replace(license_issuers=[format_public_key(STRANGER.public_key)]))()
     assert licensing.current == make_license()
 
@@ -297,8 +297,8 @@ def test_reload_replaces_the_trusted_issuers(tmp_path: Path, store: Store, file:
         (DAY_S - 1, ("license acme expires in 23 hours, on 2026-12-30",)),
         (HOUR_S, ("license acme expires in 1 hour, on 2026-12-30",)),
         (1, ("license acme expires in less than an hour, on 2026-12-30",)),
-        (0, ("license acme expired on 2026-12-30: no new member is let in",)),
-        (-DAY_S, ("license acme expired on 2026-12-30: no new member is let in",)),
+        (0, ("license acme expired on 2026-12-30: no new members can join",)),
+        (-DAY_S, ("license acme expired on 2026-12-30: no new members can join",)),
     ],
 )
 def test_license_warns_before_and_after_expiry(store: Store, left_s: float, warnings: tuple[str, ...]) -> None:
@@ -312,7 +312,8 @@ def test_license_warns_of_more_members_than_seats(store: Store) -> None:
     licensing = cluster_license_of(make_license(expires_at_ms=None), store)
     assert licensing.warnings(9e9, 5) == ()
     assert licensing.warnings(9e9, 7) == (
-        "7 members on license acme for 5: no new member is let in until some leave or the license is replaced",
+        "the cluster has 7 members, but license acme allows 5: "
+        "no new members can join until some leave or the license is replaced",
     )
     assert len(cluster_license_of(make_license(), store).warnings(EXPIRY_S, 7)) == 2
     assert describe_expiry(make_license(expires_at_ms=None)) == "never expires"
@@ -325,8 +326,8 @@ def test_license_logs_each_warning_once(store: Store, caplog: pytest.LogCaptureF
     for left_days, seats_taken in ((31.0, 5), (30.0, 5), (29.9, 6), (29.8, 6), (29.7, 5), (29.6, 6), (28.9, 5)):
         licensing.check(EXPIRY_S - left_days * DAY_S, seats_taken)
         REPEATS.forget()  # hours pass between two checks
-    warnings = [record.getMessage().split(",")[0].split(":")[0] for record in caplog.records]
-    over = "6 members on license acme for 5"
+    warnings = [record.getMessage().split(", on ")[0].split(":")[0] for record in caplog.records]
+    over = "the cluster has 6 members, but license acme allows 5"
     assert warnings == [
         "license acme expires in 30 days", "license acme expires in 29 days", over, over,
         "license acme expires in 28 days",

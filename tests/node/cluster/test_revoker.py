@@ -29,6 +29,7 @@ from shoal.protocol.security.verifier import REVOCATION_AHEAD_MAX_MS
 from shoal.protocol.swim.effects import RevocationMerged
 from shoal.protocol.swim.members import revocations as revocations_module
 from shoal.protocol.ulid import ClusterId, MemberId, format_ulid
+from tests.support.polling import until
 
 OPERATOR = SigningKey.generate(lambda size: b"\3" * size)
 STRANGER = SigningKey.generate(lambda size: b"\4" * size)
@@ -167,7 +168,7 @@ async def test_invitation_always_ends_within_ten_seconds(node: Node, monkeypatch
     with trio.fail_after(5):
         invitation = await node.inviter.invite("127.0.0.1:1")
     assert (invitation.peer, invitation.refusal) == (None, None)
-    assert invitation.reason.startswith("127.0.0.1:1 did not answer within")
+    assert invitation.reason.startswith("127.0.0.1:1 did not respond within")
 
 
 # --- inviting a revoked peer ------------------------------------------------------------------------
@@ -193,7 +194,7 @@ async def test_timed_out_invitation_leaves_the_peer_revoked(node: Node, monkeypa
     await node.revoker.revoke(SOMEBODY, revoked=True)
     Script(node, REFUSED_AS_REVOKED, None)
     invitation = await node.inviter.invite("127.0.0.1:1")
-    assert "did not answer within" in invitation.reason
+    assert "did not respond within" in invitation.reason
     assert _is_revoked(node)
 
 
@@ -212,7 +213,7 @@ async def test_full_disk_in_an_invitation_leaves_the_peer_revoked(node: Node, mo
         await save(store, taken, dropped)
 
     monkeypatch.setattr(Store, "save_revocations", save_unless_revoked)
-    with pytest.raises(StoreError, match=f"{format_ulid(SOMEBODY)} is reinstated on this node's disk.*disk is full"):
+    with pytest.raises(StoreError, match=f"{format_ulid(SOMEBODY)} .*still lists it as reinstated.*disk is full"):
         await node.inviter.invite("127.0.0.1:1")
     assert _is_revoked(node)
     monkeypatch.setattr(Store, "save_revocations", save)
@@ -243,9 +244,9 @@ async def test_revocation_learned_from_an_invitation_logs_no_error(
     assert (await a.inviter.invite(str(b.address))).peer == b.local.id
     assert "must reinstate it" not in caplog.text
     await a.revoker.revoke(b.local.id, revoked=True)
-    with trio.fail_after(10):
-        while f"{format_ulid(a.local.id)} revoked this node: an operator must reinstate it" not in caplog.text:
-            await trio.sleep(0.05)
+    await until(
+        lambda: f"{format_ulid(a.local.id)} revoked this node: an operator must reinstate it" in caplog.text, 10
+    )
 
 
 async def test_revoked_peer_that_rejects_us_is_not_reinstated(node: Node) -> None:
@@ -297,7 +298,7 @@ async def test_revocation_is_on_disk_when_revoke_returns(node: Node, tmp_path: P
 async def test_revocation_beyond_the_maximum_is_rejected(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     """If the maximum of revocations is held, that of an id that was never a member is rejected, and not stored."""
     monkeypatch.setattr(revocations_module, "REVOCATIONS_MAX", 0)
-    with pytest.raises(NotKept, match="was never a member here"):
+    with pytest.raises(NotKept, match="never seen its subject as a member"):
         await node.revoker.revoke(SOMEBODY, revoked=True)
     assert not _is_revoked(node)
     assert node._state.store.load_revocations() == []
@@ -323,7 +324,7 @@ async def test_node_does_not_revoke_itself(node: Node) -> None:
 
 async def test_node_that_left_changes_no_revocation(node: Node) -> None:
     await node.leave(stay=True)
-    with pytest.raises(NotActive, match="join it first"):
+    with pytest.raises(NotActive, match="rejoin first"):
         await node.revoker.revoke(SOMEBODY, revoked=True)
     with pytest.raises(NotActive):
         await node.revoker.apply_statement(b"")
@@ -356,10 +357,13 @@ async def test_invalid_revocation_is_rejected(operated: Node) -> None:
         (genuine[:-1], "not a signed revocation"),
         (genuine[:20] + bytes((genuine[20] ^ 1,)) + genuine[21:], "not a signed revocation"),
         (sign_as_operator(OPERATOR, other, SOMEBODY, version, revoked=True), "not a signed revocation"),
-        (sign_as_operator(STRANGER, cluster, SOMEBODY, version, revoked=True), "the revocation is not heeded here"),
-        (sign_as_operator(OPERATOR, cluster, SOMEBODY, too_late, revoked=True), "the revocation is not heeded here"),
-        (sign_as_operator(OPERATOR, cluster, operated.local.id, version, revoked=True), "about the node itself"),
-        (operated.local.record.raw, "but no revocation"),
+        (sign_as_operator(STRANGER, cluster, SOMEBODY, version, revoked=True), "the revocation was rejected"),
+        (sign_as_operator(OPERATOR, cluster, SOMEBODY, too_late, revoked=True), "the revocation was rejected"),
+        (
+            sign_as_operator(OPERATOR, cluster, operated.local.id, version, revoked=True),
+            "cannot revoke or reinstate itself",
+        ),
+        (operated.local.record.raw, "is not a revocation"),
     ]
     for raw, sentence in cases:
         with pytest.raises(InvalidRequest, match=sentence):

@@ -14,6 +14,7 @@ from shoal.node.storage.key_file import write_key_file
 from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.address import Address, parse_address
 from shoal.protocol.error import InvalidRequest
+from tests.support.polling import until
 
 OWN = Address("127.0.0.1", 1)
 
@@ -131,8 +132,6 @@ async def test_join_request_cannot_name_a_source(tmp_path, server):
         file.write_text(str(a.address))
         assert not any(attempt.joined for attempt in await b.join(seeds))
         await b.replace_seeds(seeds)
-        with trio.fail_after(10):
-            while len(b.seeds._states) < len(seeds):
-                await trio.sleep(0.01)
+        await until(lambda: len(b.seeds._states) >= len(seeds), 10)
         assert not b.seeds.joined
         assert not server.queries

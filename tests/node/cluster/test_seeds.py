@@ -1,4 +1,4 @@
-"""Seeds: tried at once and for ever, given up after final refusals, and joined again after a loss."""
+"""Seeds are tried concurrently, retried until they reject the node permanently, and rejoined after a loss."""
 
 from contextlib import nullcontext
 from itertools import pairwise
@@ -189,7 +189,7 @@ async def test_cleartext_rejection_is_reported_until_a_member_responds(autojump_
     world.add("b", 2)
     world.seeds.replace(["a", "b"])
     await _run_for(world, 3_600)
-    assert world.seeds.unjoined_reason == "not joined yet: wrong key; none of b has answered"
+    assert world.seeds.unjoined_reason == "not joined yet: wrong key; no response from b"
     world.answers[address] = JOINED
     await _run_for(world, RETRY_LONGEST_S + 1)
     assert (world.seeds.joined, world.seeds.unjoined_reason) == (True, "")
@@ -292,7 +292,7 @@ async def test_reaching_only_itself_does_not_count_as_joined(
     world.add_many("all", [ECHO, SILENT, SILENT])
     world.seeds.replace(["all"])
     await _run_for(world, 50)
-    assert world.seeds.unjoined_reason == "not joined yet: none of all has answered"
+    assert world.seeds.unjoined_reason == "not joined yet: no response from all"
     assert caplog.text.count("not joined through all yet: no answer") == 1
     assert len(world.times("127.0.0.1:3")) > 5
 
@@ -304,7 +304,7 @@ async def test_node_bootstraps_if_its_seed_resolves_only_to_itself(autojump_cloc
     assert world.seeds.unjoined_reason  # nothing is known before the name is resolved
     await _run_for(world, 3)
     assert (world.seeds.answered, world.seeds.unjoined_reason) == (False, "")
-    assert world.seeds.alone_note == "only this node is behind all"
+    assert world.seeds.alone_note == "found only this node at all"
     world.add_many("all", [ECHO, JOINED])
     await _run_for(world, 10)
     assert (world.seeds.answered, world.seeds.alone_note) == (True, "")

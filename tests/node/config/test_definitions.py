@@ -1,4 +1,4 @@
-"""Services and checks in files: read as by Consul's routes, and refused in one sentence."""
+"""Service and check definitions in files, which are parsed like the bodies of Consul's routes."""
 
 import json
 import re
@@ -65,7 +65,7 @@ def test_unsupported_field_is_dropped_with_a_warning(
 
 def test_unsupported_check_type_is_named_in_the_error(tmp_path: Path) -> None:
     text = json.dumps({"check": {"name": "c", "h2ping": "h:1", "interval": "1s"}})
-    with pytest.raises(ConfigError, match="H2PING checks are not run here"):
+    with pytest.raises(ConfigError, match="H2PING checks are not supported"):
         load_text(tmp_path, text, "json")
 
 
@@ -80,21 +80,21 @@ def test_script_checks_need_enable_script_checks(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        ('service = "web"', "service is no definition: write [[service]]"),
+        ('service = "web"', "service is not a definition: write [[service]]"),
         ("[[service]]\nport = 80", "service 1: Missing service name"),
         ("[[service]]\nname = 'a'\n[[service]]\nname = 'b'\nprot = 1", "unknown field 'prot'; did you mean 'port'"),
-        ("[[service]]\nname = 'a'\nport = '80'", 'service "a": port must be a whole number, not text'),
+        ("[[service]]\nname = 'a'\nport = '80'", 'service "a": port must be a whole number, not a string'),
         ("[[service]]\nname = 'a'\nport = 70000", 'service "a": Invalid service port 70000'),
-        ("[[service]]\nname = 'consul'", "is this node's own"),
+        ("[[service]]\nname = 'consul'", "is reserved for this node"),
         ("[[service]]\nname = 'a'\n[[service.checks]]\nhttps = 'x'", "unknown field 'https'; did you mean 'http'"),
-        ("[[service]]\nname = 'a'\n[[service.checks]]\nttl = 30", 'ttl is 30: write a time with its unit'),
+        ("[[service]]\nname = 'a'\n[[service.checks]]\nttl = 30", 'ttl is 30: write a duration with its unit'),
         ("[[service]]\nname = 'a'\n[[service.checks]]\nservice_id = 'b'", "unknown field 'service_id'"),
-        ("[[service]]\nname = 'a'\n[[service]]\nname = 'a'", 'service "a": the id "a" is defined twice'),
-        ("[[check]]\nname = 'a'\nttl = '9s'\n[[check]]\nname = 'b'\nid = 'a'\nttl = '9s'", 'the id "a" is'),
+        ("[[service]]\nname = 'a'\n[[service]]\nname = 'a'", 'service "a": the ID "a" is defined twice'),
+        ("[[check]]\nname = 'a'\nttl = '9s'\n[[check]]\nname = 'b'\nid = 'a'\nttl = '9s'", 'the ID "a" is'),
         ("[[check]]\nname = 'a'", 'check "a": Invalid check: TTL must be > 0'),
         ("[[check]]\nname = 'a'\nttl = '9'", 'check "a": time: missing unit in duration "9"'),
-        ("[[check]]\nname = 'a'\nttl = '9s'\nservice_id = 'x'", 'is of the service "x", which no file defines'),
-        ("[[check]]\nname = 'serfHealth'\nttl = '9s'", "the node itself makes the check 'serfHealth'"),
+        ("[[check]]\nname = 'a'\nttl = '9s'\nservice_id = 'x'", 'refers to the service "x", which no file defines'),
+        ("[[check]]\nname = 'serfHealth'\nttl = '9s'", "check ID 'serfHealth' is reserved"),
     ],
 )  # fmt: skip
 def test_invalid_definition_is_named_in_the_error(text: str, sentence: str, tmp_path: Path) -> None:
@@ -130,6 +130,6 @@ def test_duplicate_id_error_names_both_files(tmp_path: Path) -> None:
     for name in ("a.json", "b.json"):
         (tmp_path / name).write_text('{"service": {"name": "web"}}')
     with pytest.raises(
-        ConfigError, match=r'in .*/b\.json: service "web": the id "web" is defined twice, also in .*/a\.'
+        ConfigError, match=r'in .*/b\.json: service "web": the ID "web" is defined twice, also in .*/a\.'
     ):
         load_config({"config_dir": (str(tmp_path),)}, {"HOME": "/h"})

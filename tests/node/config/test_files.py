@@ -44,7 +44,7 @@ def test_files_are_read_in_order_of_name(tmp_path: Path) -> None:
 def test_files_of_other_kinds_are_left_out(tmp_path: Path) -> None:
     """Hidden files, folders and other endings are not read, and a file that is named twice is read once."""
     service = '[[service]]\nname = "web"\n'
-    broken = dict.fromkeys((".#a.toml", "inner/a.toml", "a.toml.bak", "README", "environment"), "not TOML")
+    broken = dict.fromkeys((".#a.toml", "inner/a.toml", "a.toml.bak", "README", "environment"), "invalid TOML")
     write(tmp_path, {"a.toml": service, **broken})
     (tmp_path / "inner.toml").mkdir()
     flags: dict[str, Any] = {"config": str(tmp_path / "a.toml")}
@@ -60,13 +60,13 @@ def test_files_of_other_kinds_are_left_out(tmp_path: Path) -> None:
         ({"a.toml": "[[servce]]"}, "in DIR/a.toml: unknown setting 'servce'; did you mean 'service'?"),
         (
             {"a.toml": "tags = {a='1'}", "b.toml": "[tags]\n" + "\n".join(f"k{n}='1'" for n in range(30))},
-            "in DIR/b.toml: tags, with that of DIR/a.toml: 31 tags, at most 30",
+            "in DIR/b.toml: tags, merged with its value in DIR/a.toml: too many tags: 31 (the limit is 30)",
         ),
         ({"a.toml": "http_tls_cert = '/c'"}, "http_tls_cert and http_tls_key must be set together"),
-        ({"a.json": "{"}, "in DIR/a.json: not JSON: "),
-        ({"a.json": "[]"}, "in DIR/a.json: not an object with service, services, check or checks"),
+        ({"a.json": "{"}, "in DIR/a.json: invalid JSON: "),
+        ({"a.json": "[]"}, "in DIR/a.json: expected an object with service, services, check or checks"),
         ({"a.json": "[" * 100_000}, "in DIR/a.json: its values are nested too deeply"),
-        ({"a.json": '{"services": {"name": "web", "port": NaN}}'}, "in DIR/a.json: not JSON: NaN is no number"),
+        ({"a.json": '{"services": {"name": "web", "port": NaN}}'}, "in DIR/a.json: invalid JSON: NaN is not a number"),
     ],
 )
 def test_invalid_file_is_named_in_the_error(files: dict[str, str], sentence: str, tmp_path: Path) -> None:

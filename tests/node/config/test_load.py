@@ -135,15 +135,20 @@ def test_empty_flag_clears_a_list() -> None:
         ({}, {}, "[profile]", "in TOML: profile: {} is not lan, wan or local"),
         ({}, {}, "a.b.c.d.e.f.g = 1", "in TOML: unknown setting 'a.b.c.d'"),
         ({}, {}, "http_allow_open = true\nhttp.allow_open = false", "http_allow_open is given twice"),
-        ({}, {}, "[tags]\nk = 1", "in TOML: tags: the tag 'k' is 1, not text: write it in quotes"),
+        ({}, {}, "[tags]\nk = 1", "in TOML: tags: the tag 'k' is 1, not a string: write it in quotes"),
         ({}, {}, "tags = 'k=v'", "in TOML: tags: 'k=v' is not a table: write each tag as tags.KEY = \"VALUE\""),
         ({}, {}, "join = '10.0.0.1'", "in TOML: join: '10.0.0.1' is not a list: write [\"10.0.0.1\"]"),
-        ({}, {}, "join = ['a', 5]", "in TOML: join: 5 in the list is not text: write it in quotes"),
-        ({}, {}, "bind = ['127.0.0.1']", "bind: ['127.0.0.1'] is a list, and one value is wanted: write \"127.0.0.1\""),
-        ({}, {}, "acl = 'true'", "in TOML: acl: 'true' is text: write true without quotes"),
-        ({}, {}, "datacenter = 1", "in TOML: datacenter: 1 is not text: write it in quotes"),
-        ({}, {}, "name = ", "in TOML: not TOML: "),
-        ({}, {}, "name = 'x'\nname = 'y'", "in TOML: not TOML: "),
+        ({}, {}, "join = ['a', 5]", "in TOML: join: 5 in the list is not a string: write it in quotes"),
+        (
+            {},
+            {},
+            "bind = ['127.0.0.1']",
+            "bind: ['127.0.0.1'] is a list, but a single value is expected: write \"127.0.0.1\"",
+        ),
+        ({}, {}, "acl = 'true'", "in TOML: acl: 'true' is a string: write true without quotes"),
+        ({}, {}, "datacenter = 1", "in TOML: datacenter: 1 is not a string: write it in quotes"),
+        ({}, {}, "name = ", "in TOML: invalid TOML: "),
+        ({}, {}, "name = 'x'\nname = 'y'", "in TOML: invalid TOML: "),
         ({"config": "/nowhere/x.toml"}, {}, "", "the config file /nowhere/x.toml cannot be read: No such file"),
         ({}, {"SHOAL_CONFIG": "/"}, "", "the config file / cannot be read: Is a directory"),
     ],
@@ -235,4 +240,4 @@ def test_arbitrary_text_is_a_nonnegative_duration_or_rejected(text: str) -> None
     try:
         assert parse_duration(text) >= 0
     except ValueError as error:
-        assert "is not a time" in str(error)
+        assert "is not a duration" in str(error)

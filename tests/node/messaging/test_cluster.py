@@ -11,6 +11,7 @@ from shoal.node.messaging import coalescer
 from shoal.node.messaging.values import Backpressure, QueryResponse, QuerySummary
 from shoal.node.startup import open_node
 from shoal.node.storage.backup import restore_backup, write_backup
+from tests.support.polling import until
 
 
 @pytest.fixture
@@ -27,15 +28,10 @@ def start(tmp_path):
             with trio.fail_after(30):
                 if seed is not None:
                     await node.join([str(seed.address)])
-                    await until(lambda: (seen := seed.membership.find(name)) and seen.record == node.local.record)
+                    await until(lambda: (seen := seed.membership.find(name)) and seen.record == node.local.record, 30)
                 yield node
 
     return run
-
-
-async def until(condition):
-    while not condition():
-        await trio.sleep(0.01)
 
 
 async def take(events, count):
@@ -71,7 +67,7 @@ async def test_restart_repeats_nothing_and_catches_up(start):
             assert await a.fire("seen") == await anext(events)
         missed = [await a.fire("missed", bytes([number])) for number in range(3)]
         async with start("b", a) as b:
-            await until(lambda: len(b.messaging.recent()) >= 3)
+            await until(lambda: len(b.messaging.recent()) >= 3, 30)
             first, second = b.subscribe(), b.subscribe()
             later = await a.fire("later")
             assert await take(first, 4) == [*missed, later]
@@ -82,7 +78,7 @@ async def test_held_event_survives_a_restart_and_is_delivered_once(start, monkey
     async with start("a") as a:
         async with start("b", a) as b:
             held = await a.fire("held", coalesce=True)
-            await until(lambda: b.messaging.events.coalescer.deadline < float("inf"))
+            await until(lambda: b.messaging.events.coalescer.deadline < float("inf"), 30)
         monkeypatch.setattr(coalescer, "QUIET_S", 0.01)
         async with start("b", a) as b:
             assert await anext(b.subscribe()) == held

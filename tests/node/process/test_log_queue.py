@@ -19,6 +19,7 @@ from shoal.node.config.config import Config
 from shoal.node.process import log, log_queue
 from shoal.node.startup import open_node
 from tests.support import ROOT
+from tests.support.programs import running
 
 WITHIN_S = 20.0
 
@@ -197,18 +198,15 @@ AGENT = "log.configure('info', as_json=False)"
 )
 def test_process_exits_though_its_log_is_blocked(setup: str) -> None:
     """The flush at exit gives up, and the interpreter's own shutdown does not hang either."""
-    with subprocess.Popen([sys.executable, "-c", PROGRAM.format(setup=setup)], stderr=subprocess.PIPE) as process:
-        try:
-            assert process.wait(WITHIN_S) == 0
-        finally:
-            process.kill()
+    with running([sys.executable, "-c", PROGRAM.format(setup=setup)], stderr=subprocess.PIPE) as process:
+        assert process.wait(WITHIN_S) == 0
 
 
 def test_exit_flushes_also_in_a_forked_child() -> None:
     """The child starts its own thread, and a reader that starts late gets every line once."""
     setup = f"{AGENT}; logging.getLogger('shoal').info('-1')\nif os.fork(): sys.exit(os.wait()[1])"
     program = PROGRAM.format(setup=setup) + "print(flush=True)"
-    with subprocess.Popen(
+    with running(
         [sys.executable, "-W", "ignore", "-c", program], stdout=subprocess.PIPE, stderr=subprocess.PIPE
     ) as process:
         process.stdout.readline()

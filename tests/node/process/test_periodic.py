@@ -1,4 +1,4 @@
-"""Chores that are due in the same seconds share one wake-up."""
+"""Periodic tasks that are due at about the same time share one wakeup."""
 
 import trio
 from trio.testing import MockClock

@@ -1,4 +1,4 @@
-"""The patterns that stand in for h11's accept the same lines, and refuse a run of blanks at once."""
+"""The replacements for h11's patterns accept the same lines, and reject long whitespace runs in linear time."""
 
 import re
 import sys

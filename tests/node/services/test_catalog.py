@@ -1,4 +1,4 @@
-"""The catalog of one node over simulated members: what it shows, and the answers that a change touches."""
+"""One node's catalog with simulated members: what it lists, and which topics a change affects."""
 
 from collections.abc import Callable
 

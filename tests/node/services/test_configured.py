@@ -88,7 +88,7 @@ async def test_configured_services_beyond_the_quota_change_nothing(
     registry = await fixture.start()
     await registry.register_service(DB)
     monkeypatch.setattr(inventory, "_LIMITS", (("services", 2), *inventory._LIMITS[1:]))
-    with pytest.raises(InvalidRequest, match="this node would have 3 services, at most 2"):
+    with pytest.raises(InvalidRequest, match=r"this node would have 3 services \(the limit is 2\)"):
         await registry.configure(Definitions((WEB, Service("api", "api"))))
     assert list(registry.services()) == ["web1", "db"]
     assert await registry.configure(Definitions((Service("api", "api"),))) == (

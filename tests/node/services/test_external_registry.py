@@ -146,7 +146,7 @@ async def test_registry_is_bounded(harness: RegistryHarness, monkeypatch: pytest
     monkeypatch.setattr(external_registry, "TOMBSTONES_MAX", 2)
     keys = [ExternalKey(f"n{number}", Part.NODE) for number in range(4)]
     await harness.registry.save(dict.fromkeys(keys[:2], b"x"))
-    with pytest.raises(InvalidRequest, match="at most 2 in"):
+    with pytest.raises(InvalidRequest, match="the limits are 2 entries and"):
         await harness.registry.save({keys[2]: b"x"})
     assert harness.own(keys[2]) is None
     for key in keys:

@@ -112,13 +112,13 @@ async def test_deregistration_removes_the_checks_too(autojump_clock: MockClock, 
         ([tcp("c", interval_s=float("nan"))], "interval"),
         ([ttl("c", -1.0)], "TTL"),
         ([ttl("c", timeout_s=float("inf"))], "timeout"),
-        ([ttl("serfHealth")], "another id"),
-        ([ttl("_node_maintenance")], "another id"),
-        ([ttl("_service_maintenance:x")], "another id"),
+        ([ttl("serfHealth")], "another ID"),
+        ([ttl("_node_maintenance")], "another ID"),
+        ([ttl("_service_maintenance:x")], "another ID"),
         ([tcp("c", success_before_passing=-1)], "at least 0"),
         ([tcp("c", failures_before_critical=-1)], "at least 0"),
         ([tcp("c", output_max_size=-1)], "at least 0"),
-        ([ttl("x" * 321)], "check id"),
+        ([ttl("x" * 321)], "check ID"),
         ([CheckDefinition(id="c", http="http://" + "x" * 5_000, interval_s=9.0)], "URL"),
         ([CheckDefinition(id="c", docker_container="d", interval_s=9.0)], "container"),
         ([CheckDefinition(id="c", args=("x" * 20_000,), interval_s=9.0)], "definition of"),
@@ -169,7 +169,7 @@ async def test_registration_limits(
         registry.register_service(Service("a", "a"), [tcp(tcp="x" * 300 + ":80")]),
         registry.register_service(Service("a", "a", ("x" * 100,) * 30)),
     ):
-        with pytest.raises(InvalidRequest, match="at most"):
+        with pytest.raises(InvalidRequest, match="the limit is"):
             await refused
     await registry.register_service(Service("a", "a2"), [ttl()])
     await registry.register_service(Service("a", "a2"), [ttl("e")], replace_checks=True)

@@ -1,4 +1,4 @@
-"""Names with their due times."""
+"""Named timers."""
 
 import pytest
 import trio

@@ -1,4 +1,4 @@
-"""The indexes of answers: which ones a change raises, and which tasks it wakes."""
+"""Topic indexes: which ones a change raises, and which tasks it wakes."""
 
 import trio
 import trio.testing

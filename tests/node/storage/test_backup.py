@@ -73,7 +73,7 @@ async def test_backup_of_a_read_only_disk_has_the_last_changes(tmp_path: Path, m
     restore_backup(tmp_path / "file", tmp_path / "new")
     with Store.open(tmp_path / "new") as store:
         assert store.load_seeds() == ["a:1"]
-    with pytest.raises(StoreError, match="file cannot be written: there is no directory"):
+    with pytest.raises(StoreError, match=r"file cannot be written: the directory .* does not exist"):
         write_backup(tmp_path / "killed", tmp_path / "none" / "file")
 
 
@@ -87,7 +87,7 @@ async def test_backup_overwrites_nothing_but_an_earlier_backup(tmp_path: Path) -
     (others / "link").symlink_to("n1")
     os.mkfifo(others / "pipe")
     for name, sentence in (
-        ("cluster.key", "is no backup, and is not overwritten"),
+        ("cluster.key", "is not a backup and will not be overwritten"),
         ("pipe", "cannot be written: it is a pipe"),
         ("", "cannot be written: Is a directory"),
     ):
@@ -126,23 +126,23 @@ def _repack(change: Callable[[dict[str, bytes]], object]) -> Callable[[bytes], b
 
 
 DAMAGE: dict[str, tuple[Callable[[bytes], bytes], str]] = {
-    "empty": (lambda _: b"", "is no backup of a node"),
-    "text": (lambda _: b"key = 1\n", "is no backup of a node"),
-    "cut": (lambda packed: packed[: len(packed) // 2], "is no backup of a node"),
+    "empty": (lambda _: b"", "is not a Shoal backup"),
+    "text": (lambda _: b"key = 1\n", "is not a Shoal backup"),
+    "cut": (lambda packed: packed[: len(packed) // 2], "is not a Shoal backup"),
     "flipped": (
         lambda packed: packed[:400] + bytes([packed[400] ^ 255]) + packed[401:],
-        "is no backup of a node",
+        "is not a Shoal backup",
     ),
-    "no checksum": (lambda packed: packed[:-8], "is no backup of a node"),
-    "wrong checksum": (lambda packed: packed[:-8] + bytes(4) + packed[-4:], "is no backup of a node"),
-    "zeros": (lambda _: gzip.compress(bytes(1 << 20)), "is no backup of a node"),
+    "no checksum": (lambda packed: packed[:-8], "is not a Shoal backup"),
+    "wrong checksum": (lambda packed: packed[:-8] + bytes(4) + packed[-4:], "is not a Shoal backup"),
+    "zeros": (lambda _: gzip.compress(bytes(1 << 20)), "is not a Shoal backup"),
     "large token": (_repack(lambda parts: parts.update({"admin.token": bytes(1 << 20)})), "too large"),
-    "no tar": (lambda _: gzip.compress(b"x" * 2_000), "is no backup of a node"),
+    "no tar": (lambda _: gzip.compress(b"x" * 2_000), "is not a Shoal backup"),
     "no identity": (_repack(lambda parts: parts.pop("identity.key")), "has no identity.key"),
     "no database": (_repack(lambda parts: parts.pop("state.db")), "has no state.db"),
-    "path outside": (_repack(lambda parts: parts.update({"../x": b""})), "it holds '../x'"),
-    "bad identity": (_repack(lambda parts: parts.update({"identity.key": b"x" * 56})), "holds a damaged key"),
-    "bad key file": (_repack(lambda parts: parts.update({"cluster.key": b"x"})), "holds a damaged key"),
+    "path outside": (_repack(lambda parts: parts.update({"../x": b""})), "it contains '../x'"),
+    "bad identity": (_repack(lambda parts: parts.update({"identity.key": b"x" * 56})), "contains a damaged key"),
+    "bad key file": (_repack(lambda parts: parts.update({"cluster.key": b"x"})), "contains a damaged key"),
     "bad database": (_repack(lambda parts: parts.update({"state.db": b"x" * 9_000})), "cannot be restored: .* damaged"),
 }
 
@@ -171,7 +171,7 @@ async def test_restore_rejects_a_nonempty_directory(tmp_path: Path) -> None:
 
 def test_backup_of_an_unused_directory_fails_and_keeps_the_earlier_backup(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("earlier")
-    with pytest.raises(StoreError, match=r"there is no .*state\.db"):
+    with pytest.raises(StoreError, match=r"state\.db does not exist"):
         write_backup(tmp_path, tmp_path / "file")
     assert (tmp_path / "file").read_text() == "earlier"
 

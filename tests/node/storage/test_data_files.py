@@ -43,7 +43,7 @@ async def test_lost_file_is_rewritten(state: State, name: str, caplog: pytest.Lo
     await state.files.check()
     assert file.read_bytes() == before
     assert file.stat().st_mode & 0o777 == 0o600
-    assert f"{file} was lost" in caplog.text
+    assert f"{file} was missing" in caplog.text
     assert not state.failure
 
 
@@ -74,7 +74,7 @@ async def test_lost_admin_token_is_logged_once(state: State, caplog: pytest.LogC
     (state.data_dir / ADMIN_TOKEN_FILE_NAME).unlink()
     for _ in range(3):
         await state.files.check()
-    assert caplog.text.count(f"{ADMIN_TOKEN_FILE_NAME} is gone: its secret ends with the next start") == 1
+    assert caplog.text.count(f"{ADMIN_TOKEN_FILE_NAME} is missing: the token remains valid until the next start") == 1
     assert not (state.data_dir / ADMIN_TOKEN_FILE_NAME).exists()
 
 
@@ -83,7 +83,7 @@ async def test_revoked_admin_token_is_not_reported_missing(state: State, caplog:
     await state.tokens.create("other", ["admin"], None)
     await state.tokens.revoke(admin.id)
     await state.files.check()
-    assert "is gone" not in caplog.text
+    assert "is missing" not in caplog.text
 
 
 async def test_nothing_is_written_to_a_replaced_directory(state: State) -> None:
@@ -91,7 +91,7 @@ async def test_nothing_is_written_to_a_replaced_directory(state: State) -> None:
     state.data_dir.mkdir()
     await state.files.check()
     assert list(state.data_dir.iterdir()) == []
-    assert "state cannot be stored" in state.failure
+    assert "cannot save state" in state.failure
 
 
 async def test_read_only_directory_is_reported_until_it_is_writable(
@@ -104,7 +104,7 @@ async def test_read_only_directory_is_reported_until_it_is_writable(
     with caplog.at_level(logging.INFO):
         await state.files.check()
     assert not state.failure
-    assert "the data directory is whole again" in caplog.text
+    assert "the data directory is intact again" in caplog.text
 
 
 async def test_file_that_cannot_be_written_is_reported(state: State, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -117,7 +117,7 @@ async def test_file_that_cannot_be_written_is_reported(state: State, monkeypatch
     with monkeypatch.context() as patch:
         patch.setattr(data_files, "write_secret", refuse)
         await state.files.check()
-        assert state.failure == f"the data directory is not whole: {file} cannot be written: the disk is full"
+        assert state.failure == f"the data directory needs repair: {file} cannot be written: the disk is full"
     await state.files.check()
     assert not state.failure
     assert file.exists()
@@ -181,11 +181,11 @@ async def test_key_file_is_replaced_when_the_node_changes_clusters(tmp_path: Pat
 async def test_lost_identity_is_logged_at_the_start(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     state = await _started(tmp_path)
     await state.aclose()
-    assert "begins as a new member" not in caplog.text
+    assert "is starting as a new member" not in caplog.text
     (tmp_path / IDENTITY_FILE_NAME).unlink()
     again = await _started(tmp_path)
     assert again.identity.id != state.identity.id
-    assert "begins as a new member" in caplog.text
+    assert "is starting as a new member" in caplog.text
     await again.aclose()
 
 

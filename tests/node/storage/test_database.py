@@ -49,12 +49,12 @@ def _replace_database(directory: Path) -> None:
 
 
 LOSSES = {
-    "deleted": (_delete, "is gone"),
-    "moved": (_move, "is gone"),
-    "unmounted": (_replace_by_nothing, "is gone"),
-    "restored": (_replace_by_a_copy, "is another file than this node opened"),
-    "database deleted": (_delete_database, "is gone"),
-    "database replaced": (_replace_database, "is another file than this node opened"),
+    "deleted": (_delete, "is missing"),
+    "moved": (_move, "is missing"),
+    "unmounted": (_replace_by_nothing, "is missing"),
+    "restored": (_replace_by_a_copy, "is not the file that this node opened"),
+    "database deleted": (_delete_database, "is missing"),
+    "database replaced": (_replace_database, "is not the file that this node opened"),
 }
 
 
@@ -69,7 +69,7 @@ async def test_writes_fail_after_the_data_directory_is_moved_or_deleted(
     ):
         await store.save_seeds(["lost:1"])
     assert expected in store.failure
-    assert "state cannot be stored: " in caplog.text
+    assert "cannot save state: " in caplog.text
 
 
 async def test_loss_is_noticed_without_a_write(store: Store) -> None:
@@ -77,7 +77,7 @@ async def test_loss_is_noticed_without_a_write(store: Store) -> None:
     assert not store.failure
     _delete(store.path.parent)
     await store.check()
-    assert "is gone" in store.failure
+    assert "is missing" in store.failure
 
 
 async def test_writes_resume_when_the_data_directory_is_back(store: Store, caplog: pytest.LogCaptureFixture) -> None:
@@ -90,7 +90,7 @@ async def test_writes_resume_when_the_data_directory_is_back(store: Store, caplo
     with caplog.at_level(logging.INFO):
         await store.check()
     assert not store.failure
-    assert "state is stored again" in caplog.text
+    assert "state is being saved again" in caplog.text
     store.close()
     with Store.open(directory) as again:
         assert again.load_seeds() == ["kept:1"]

@@ -70,6 +70,6 @@ async def test_directory_from_a_newer_version_is_rejected_and_unchanged(tmp_path
         database.execute(f"PRAGMA user_version = {len(MIGRATIONS) + 1}")
     database.close()
     before = path.read_bytes()
-    with pytest.raises(StoreError, match="was written by a newer version of Shoal: run that version, or a newer one"):
+    with pytest.raises(StoreError, match="was written by a newer version of Shoal: run that version or a newer one"):
         await open_state(directory)
     assert path.read_bytes() == before

@@ -31,5 +31,5 @@ def test_utf8_is_read_with_or_without_a_bom_and_utf16_is_rejected() -> None:
     assert decode_text("é\r\n".encode()) == decode_text("é\r\n".encode("utf-8-sig")) == "é\r\n"
     with pytest.raises(ValueError, match="UTF-16: save it as UTF-8"):
         decode_text("x".encode("utf-16"))
-    with pytest.raises(ValueError, match="not text"):
+    with pytest.raises(ValueError, match="not valid UTF-8"):
         decode_text(b"\x80")

@@ -31,7 +31,7 @@ def status(mode: int, owner: int = ME) -> os.stat_result:
         (0o600, ME, ""), (0o400, ME, ""), (0o700, ME, ""), (0o440, ROOT, ""), (0o640, ROOT, ""),
         (0o640, ME, "run chmod 600"), (0o644, ME, "run chmod 600"), (0o604, ME, "run chmod 600"),
         (0o620, ME, "run chmod 600"), (0o602, ME, "run chmod 600"), (0o660, ROOT, "run chown me"),
-        (0o644, ROOT, "run chown me /etc/shoal/cluster.key, and chmod 600 /etc/shoal/cluster.key"),
+        (0o644, ROOT, "run chown me /etc/shoal/cluster.key and chmod 600 /etc/shoal/cluster.key"),
     ],
 )  # fmt: skip
 def test_secret_may_be_group_readable_only_if_root_owns_it(mode: int, owner: int, remedy: str) -> None:

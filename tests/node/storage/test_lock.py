@@ -44,7 +44,7 @@ def test_shared_directory_gets_a_stable_private_subdirectory(
 def test_directory_that_cannot_be_created_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     wanted = tmp_path / "file" / "shoal"
-    with pytest.raises(StoreError, match=f"^the data directory {wanted} cannot be made: .*; give another"):
+    with pytest.raises(StoreError, match=f"^the data directory {wanted} cannot be created: .*; use a different"):
         prepare_directory(wanted)
 
 
@@ -79,7 +79,7 @@ def test_inner_directory_of_another_user_is_rejected(tmp_path: Path) -> None:
     """An inner directory that is a link, or another user's, is rejected."""
     tmp_path.chmod(0o770)
     (tmp_path / INNER_NAME).symlink_to("/")
-    with pytest.raises(StoreError, match="is not a directory of this user's: move it away"):
+    with pytest.raises(StoreError, match="is not a directory owned by this user: move it aside"):
         prepare_directory(tmp_path)
 
 
@@ -103,7 +103,7 @@ def test_world_writable_volume_gets_a_private_directory(
     inner = prepare_directory(tmp_path)
     assert (inner, mode(inner)) == (tmp_path / INNER_NAME, 0o700)
     inner.symlink_to(inner.rename(tmp_path / "moved"))
-    with pytest.raises(StoreError, match="is not a directory of this user's"):
+    with pytest.raises(StoreError, match="is not a directory owned by this user"):
         prepare_directory(tmp_path)
 
 
@@ -112,7 +112,7 @@ def test_directory_that_any_user_can_empty_is_rejected_with_working_remedies(
 ) -> None:
     monkeypatch.setattr("shoal.node.storage.lock.ROOT", os.geteuid() + 1)
     tmp_path.chmod(0o777)
-    with pytest.raises(StoreError, match=f"chmod 700 {tmp_path}, or give --data-dir {tmp_path / INNER_NAME}"):
+    with pytest.raises(StoreError, match=f"chmod 700 {tmp_path}, or use --data-dir {tmp_path / INNER_NAME}"):
         prepare_directory(tmp_path)
     assert prepare_directory(tmp_path / INNER_NAME) == tmp_path / INNER_NAME
 
@@ -122,5 +122,5 @@ def test_directory_owned_by_another_user_suggests_chown(tmp_path: Path, monkeypa
         raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), str(path))
 
     monkeypatch.setattr(os, "open", refuse)
-    with pytest.raises(StoreError, match=rf"lock is not this user's to write: .* run chown -R \w+ {tmp_path}$"):
+    with pytest.raises(StoreError, match=rf"lock is not writable by this user: .* run chown -R \w+ {tmp_path}$"):
         DirectoryLock.acquire(tmp_path)

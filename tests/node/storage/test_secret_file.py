@@ -37,7 +37,7 @@ def test_damaged_identity_is_never_replaced(cut: int, tmp_path: Path) -> None:
     path = tmp_path / IDENTITY_FILE_NAME
     for damaged in (path.read_bytes()[:cut], bytes([path.read_bytes()[0] ^ 1]) + path.read_bytes()[1:]):
         path.write_bytes(damaged)
-        with pytest.raises(StoreError, match=r"identity\.key: .*put a copy back"):
+        with pytest.raises(StoreError, match=r"identity\.key: .*restore the file from a backup"):
             open_identity(tmp_path, NOW_MS, os.urandom)
         assert path.read_bytes() == damaged
 
@@ -55,7 +55,7 @@ def test_admin_token_may_be_written_by_an_operator(tmp_path: Path) -> None:
         assert read_admin_token(tmp_path) == own
     for rubbish in (b"", b"short", b"\xff" * 64, b"has spaces " * 8, b"A" * 40 + b"\n" + b"B" * 40):
         path.write_bytes(rubbish)
-        with pytest.raises(StoreError, match="holds no token"):
+        with pytest.raises(StoreError, match="does not contain a token"):
             read_admin_token(tmp_path)
 
 

@@ -328,11 +328,11 @@ async def test_restart_logs_and_drops_unreadable_rows(
     registry = await fixture.start()
     assert list(registry.services()) == ["web1"]
     assert list(registry.checks()) == ["t"]
-    dropped = [record.getMessage() for record in caplog.records if "cannot be restored" in record.getMessage()]
+    dropped = [record.getMessage() for record in caplog.records if "could not be restored" in record.getMessage()]
     assert len(dropped) == 9
     caplog.clear()
     registry = await fixture.start()
-    assert "cannot be restored" not in caplog.text
+    assert "could not be restored" not in caplog.text
     assert list(registry.checks()) == ["t"]
 
 

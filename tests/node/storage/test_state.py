@@ -99,12 +99,12 @@ async def test_failed_write_is_reported_and_retried(
             await state.flush()
         while state.store.failure_count < 3:
             await trio.sleep(1)
-        assert state.failure == "state cannot be stored: state.db cannot be written: the disk is full"
+        assert state.failure == "cannot save state: state.db cannot be written: the disk is full"
     with caplog.at_level(logging.INFO):
         state.put(PersistContact(_contact(2)))
         while state.failure:
             await trio.sleep(1)
-    assert "state is stored again" in caplog.text
+    assert "state is being saved again" in caplog.text
     nursery.cancel_scope.cancel()
     assert {contact.name for contact in state.store.load_contacts()} == {"n1", "n2"}
     with trio.CancelScope(shield=True):
@@ -189,7 +189,7 @@ async def test_unjoined_cluster_is_abandoned_for_a_key_file(tmp_path: Path, capl
     assert (moved.keyring.cluster_id, moved.left) == (wanted, False)
     assert parse_key_file(own_key.read_text()).cluster_id == wanted
     assert (tmp_path / "d" / "cluster.key.gone").read_text() == former
-    assert "made a separate cluster" in caplog.text
+    assert "no other node joined the cluster" in caplog.text
     await moved.aclose()
     with pytest.raises(InvalidRequest, match="belongs to cluster"):
         await _opened(tmp_path / "d", key_file=other)

@@ -155,7 +155,7 @@ async def test_earliest_expired_token_is_evicted_at_capacity(
     for name in ("t3", "t4"):
         await tokens.create(name, ["node:read"], None)
     assert {row.name for row in fixture.rows()} == {ADMIN_TOKEN_NAME, "t2", "t3", "t4"}
-    with pytest.raises(InvalidRequest, match="3 tokens are held"):
+    with pytest.raises(InvalidRequest, match="already has 3 tokens"):
         await tokens.create("t5", ["node:read"], None)
 
 
@@ -166,11 +166,11 @@ async def test_tokens_are_bounded_and_leave_room_for_the_admin(
     assert TOKENS_MAX == 256
     tokens = await fixture.start()
     made = [await tokens.create(f"t{number}", ["admin"], None) for number in range(3)]
-    with pytest.raises(InvalidRequest, match="3 tokens are held"):
+    with pytest.raises(InvalidRequest, match="already has 3 tokens"):
         await tokens.create("more", ["admin"], None)
     (admin,) = (held for held in tokens.list() if held.stored.name == ADMIN_TOKEN_NAME)
     assert await tokens.revoke(admin.id)
-    with pytest.raises(InvalidRequest, match="3 tokens are held"):
+    with pytest.raises(InvalidRequest, match="already has 3 tokens"):
         await tokens.create("more", ["admin"], None)
     fixture.stop()
     fixture.admin_file.write_text("A" * 40)
@@ -292,7 +292,7 @@ async def test_admin_file_with_a_users_secret_makes_it_the_admin_token(
     assert [(held.id, held.stored.name, held.stored.scopes) for held in tokens.list()] == [
         (made.id, ADMIN_TOKEN_NAME, ("admin",))
     ]
-    assert "the token ops" in caplog.text
+    assert "secret of token ops" in caplog.text
     assert secret not in caplog.text
 
 

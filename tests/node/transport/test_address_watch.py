@@ -93,10 +93,10 @@ async def test_second_route_is_followed_only_after_accusations(make: Make, own_h
 @pytest.mark.parametrize(
     ("bound", "advertise", "has_it", "sentence"),
     [
-        (OLD, None, False, f"this machine has no address {OLD} any more"),
-        (OLD, None, True, f"they may not reach it at {OLD}:{PORT}"),
-        ("0.0.0.0", Address(OLD, PORT), False, f"they may not reach it at {OLD}:{PORT}"),
-        ("0.0.0.0", None, True, f"they may not reach it at {OLD}:{PORT}"),
+        (OLD, None, False, f"this machine no longer has the address {OLD}:"),
+        (OLD, None, True, f"may be unable to reach it at {OLD}:{PORT}"),
+        ("0.0.0.0", Address(OLD, PORT), False, f"may be unable to reach it at {OLD}:{PORT}"),
+        ("0.0.0.0", None, True, f"may be unable to reach it at {OLD}:{PORT}"),
     ],
 )
 async def test_configured_address_that_seems_wrong_is_logged(

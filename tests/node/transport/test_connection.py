@@ -163,7 +163,10 @@ async def test_slow_peer_does_not_prolong_a_handshake(autojump_clock: MockClock,
     ("opening", "reason"),
     [
         (b"GET / HTTP/1.1\r\n\r\n", "does not speak Shoal's protocol"),
-        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "does not speak Shoal's protocol, but HTTP: give its gossip address"),
+        (
+            b"HTTP/1.1 400 Bad Request\r\n\r\n",
+            "does not speak Shoal's protocol: this is an HTTP port; use its gossip address",
+        ),
         (struct.pack(">I", 0), "does not speak Shoal's protocol"),
         (struct.pack(">I", 5) + b"HELLO", "does not speak Shoal's protocol"),
         (b"\x00\x00", "closed the connection during the handshake"),
@@ -240,10 +243,10 @@ async def _be_silent(stream: Stream, channel: Channel) -> None:
     ("act", "reason"),
     [
         (_truncate, "the stream was cut off"),
-        (_change, "broke the protocol"),
-        (_babble, "broke the protocol"),
-        (_out_of_turn, "broke the protocol"),
-        (_oversize, "broke the protocol"),
+        (_change, "violated the protocol"),
+        (_babble, "violated the protocol"),
+        (_out_of_turn, "violated the protocol"),
+        (_oversize, "violated the protocol"),
         (_be_silent, "was silent for 10 s"),
     ],
 )
@@ -292,7 +295,7 @@ async def test_peer_that_reads_nothing_loses_the_stream(autojump_clock: MockCloc
     side.link.send(StreamPing(1))
     with trio.fail_after(30):
         await side.is_over.wait()
-    assert "took no bytes for 10 s" in str(side.ended) or "was silent for 10 s" in str(side.ended)
+    assert "read no data for 10 s" in str(side.ended) or "was silent for 10 s" in str(side.ended)
 
 
 async def test_slow_reader_does_not_time_out(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
@@ -327,7 +330,7 @@ async def test_received_bytes_are_bounded(
     await stream.send_all(struct.pack(">I", 60_000) + bytes(200))
     with trio.fail_after(30):
         await side.is_over.wait()
-    assert "sent over 100 bytes" in str(side.ended)
+    assert "sent more than 100 bytes" in str(side.ended)
 
 
 async def test_forged_statement_on_a_stream_mutes_its_sender(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
@@ -339,7 +342,7 @@ async def test_forged_statement_on_a_stream_mutes_its_sender(autojump_clock: Moc
     await stream.send_all(channel.seal(text.replace(raw[:64], bytes(64))))
     with trio.fail_after(30):
         await side.is_over.wait()
-    assert "false statement" in str(side.ended)
+    assert "forged statement" in str(side.ended)
     assert b.cipher._muted.covers(trio.current_time(), a.identity.id)
 
 
@@ -350,7 +353,7 @@ async def test_replayed_frame_is_rejected(autojump_clock: MockClock, nursery: tr
     await _repeat(stream, channel)
     with trio.fail_after(30):
         await side.is_over.wait()
-    assert side.ended is None or "broke the protocol" in str(side.ended)
+    assert side.ended is None or "violated the protocol" in str(side.ended)
 
 
 async def test_peer_that_never_completes_a_message_times_out(autojump_clock: MockClock, nursery: trio.Nursery) -> None:

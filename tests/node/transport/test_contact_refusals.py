@@ -15,7 +15,7 @@ def refused_by(count: int, refusals: ContactRefusals | None = None) -> ContactRe
 def test_reason_names_the_newest_and_counts_the_others() -> None:
     reason = refused_by(5).reason
     assert reason == (
-        "refused by all former members that answer: n4 does not hold the key; n3 does not hold the key; "
+        "rejected by every former peer that responded: n4 does not hold the key; n3 does not hold the key; "
         "n2 does not hold the key; and 2 more"
     )
 

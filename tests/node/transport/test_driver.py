@@ -130,7 +130,7 @@ async def test_forged_statement_mutes_its_sender(autojump_clock: MockClock, capl
     forged = decode_statement(bytes((own[0] ^ 1,)) + own[1:])
     a.driver.handle_datagram(sealed(Packet((), (Claim(forged),))))
     assert a.driver.drops[DropReason.BAD_SIGNATURE] == 1
-    assert "is muted for 60 s: it sent a false statement" in caplog.text
+    assert "is muted for 60 s: it sent a forged statement" in caplog.text
     a.driver.handle_datagram(sealed(Packet((Ping(1),))))
     assert a.driver.drops[DropReason.MUTED] == 1
     assert a.engine.membership.get(b.identity.id) is None

@@ -22,6 +22,7 @@ from shoal.node.transport.udp import DatagramSocket
 from shoal.protocol.address import Address
 from shoal.protocol.swim.effects import Effect
 from shoal.protocol.swim.timers import Timer
+from tests.support.polling import until
 
 pytestmark = pytest.mark.skipif(not hasattr(select, "epoll"), reason="epoll is Linux's")
 
@@ -55,15 +56,8 @@ async def running(directory: Path, name: str, *seeds: str) -> AsyncIterator[Node
 async def pair(directory: Path) -> AsyncIterator[tuple[Node, Node]]:
     """Run two nodes that know each other."""
     async with running(directory, "n1") as first, running(directory, "n2", str(first.local.address)) as second:
-        await until(lambda: len(first.members()) == len(second.members()) == 2)
+        await until(lambda: len(first.members()) == len(second.members()) == 2, 10)
         yield first, second
-
-
-async def until(is_so: Callable[[], object]) -> None:
-    """Wait for a condition, some seconds at most."""
-    with trio.fail_after(10):
-        while not is_so():
-            await trio.sleep(0.01)
 
 
 def idle_loop_count() -> int:
@@ -83,7 +77,7 @@ def test_idle_loop_works_with_the_locked_trio(directory: Path) -> None:
 
     async def main() -> tuple[int, int]:
         async with pair(directory) as nodes:
-            await until(lambda: all(node.engine.counters.probes > 1 for node in nodes))
+            await until(lambda: all(node.engine.counters.probes > 1 for node in nodes), 10)
             return idle_loop_count(), sum(node.engine.counters.probe_failures for node in nodes)
 
     assert trio.run(main) == (1, 0)
@@ -123,7 +117,7 @@ def test_other_tasks_wake_on_time(directory: Path) -> None:
 def test_wait_all_tasks_blocked_returns(directory: Path) -> None:
     async def main() -> int:
         async with running(directory, "n1"):
-            await until(idle_loop_count)
+            await until(idle_loop_count, 10)
             for _ in range(20):
                 await trio.testing.wait_all_tasks_blocked(0.005)
             return idle_loop_count()
@@ -172,7 +166,7 @@ def test_error_while_serving_stops_the_node(directory: Path, monkeypatch: pytest
 
     async def main() -> None:
         async with running(directory, "n1") as node:
-            await until(idle_loop_count)
+            await until(idle_loop_count, 10)
             monkeypatch.setattr(node.engine, "handle_timer", fail)
             node.engine.context.timers.arm(node.driver.now, Timer.GOSSIP)
             await trio.sleep_forever()
@@ -216,7 +210,7 @@ async def served(handle: Callable[[bytes], None]) -> AsyncIterator[DatagramSocke
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(idle_loop.serve, Served(handle), datagrams)  # type: ignore[arg-type]
-            await until(idle_loop_count)
+            await until(idle_loop_count, 10)
             yield datagrams
             nursery.cancel_scope.cancel()
     finally:
@@ -269,7 +263,7 @@ def test_exit_in_a_signal_handler_stops_an_idle_node(directory: Path) -> None:
 
     async def main() -> None:
         async with running(directory, "n1"):
-            await until(idle_loop_count)
+            await until(idle_loop_count, 10)
             threading.Timer(0.05, os.kill, (os.getpid(), signal.SIGUSR1)).start()
             await trio.sleep(3)
 

@@ -57,7 +57,9 @@ def test_advertise_of_a_wildcard_is_the_default_route(host: str, monkeypatch: py
     assert advertise_address(Address(host, 7), None) == Address("10.1.2.3" if host == "0.0.0.0" else "fd00::3", 7)
 
 
-@pytest.mark.parametrize(("advertise", "sentence"), [(None, "give --advertise"), (Address("0.0.0.0", 1), "no address")])
+@pytest.mark.parametrize(
+    ("advertise", "sentence"), [(None, "use --advertise"), (Address("0.0.0.0", 1), "not an address")]
+)
 def test_advertise_without_a_reachable_address_is_rejected(
     advertise: Address | None, sentence: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -69,13 +71,13 @@ def test_advertise_without_a_reachable_address_is_rejected(
 @pytest.mark.parametrize(
     ("bound", "advertise", "sentence"),
     [
-        ("0.0.0.0", "2001:db8::7", r"--bind 0.0.0.0 listens to IPv4 alone; --bind \[::\]:7 listens to both"),
-        ("10.0.0.1", "2001:db8::7", "listens to IPv4 alone"),
-        ("2001:db8::1", "10.0.0.1", "listens to IPv6 alone"),
-        ("::1", "127.0.0.1", "listens to IPv6 alone"),
+        ("0.0.0.0", "2001:db8::7", r"--bind 0.0.0.0 listens only on IPv4; use --bind \[::\]:7 to listen on both"),
+        ("10.0.0.1", "2001:db8::7", "listens only on IPv4"),
+        ("2001:db8::1", "10.0.0.1", "listens only on IPv6"),
+        ("::1", "127.0.0.1", "listens only on IPv6"),
         ("::", "fe80::1", "link-local"),
         ("fe80::1%eth0", None, "fe80::1%eth0 is link-local"),
-        ("::", "::", "no address that others can reach"),
+        ("::", "::", "not an address that other members can reach"),
     ],
 )
 def test_advertise_rejects_a_link_local_address_or_an_unbound_ip_version(
@@ -142,9 +144,9 @@ def test_own_hosts_are_known() -> None:
     [
         ("nobody.example", "the name 'nobody.example' cannot be resolved: Name or service not known"),
         ("x" * 70 + ".example", "cannot be resolved"),
-        ("a:b", "'b' is no port"),
+        ("a:b", "invalid port 'b'"),
         ("", "has no host"),
-        ("http://x", "is no port"),
+        ("http://x", "invalid port"),
     ],
 )
 async def test_resolve_rejects_invalid_and_unknown_names(
@@ -164,7 +166,7 @@ def test_bind_error_names_the_address_and_a_remedy() -> None:
     sentence = describe_bind_error(refused.value, address, "gossip")
     assert sentence.startswith(f"gossip cannot listen on {address}: the port is in use")
     assert "needs its zone" in describe_bind_error(OSError(errno.EINVAL, "x"), Address("fe80::1", 7), "gossip")
-    assert "on one socket" in describe_bind_error(OSError(errno.EINVAL, "x"), Address("::", 7), "gossip")
+    assert "dual-stack sockets" in describe_bind_error(OSError(errno.EINVAL, "x"), Address("::", 7), "gossip")
     assert "no such address" in describe_bind_error(OSError(errno.EADDRNOTAVAIL, "x"), address, "HTTP")
     assert describe_bind_error(OSError(errno.EMFILE, "Too many open files"), address, "HTTP").endswith(
         "Too many open files"

@@ -1,4 +1,4 @@
-"""Which stream ends when all places are taken: never that of an established member with one or two streams."""
+"""Eviction when all stream slots are taken. An established member with one or two streams is never evicted."""
 
 from collections.abc import Callable
 

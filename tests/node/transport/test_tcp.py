@@ -25,6 +25,7 @@ from shoal.protocol.wire.statement import Revocation
 from shoal.protocol.wire.stream import encode_stream_message
 from shoal.simulations.processes.port_block import free_port
 from tests.node.node_harness import START_MS, NodeHarness
+from tests.support.polling import until
 
 DONE_WITHIN_S = 10.0
 
@@ -90,7 +91,7 @@ async def test_join_of_a_closed_port_names_the_address(served: Served) -> None:
     address = Address("127.0.0.1", free_port())
     ended = await served.join(address)
     assert ended.peer is None
-    assert ended.reason == f"{address}: connection refused: nobody listens there"
+    assert ended.reason == f"{address}: connection refused: nothing is listening on that port"
     assert served.server.handshakes["unreachable"] == 1
 
 
@@ -112,12 +113,13 @@ async def test_refusal_of_a_former_member_is_kept_while_alone(
     engine, id = away.parts.engine, served.parts.identity.id
     engine.context.book.put(Contact(id, served.parts.identity.public_key, "b", served.address, 1))
     away.parts.driver.perform([Dial(engine.new_stream(), id, served.address, Purpose.SYNC)])
-    with trio.fail_after(DONE_WITHIN_S):
-        while not away.server.refusals.reason:
-            await trio.sleep(0.01)
-    reason = f"refused by all former members that answer: b ({served.address}) does not hold this node's cluster key"
+    await until(lambda: away.server.refusals.reason, DONE_WITHIN_S)
+    reason = f"rejected by every former peer that responded: b ({served.address}) does not have this node's cluster key"
     assert away.server.refusals.reason.startswith(reason)
-    assert f"alone, and refused: b ({served.address}) does not hold this node's cluster key" in caplog.text
+    assert (
+        f"this node is alone and was rejected: b ({served.address}) does not have this node's cluster key"
+        in caplog.text
+    )
 
 
 async def test_refusal_as_revoked_is_an_error_unless_it_comes_with_an_invitation(
@@ -129,18 +131,16 @@ async def test_refusal_as_revoked_is_an_error_unless_it_comes_with_an_invitation
     revocation = here.verifier.open_statement(here.engine.sign_revocation(id, START_MS, revoked=True))
     here.driver.perform(here.engine.merge_revocation(here.driver.now, cast(Revocation, revocation)))
     assert (await served.join(newcomer.address, invites=True)).refusal is Refusal.REVOKED
-    with trio.fail_after(DONE_WITHIN_S):
-        while not newcomer.server.handshakes["revoked"]:
-            await trio.sleep(0.01)
-    assert "refuses this node" not in caplog.text
+    await until(lambda: newcomer.server.handshakes["revoked"], DONE_WITHIN_S)
+    assert "rejected this node" not in caplog.text
     assert (await newcomer.join(served.address)).refusal is Refusal.REVOKED
-    assert f"b refuses this node: {Refusal.REVOKED.sentence}" in caplog.text
+    assert f"b rejected this node: {Refusal.REVOKED.sentence}" in caplog.text
 
 
 async def test_dials_beyond_the_bound_are_rejected_at_once(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(tcp.DIALED_MAX, Purpose.JOIN, 0)
     ended = await served.join(Address("127.0.0.1", 9))
-    assert "dials as many streams as it may" in ended.reason
+    assert "limit of outgoing streams" in ended.reason
 
 
 @pytest.mark.parametrize("purpose", [Purpose.PING, Purpose.JOIN, Purpose.INVITE])

@@ -19,7 +19,7 @@ from shoal.node.storage.key_file import write_key_file
 from shoal.node.transport import stream_slots, tcp
 from shoal.protocol.swim.effects import StreamClose
 from tests.shoal.embedding.forking import open_files
-from tests.support.polling import wait_until
+from tests.support.polling import until, wait_until
 
 SOON_S = 30.0
 
@@ -37,12 +37,6 @@ def config(tmp_path):
     return make
 
 
-async def until(condition):
-    with trio.fail_after(SOON_S):
-        while not condition():
-            await trio.sleep(0.01)
-
-
 def watches(node):
     """Return the node's open watch connections, incoming and outgoing."""
     return {one for one in node.streams._connections.values() if one.is_watch and one.established}
@@ -57,7 +51,7 @@ def events(node, other):
 async def open_peer(config, name, *others):
     """Start a node that joins the others, and wait until it watches them all and they watch it."""
     async with open_node(config(name, str(others[0].address))) as node:
-        await until(lambda: all(len(watches(one)) == 2 * len(others) for one in (node, *others)))
+        await until(lambda: all(len(watches(one)) == 2 * len(others) for one in (node, *others)), SOON_S)
         yield node
 
 
@@ -81,7 +75,7 @@ async def test_watches_leave_the_only_slot_to_a_join(config, monkeypatch):
     async with open_node(config("a")) as a, open_peer(config, "b", a) as b:
         monkeypatch.setattr(stream_slots, "PROVEN_MAX", 1)
         before = watches(a)
-        await until(lambda: not a.streams._slots)
+        await until(lambda: not a.streams._slots, SOON_S)
         async with open_peer(config, "c", a, b):
             assert before < watches(a)
 
@@ -97,7 +91,7 @@ async def test_watch_opens_while_other_streams_are_rejected_as_busy(config, monk
     async with open_node(config("a")) as a, open_node(config("b")) as b:
         monkeypatch.setattr(a.streams._slots, "prove", reject)
         await a.join([str(b.address)])
-        await until(lambda: a.engine.watches.watchers)
+        await until(lambda: a.engine.watches.watchers, SOON_S)
         assert (await b.join([str(a.address)], 0.5))[0].peer is None
         assert competing
         assert a.engine.watches.watchers[b.local.id] not in competing
@@ -124,7 +118,7 @@ async def test_lost_watch_accuses_nobody_and_is_reopened(config, end):
     async with open_node(config("a")) as a, open_peer(config, "b", a) as b:
         opened_at = a.engine.watches.watched[b.local.id]
         await end(b, b.engine.watches.watchers[a.local.id])
-        await until(lambda: a.engine.watches.watched.get(b.local.id, opened_at) > opened_at)
+        await until(lambda: a.engine.watches.watched.get(b.local.id, opened_at) > opened_at, SOON_S)
         assert (events(a, b), events(b, a)) == (["watch-closed"], [])
 
 
@@ -134,7 +128,7 @@ async def test_reload_keeps_the_watches(config):
         await Reloader(
             a, config("a"), lambda: config("a").replace(tags={"rack": "2"}), Notifier.from_environ()
         ).reload()
-        await until(lambda: ("rack", "2") in b.membership.get(a.local.id).record.tags)
+        await until(lambda: ("rack", "2") in b.membership.get(a.local.id).record.tags, SOON_S)
         assert (watches(a), watches(b)) == before
 
 
@@ -142,7 +136,7 @@ async def test_leave_causes_no_suspicion(config):
     async with open_node(config("a")) as a, open_peer(config, "b", a) as b:
         async with open_peer(config, "c", a, b) as c:
             await c.leave()
-        await until(lambda: len(watches(a)) == len(watches(b)) == 2)
+        await until(lambda: len(watches(a)) == len(watches(b)) == 2, SOON_S)
         assert events(a, c) == events(b, c) == ["member-leave"]
 
 
@@ -151,10 +145,10 @@ async def test_shutdown_closes_the_watches_on_both_sides(config):
         before = open_files()
         async with open_peer(config, "b", a) as b:
             pass
-        await until(lambda: a.members(Status.FAILED))
+        await until(lambda: a.members(Status.FAILED), SOON_S)
         assert events(a, b)[0] == "watch-closed"
         assert not b.streams._connections
-        await until(lambda: not a.streams._nursery.child_tasks and open_files().items() <= before.items())
+        await until(lambda: not a.streams._nursery.child_tasks and open_files().items() <= before.items(), SOON_S)
 
 
 def fork(pid_file):

@@ -1,12 +1,12 @@
 """A certificate for checks over TLS, and an environment without proxies."""
 
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from shoal.node.services.checks import tls
+from tests.support.programs import run
 
 
 @pytest.fixture(autouse=True)
@@ -22,11 +22,7 @@ def certificate(tmp_path: Path) -> Iterator[tuple[Path, Path]]:
     cert, key = tmp_path / "cert.pem", tmp_path / "key.pem"
     subject = ("-subj", "/CN=check", "-addext", "subjectAltName=IP:127.0.0.1,DNS:check.internal")
     files = ("-keyout", str(key), "-out", str(cert))
-    subprocess.run(
-        ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", *subject, *files],
-        check=True,
-        capture_output=True,
-    )
+    run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", *subject, *files, check=True)
     tls._contexts.clear()
     yield cert, key
     tls._contexts.clear()

@@ -1,4 +1,4 @@
-"""Services and definitions whose texts once cost a check seconds. The sizes here would have taken hours."""
+"""Inputs that would take hours to process with a superlinear algorithm, or would starve the event loop."""
 
 import ssl
 import struct
@@ -48,7 +48,7 @@ async def test_grpc_frames_are_throttled_and_bounded(monkeypatch: pytest.MonkeyP
     own, service = memory_stream_pair()
     empty_settings = struct.pack(">3sBBI", bytes(3), 4, 0, 0)
     await service.send_all(empty_settings * 8 * grpc.EVENTS_MAX)
-    with counting_rounds() as rounds, pytest.raises(grpc.CallFailed, match="does not end"), trio.fail_after(60):
+    with counting_rounds() as rounds, pytest.raises(grpc.CallFailed, match="response is too long"), trio.fail_after(60):
 
         def count(*_: object) -> bool:
             rounds.note()

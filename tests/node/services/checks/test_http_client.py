@@ -1,4 +1,4 @@
-"""Answers that are cut into as many events as their bytes allow."""
+"""Responses that are split into as many chunks as possible."""
 
 from math import inf
 

@@ -1,7 +1,6 @@
 """Script checks: exit codes, output, and programs that hang, flood, fork or do not exist. Real processes."""
 
 import os
-import subprocess
 import sys
 from pathlib import Path
 
@@ -12,6 +11,8 @@ from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.checks.script import NICENESS, check_script
 from shoal.protocol.catalog.check import CheckStatus
 from tests.node.services.checks.sample import definition
+from tests.support.polling import until
+from tests.support.programs import run
 
 
 async def _sh(text: str, timeout_s: float = 20.0) -> CheckResult:
@@ -23,14 +24,12 @@ def _is_gone(process_id: int) -> bool:
     try:
         state = Path(f"/proc/{process_id}/stat").read_text().rpartition(")")[2].split()[0]
     except OSError:
-        return subprocess.run(["ps", "-p", str(process_id)], capture_output=True, check=False).returncode != 0
+        return run("ps", "-p", process_id).returncode != 0
     return state == "Z"
 
 
 async def _wait_gone(process_id: int) -> None:
-    with trio.fail_after(10):
-        while not _is_gone(process_id):
-            await trio.sleep(0.01)
+    await until(lambda: _is_gone(process_id), 10)
 
 
 @pytest.mark.parametrize(
@@ -98,9 +97,7 @@ async def test_script_that_is_stopped_is_killed(tmp_path: Path) -> None:
     ids = tmp_path / "ids"
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_sh, f"sleep 600 & echo $! $$ > {ids}; wait")
-        with trio.fail_after(10):
-            while not (ids.exists() and len(ids.read_text().split()) == 2):
-                await trio.sleep(0.01)
+        await until(lambda: ids.exists() and len(ids.read_text().split()) == 2, 10)
         nursery.cancel_scope.cancel()
     for id in ids.read_text().split():
         await _wait_gone(int(id))
