@@ -6,12 +6,12 @@ from shoal.simulations.world.sealed_transport import SealedTransport
 from tests.simulations.world.sealed_cluster import sealed_cluster
 
 SETTLED_S = 70.0
-"""By then all know each other for a minute."""
+"""By this time all members have known each other for a minute."""
 Cluster = tuple[World, SealedTransport, list[Node]]
 
 
 def settled(size: int, seed: int = 1) -> Cluster:
-    """Return a cluster in which all know each other."""
+    """Return a converged cluster."""
     world, transport, nodes = sealed_cluster(size, seed)
     world.run(SETTLED_S)
     return world, transport, nodes

@@ -1,4 +1,4 @@
-"""Short names for what the playbooks read from a world."""
+"""Helpers that set up and inspect simulated clusters."""
 
 from collections.abc import Iterable
 
@@ -27,18 +27,18 @@ def lan_cluster(size: int, seed: int = 1, settings: Settings | None = None) -> t
 
 
 def status(viewer: Node, subject: Node | MemberId) -> Status | None:
-    """Return what one node thinks of another; None if it is not on its list."""
+    """Return one node's status at another, or None if it is not listed."""
     member = viewer.engine.membership.get(subject.id if isinstance(subject, Node) else subject)
     return member.status if member else None
 
 
 def all_see(viewers: Iterable[Node], subject: Node, expected: Status | None) -> bool:
-    """Return whether every viewer thinks the same of one node."""
+    """Return whether every viewer lists a node with the given status."""
     return all(status(viewer, subject) is expected for viewer in viewers if viewer is not subject)
 
 
 def all_alive(nodes: Iterable[Node]) -> bool:
-    """Return whether all of these hold each other alive, in one view."""
+    """Return whether the nodes share one view in which all of them are alive."""
     held = list(nodes)
     roots = {node.engine.membership.hash.digest for node in held}
     return len(roots) == 1 and all(all_see(held, node, Status.ALIVE) for node in held)
@@ -54,7 +54,7 @@ def changes(viewer: Node, kind: ChangeKind, subject: Node | None = None, since: 
 
 
 def failures(nodes: Iterable[Node], subject: Node | None = None, since: float = 0.0) -> list[Change]:
-    """Return every verdict `failed` that was reached."""
+    """Return every `failed` verdict."""
     return [change for node in nodes for change in changes(node, ChangeKind.FAILED, subject, since)]
 
 
@@ -67,7 +67,7 @@ def accusation(accuser: Node, subject: Node | MemberId, incarnation: int) -> Cla
 
 
 def deliver(world: World, sender: Node, target: Node, *claims: Claim, packet: Packet | None = None) -> list[Effect]:
-    """Deliver a packet to a node as if it came from another, all in it genuine; its effects are carried out."""
+    """Deliver a packet as if another node had sent it, treat it as authentic, and carry out its effects."""
     for claim in packet.claims if packet else claims:
         world.signatures.accept(claim.statement)
     effects = target.engine.handle_packet(world.now, sender.id, packet or Packet((), claims))

@@ -1,4 +1,4 @@
-"""A member that joins is known to all at once, not after some rounds of gossip."""
+"""All members learn of a newcomer immediately, without waiting for gossip rounds."""
 
 import pytest
 
@@ -11,7 +11,7 @@ from tests.simulations.playbook import all_alive, all_see
 from tests.support.effort import long_cases
 
 LONGEST_TRIP_S = 0.002
-"""Of a datagram, in the world's default latency."""
+"""The delay of a datagram at the world's default latency."""
 
 
 def arrivals(seed: int, size: int, gap_s: float) -> tuple[World, list[Node]]:
@@ -29,16 +29,16 @@ def arrivals(seed: int, size: int, gap_s: float) -> tuple[World, list[Node]]:
 
 
 @pytest.mark.parametrize(("size", "gap_s"), [(20, 0.16), (20, 0.02), *long_cases((50, 0.16), (50, 0.02))])
-def test_all_know_all_once_the_last_is_in(size: int, gap_s: float) -> None:
-    """However closely they follow each other: no record waits its turn behind those of the others."""
+def test_views_are_complete_as_soon_as_the_last_node_joins(size: int, gap_s: float) -> None:
+    """Even with closely spaced joins, no record is queued behind the others."""
     for seed in (1, 2, 3):
         world, nodes = arrivals(seed, size, gap_s)
         assert world.run_until(lambda nodes=nodes: all_alive(nodes), 5 * LONGEST_TRIP_S, 0.001) is not None  # type: ignore[misc]
 
 
 @pytest.mark.long
-def test_newcomer_of_a_large_cluster_announces_itself_to_some() -> None:
-    """A newcomer sends its record to some members only, and gossip brings it to the others."""
+def test_newcomer_to_a_large_cluster_announces_itself_to_a_subset() -> None:
+    """Gossip carries its record to the remaining members."""
     world, nodes = arrivals(1, 2 * ANNOUNCE_FANOUT, 0.02)
     newcomer = nodes[-1]
     world.run(2 * LONGEST_TRIP_S)

@@ -1,4 +1,4 @@
-"""Random troubles, many seeds: what must always hold holds at each event, and afterwards all views are equal."""
+"""Random faults over many seeds: the invariants hold at every event, and views converge afterward."""
 
 from random import Random
 
@@ -19,7 +19,7 @@ FAULTS = ("crash", "restart", "pause", "cut", "half", "heal", "leave", "join", "
 
 
 def trouble(world: World, nodes: list[Node], rng: Random) -> None:
-    """Do one harmful, or helpful, thing."""
+    """Apply one random fault or repair."""
     one, other = rng.sample(nodes, 2)
     fault = rng.choice(FAULTS)
     if fault == "restart" and not one.running:
@@ -50,7 +50,7 @@ def trouble(world: World, nodes: list[Node], rng: Random) -> None:
 
 
 def check_history(changes: list[Change], starts: list[float]) -> None:
-    """Check one observer's events: incarnations never fall, and nobody rises from the dead without a higher one."""
+    """Check one observer's events: incarnations never decrease, and a dead member returns only at a higher one."""
     held: dict[MemberId, Change] = {}
     for change in changes:
         if starts and change.at >= starts[0]:
@@ -77,15 +77,14 @@ def change_to(status: Status, incarnation: int) -> Change:
         [change_to(Status.LEFT, 5), change_to(Status.SUSPECT, 5)],
     ],
 )
-def test_campaign_checker_sees_a_broken_history(history: list[Change]) -> None:
-    """The check of a member's history finds each kind of illegal history."""
+def test_history_check_detects_each_kind_of_illegal_history(history: list[Change]) -> None:
     with pytest.raises(AssertionError):
         check_history(history, [])
 
 
 @pytest.mark.parametrize("seed", long_except(range(12), 0, 1, 3))
-def test_campaign_after_any_troubles_all_views_are_equal(seed: int) -> None:
-    """Seven nodes, forty troubles; then the network is whole, all run, those that left join again."""
+def test_views_converge_after_random_faults(seed: int) -> None:
+    """Seven nodes suffer forty faults. Then the network heals, and all nodes restart or rejoin."""
     rng = Random(seed)
     world = World(
         seed,

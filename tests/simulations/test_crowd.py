@@ -1,4 +1,4 @@
-"""Five real members learn of each other's changes in a crowd of made-up members that answer every ping."""
+"""Five real members still see each other's changes during a Sybil attack."""
 
 import pytest
 
@@ -15,11 +15,11 @@ from tests.simulations.playbook import all_see
 from tests.support.effort import long_cases
 
 BEFORE_S = 700.0
-"""Until the five have known each other for long."""
+"""Time for the five to become long-lived peers."""
 
 
 class CrowdTransport(ObjectTransport):
-    """Answers for made-up members: they ack with the sender's view, and send nothing else."""
+    """Answers for fake members: they ack with the sender's view, and send nothing else."""
 
     crowd: frozenset[MemberId] = frozenset()
     is_silent = False
@@ -44,7 +44,7 @@ class CrowdTransport(ObjectTransport):
 
 
 def crowded(size: int, seed: int) -> tuple[World, list[Node]]:
-    """Return a settled cluster of five, into whose lists a crowd was gossiped a few seconds ago."""
+    """Return a converged cluster of five that learned of the fake members a few seconds ago."""
     # Watch connections would reveal the crash without any probe.
     world = World(seed, Settings.lan(watch_connections=False), transport=CrowdTransport)
     nodes = world.cluster(5)
@@ -63,7 +63,7 @@ def crowded(size: int, seed: int) -> tuple[World, list[Node]]:
 
 
 def reach(size: int, seed: int = 1, stays_s: float = 0.0) -> tuple[float | None, float | None]:
-    """Return within how many seconds a changed tag, and then a crash, is known to all; None if not in time."""
+    """Return the seconds that a tag change and then a crash take to reach all members, or None on timeout."""
     world, nodes = crowded(size, seed)
     world.run(stays_s)
     world.perform_request(nodes[0], nodes[0].engine.set_tags(nodes[0].now(world.now), {"colour": "green"}, ()))
@@ -78,8 +78,8 @@ def reach(size: int, seed: int = 1, stays_s: float = 0.0) -> tuple[float | None,
 
 
 @pytest.mark.parametrize(("size", "seed"), [(300, 1), *long_cases((3_000, 1), (3_000, 2), (3_000, 3))])
-def test_crowd_hides_neither_a_change_nor_a_crash(size: int, seed: int) -> None:
-    """The five know each other for longer, and keep turns for each other."""
+def test_sybil_attack_hides_neither_a_change_nor_a_crash(size: int, seed: int) -> None:
+    """The five are long-lived peers, so they reserve probes and gossip for each other."""
     spread_s, found_s = reach(size, seed)
     assert spread_s is not None
     assert spread_s < 5.0
@@ -89,8 +89,8 @@ def test_crowd_hides_neither_a_change_nor_a_crash(size: int, seed: int) -> None:
 
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.long
-def test_crowd_that_stays_hides_neither(seed: int) -> None:
-    """After 25 minutes the crowd has all further places of long-lived peers, and the five still half of the turns."""
+def test_long_sybil_attack_hides_neither_a_change_nor_a_crash(seed: int) -> None:
+    """After 25 minutes fake members fill the other long-lived slots, but the five keep half of the share."""
     spread_s, found_s = reach(300, seed, stays_s=1_500.0)
     assert spread_s is not None
     assert spread_s < 60.0
@@ -98,8 +98,8 @@ def test_crowd_that_stays_hides_neither(seed: int) -> None:
     assert found_s < 60.0
 
 
-def test_silent_crowd_makes_nobody_doubt_itself() -> None:
-    """Its probes fail and its relays say nothing, but a long-lived peer's nack shows each node that it is well."""
+def test_silent_fake_members_do_not_degrade_awareness() -> None:
+    """Probes fail and fake relays are silent, but a long-lived peer's nack shows each node that it is healthy."""
     world, nodes = crowded(300, 1)
     assert isinstance(world.transport, CrowdTransport)
     world.transport.is_silent = True
@@ -109,8 +109,7 @@ def test_silent_crowd_makes_nobody_doubt_itself() -> None:
     assert world.run_until(lambda: all_see([nodes[0], *nodes[2:]], nodes[1], Status.FAILED), 30.0) is not None
 
 
-def test_crowd_hides_both_where_nobody_keeps_long_lived_peers(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without turns for long-lived peers a crowd hides both a change and a death."""
+def test_sybil_attack_succeeds_without_long_lived_peers(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(long_lived_peers, "LONG_LIVED_MIN_S", float("inf"))
     spread_s, found_s = reach(600)
     assert spread_s is None or spread_s > 30.0

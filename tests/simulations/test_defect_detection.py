@@ -1,4 +1,4 @@
-"""The field's defects of detection (numbers of the project's list), each shown not to be here."""
+"""Shoal does not have the failure detection bugs known from other SWIM implementations."""
 
 from random import Random
 
@@ -25,8 +25,7 @@ from tests.simulations.playbook import (
 )
 
 
-def test_defect_01_nack_in_time_healthy_prober_of_dead_node_keeps_awareness() -> None:
-    """Relays answer nack in time, so a healthy prober of a dead member keeps its awareness."""
+def test_timely_nacks_preserve_awareness_when_probing_a_dead_member() -> None:
     world, nodes = lan_cluster(5)
     world.crash(nodes[4])
     scores = set()
@@ -46,8 +45,7 @@ def test_defect_01_nack_in_time_healthy_prober_of_dead_node_keeps_awareness() ->
     assert set(relayed) == {PathResult.NACK}
 
 
-def test_defect_02_stale_record_does_not_bring_back_the_dead() -> None:
-    """The last record of a failed member, received again, changes nothing; nor does an older one."""
+def test_stale_record_does_not_revive_a_failed_member() -> None:
     world, nodes = local_cluster(4)
     older = nodes[3].engine.local.record
     world.perform_request(nodes[3], nodes[3].engine.set_tags(world.now, {"a": "b"}, ()))
@@ -63,8 +61,7 @@ def test_defect_02_stale_record_does_not_bring_back_the_dead() -> None:
     assert not [change for node in nodes[:3] for change in node.changes if change.at >= began]
 
 
-def test_defect_03_mass_restart_leaves_nobody_dead() -> None:
-    """Twenty crash at once and start from their disks, without a join; all see all."""
+def test_cluster_recovers_from_a_mass_restart_without_joins() -> None:
     world, nodes = lan_cluster(20)
     for node in nodes:
         world.crash(node)
@@ -74,8 +71,8 @@ def test_defect_03_mass_restart_leaves_nobody_dead() -> None:
     assert world.run_until(lambda: all_alive(nodes), 30.0) is not None
 
 
-def test_defect_05_node_that_held_all_others_failed_finds_them_again_after_a_restart() -> None:
-    """A node that held all others failed finds them again after a restart: its disk has every contact."""
+def test_isolated_node_finds_failed_peers_after_a_restart() -> None:
+    """Its disk keeps every contact, including those that it declared failed."""
     world, nodes = local_cluster(5)
     world.network.cut(nodes[:1], nodes[1:])
     assert world.run_until(lambda: all(status(nodes[0], node) is Status.FAILED for node in nodes[1:]), 120.0)
@@ -85,8 +82,7 @@ def test_defect_05_node_that_held_all_others_failed_finds_them_again_after_a_res
     assert world.run_until(lambda: all_alive(nodes), 10.0) is not None
 
 
-def test_defect_06_partially_reachable_node_makes_nobody_else_fail() -> None:
-    """One node is cut off from half of the others for five minutes; the rest stay alive to each other."""
+def test_partially_reachable_node_causes_no_other_failures() -> None:
     world, nodes = lan_cluster(9)
     world.network.cut(nodes[:1], nodes[1:5])
     world.run(300.0)
@@ -95,8 +91,8 @@ def test_defect_06_partially_reachable_node_makes_nobody_else_fail() -> None:
     assert world.run_until(lambda: all_alive(nodes), 30.0) is not None
 
 
-def test_defect_06_node_that_loses_most_datagrams_makes_nobody_else_fail() -> None:
-    """Nine of ten datagrams to and from one node are lost; its refutations travel by streams, and it stays."""
+def test_node_with_heavy_packet_loss_causes_no_other_failures() -> None:
+    """With 90% loss its refutations travel over streams, so it remains a member."""
     world, nodes = lan_cluster(6)
     world.network.block_datagrams(nodes[0], 0.9)
     world.run(300.0)
@@ -104,8 +100,7 @@ def test_defect_06_node_that_loses_most_datagrams_makes_nobody_else_fail() -> No
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_defect_07_starved_nodes_do_not_flap(seed: int) -> None:
-    """Every node is stopped for half a second to a second again and again: nobody is failed."""
+def test_cpu_starved_nodes_do_not_flap(seed: int) -> None:
     world, nodes = lan_cluster(8, seed)
     rng = Random(seed)
     for _ in range(200):
@@ -117,8 +112,7 @@ def test_defect_07_starved_nodes_do_not_flap(seed: int) -> None:
 
 
 @pytest.mark.parametrize("size", [2, 3, 5])
-def test_defect_07_stall_of_0_7_s_accuses_nobody(size: int) -> None:
-    """A process that is stopped for 0.7 s accuses nobody on waking, and nobody accuses it."""
+def test_short_stall_causes_no_accusations(size: int) -> None:
     world, nodes = local_cluster(size)
     for _ in range(20):
         world.pause(nodes[1], 0.7)
@@ -129,8 +123,8 @@ def test_defect_07_stall_of_0_7_s_accuses_nobody(size: int) -> None:
 
 
 @pytest.mark.parametrize("size", [2, 3, 5])
-def test_defect_07_stall_of_20_s_accuses_nobody_and_is_alive_within_5_s(size: int) -> None:
-    """The others rightly fail it; on waking it accuses nobody, and is alive everywhere at once."""
+def test_node_recovers_from_a_long_stall_within_5_s_and_accuses_no_member(size: int) -> None:
+    """The others correctly declare it failed during the stall."""
     world, nodes = local_cluster(size)
     began = world.now
     world.pause(nodes[1], 20.0)
@@ -144,16 +138,15 @@ def test_defect_07_stall_of_20_s_accuses_nobody_and_is_alive_within_5_s(size: in
     assert not [c for node in nodes for c in changes(node, ChangeKind.SUSPECT, since=began) if c.id != nodes[1].id]
 
 
-def test_defect_07_a_stall_feeds_the_sleepers_own_awareness() -> None:
-    """A node that was stopped raises its own awareness, and does not accuse others."""
+def test_stall_raises_the_stalled_nodes_awareness() -> None:
     world, nodes = local_cluster(3)
     world.pause(nodes[0], 20.0)
     world.run(20.0)
     assert nodes[0].engine.context.awareness.score > 0
 
 
-def test_defect_16_datagrams_blocked_but_streams_work_nobody_fails() -> None:
-    """For five minutes one node can use streams only; news reach it all the same."""
+def test_blocked_udp_causes_no_failures_while_tcp_works() -> None:
+    """One node can use only streams for five minutes, and still receives updates."""
     world, nodes = local_cluster(5)
     world.network.block_datagrams(nodes[2])
     world.run(300.0)
@@ -163,8 +156,7 @@ def test_defect_16_datagrams_blocked_but_streams_work_nobody_fails() -> None:
     assert world.run_until(lambda: all_alive(nodes), 20.0) is not None
 
 
-def test_defect_20_restart_faster_than_detection_is_an_event() -> None:
-    """A restart faster than detection is an event at all others."""
+def test_restart_faster_than_detection_emits_an_event() -> None:
     world, nodes = local_cluster(4)
     world.crash(nodes[3])
     world.restart(nodes[3])
@@ -174,8 +166,7 @@ def test_defect_20_restart_faster_than_detection_is_an_event() -> None:
         assert not changes(node, ChangeKind.FAILED)
 
 
-def test_defect_21_dead_members_are_not_gossiped_for_ever() -> None:
-    """Two minutes after a death nothing is queued, and no round of gossip runs."""
+def test_gossip_about_a_dead_member_stops() -> None:
     world, nodes = local_cluster(5)
     world.crash(nodes[4])
     world.run(120.0)
@@ -185,8 +176,8 @@ def test_defect_21_dead_members_are_not_gossiped_for_ever() -> None:
     assert [node.engine.counters.gossip_rounds for node in nodes[:4]] == rounds
 
 
-def test_defect_22_two_nodes_that_hold_each_other_failed_stay_quiet() -> None:
-    """While cut off they retry at a bounded pace; once healed they make up in a handful of packets."""
+def test_mutually_failed_nodes_send_little_traffic() -> None:
+    """Retries are rate limited during the partition, and recovery takes only a few packets."""
     world, nodes = local_cluster(2)
     world.network.cut(nodes[:1], nodes[1:])
     world.run(60.0)
@@ -202,8 +193,7 @@ def test_defect_22_two_nodes_that_hold_each_other_failed_stay_quiet() -> None:
     assert sent(nodes) - before <= 80
 
 
-def test_defect_22_one_way_cut_does_not_flood() -> None:
-    """After a one-way cut the datagrams between two members stay at the pace of probes and retries."""
+def test_one_way_partition_does_not_cause_a_packet_storm() -> None:
     world, nodes = local_cluster(2)
     world.network.cut(nodes[:1], nodes[1:], both_ways=False)
     world.run(60.0)
@@ -215,8 +205,7 @@ def test_defect_22_one_way_cut_does_not_flood() -> None:
     assert world.run_until(lambda: all_alive(nodes), 30.0) is not None
 
 
-def test_defect_23_node_that_lost_its_network_doubts_itself() -> None:
-    """The awareness of a node whose interface is down rises to its bound."""
+def test_disconnected_node_reaches_maximum_awareness() -> None:
     world, nodes = lan_cluster(5)
     world.network.cut(nodes[:1], nodes[1:])
     scores = set()
@@ -226,8 +215,8 @@ def test_defect_23_node_that_lost_its_network_doubts_itself() -> None:
     assert max(scores) == 7
 
 
-def test_defect_24_evidence_says_who_accused_and_how_it_was_tried() -> None:
-    """Both at the subject that refuted, and at those who failed a member."""
+def test_evidence_names_the_accuser_and_the_probe_attempts() -> None:
+    """Checks both a subject that refuted and observers that declared a failure."""
     world, nodes = local_cluster(4)
     deliver(world, nodes[1], nodes[0], accusation(nodes[1], nodes[0], nodes[0].engine.local.incarnation))
     assert [(note.event, note.by) for note in nodes[0].engine.own_member.evidence] == [("refuted", nodes[1].id)]
@@ -251,8 +240,8 @@ def test_defect_24_evidence_says_who_accused_and_how_it_was_tried() -> None:
     ("profile", "longest_s"), [(Settings.local(), 8.0), (Settings.lan(), 10.0)], ids=["local", "lan"]
 )
 @pytest.mark.parametrize("seed", range(6))
-def test_crash_of_one_of_five_is_seen_in_time(profile: Settings, longest_s: float, seed: int) -> None:
-    """Failed on all others within 10 s, 8 s in the local profile; and alive within 3 s of its return."""
+def test_crash_in_a_cluster_of_five_is_detected_in_time(profile: Settings, longest_s: float, seed: int) -> None:
+    """The member is failed everywhere within 10 s (8 s in the local profile), and alive within 3 s of returning."""
     world = World(seed, profile, transport=ObjectTransport)
     nodes = world.cluster(5)
     world.run(seed * 1.37)
@@ -263,8 +252,7 @@ def test_crash_of_one_of_five_is_seen_in_time(profile: Settings, longest_s: floa
     assert world.run_until(lambda: all_alive(nodes), 3.0) is not None
 
 
-def test_lone_node_lives_without_timers() -> None:
-    """N = 1: it is alive to itself, sends nothing, and has nothing to wait for."""
+def test_single_node_sends_nothing_and_has_no_timers() -> None:
     world = World(1, Settings.lan(), transport=ObjectTransport)
     node = world.add()
     world.run(60.0)
@@ -274,16 +262,16 @@ def test_lone_node_lives_without_timers() -> None:
 
 
 @pytest.mark.parametrize("size", [2, 3])
-def test_tiny_cluster_sees_a_death_in_the_shortest_suspicion(size: int) -> None:
-    """Among two or three members a death is detected after the shortest suspicion: nobody could confirm."""
+def test_tiny_cluster_uses_the_minimum_suspicion_timeout(size: int) -> None:
+    """With two or three members, no other member could confirm the suspicion."""
     world, nodes = lan_cluster(size)
     world.crash(nodes[0])
     longest = 4.0 + (2 * size - 1) * 1.0 + 2.0
     assert world.run_until(lambda: all_see(nodes[1:], nodes[0], Status.FAILED), longest) is not None
 
 
-def test_third_of_a_cluster_that_dies_at_once_is_found_by_all_in_seconds() -> None:
-    """An observer whose relays died, too, asks others: some held the dead alive for 45 s."""
+def test_crash_of_a_third_of_the_cluster_is_detected_in_seconds() -> None:
+    """An observer whose relays also died must try others, or detection can take 45 s."""
     world = World(1, Settings.lan(), transport=ObjectTransport)
     nodes = world.settled(60)
     world.run(20.0)

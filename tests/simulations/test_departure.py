@@ -37,8 +37,8 @@ def force_leave(world: World, issuer: Node, subject: Node | MemberId, *, prune: 
 
 
 @pytest.mark.parametrize("size", [2, 3, 5, 50])
-def test_defect_13_leaver_is_shown_as_left_never_as_failed(size: int) -> None:
-    """The process is gone right after LeaveEnded, and everybody knows."""
+def test_graceful_leave_is_reported_as_left_and_never_as_failed(size: int) -> None:
+    """The process exits right after LeaveEnded, by which time every member knows."""
     world, nodes = local_cluster(size)
     leave(world, nodes[1])
     world.crash(nodes[1])
@@ -50,7 +50,6 @@ def test_defect_13_leaver_is_shown_as_left_never_as_failed(size: int) -> None:
 
 
 def test_leave_of_a_lone_node_ends_at_once() -> None:
-    """The leave of a lone node ends at once."""
     world = World(1, Settings.lan(), transport=ObjectTransport)
     node = world.add()
     world.perform_request(node, node.engine.leave(world.now))
@@ -58,8 +57,7 @@ def test_leave_of_a_lone_node_ends_at_once() -> None:
     assert node.disk.left
 
 
-def test_leave_nobody_answers_ends_within_5_s() -> None:
-    """A leave that nobody answers ends within 5 s."""
+def test_unacknowledged_leave_ends_within_5_s() -> None:
     world, nodes = local_cluster(5)
     world.network.cut(nodes[:1], nodes[1:])
     world.perform_request(nodes[0], nodes[0].engine.leave(world.now))
@@ -69,16 +67,16 @@ def test_leave_nobody_answers_ends_within_5_s() -> None:
     assert nodes[0].leave_ended
 
 
-def test_leave_of_all_at_once_ends_for_all() -> None:
-    """When all leave at once, every leave ends: a node does not wait for one that is leaving too."""
+def test_simultaneous_leaves_all_complete() -> None:
+    """A node does not wait for a member that is also leaving."""
     world, nodes = local_cluster(5)
     for node in nodes:
         world.perform_request(node, node.engine.leave(world.now))
     assert world.run_until(lambda: all(node.leave_ended for node in nodes), 5.1) is not None
 
 
-def test_join_while_leaving_ends_the_leave_and_returns() -> None:
-    """A join during a leave ends the leave, and a caller that waits for its end is answered."""
+def test_join_cancels_a_pending_leave() -> None:
+    """A caller that is waiting for the leave gets a result."""
     world, nodes = local_cluster(3)
     world.network.cut(nodes[:1], nodes[1:])
     world.perform_request(nodes[0], nodes[0].engine.leave(world.now))
@@ -92,7 +90,7 @@ def test_join_while_leaving_ends_the_leave_and_returns() -> None:
 
 
 def test_leave_with_stay_keeps_silent_and_never_refutes() -> None:
-    """A node that left and stays running answers, and sends nothing unasked for an hour."""
+    """It still responds, but initiates no traffic for an hour."""
     world, nodes = local_cluster(3)
     leave(world, nodes[2])
     world.run(10.0)
@@ -104,8 +102,7 @@ def test_leave_with_stay_keeps_silent_and_never_refutes() -> None:
     assert nodes[2].engine.counters.refutations == 0
 
 
-def test_defect_14_the_same_process_leaves_and_joins_again() -> None:
-    """One process leaves and joins again, three times."""
+def test_process_can_leave_and_rejoin_repeatedly() -> None:
     world, nodes = local_cluster(4)
     for _ in range(3):
         leave(world, nodes[3])
@@ -121,7 +118,7 @@ def test_defect_14_the_same_process_leaves_and_joins_again() -> None:
 
 
 def test_node_that_left_and_starts_again_is_alone_until_it_joins() -> None:
-    """A node that left and starts again is alive, contacts no former peer, and is left for them until it joins."""
+    """It contacts no former peer, and they list it as left until it joins."""
     world, nodes = local_cluster(3)
     leave(world, nodes[2])
     world.crash(nodes[2])
@@ -136,8 +133,7 @@ def test_node_that_left_and_starts_again_is_alone_until_it_joins() -> None:
     assert world.run_until(lambda: all_alive(nodes), 5.0) is not None
 
 
-def test_cluster_that_joins_through_a_node_that_had_left_takes_it_in() -> None:
-    """A seed that left and started again: the others go back to it, as to any seed, and it is one of them."""
+def test_seed_that_left_and_restarted_is_readmitted_when_members_join_it() -> None:
     world, nodes = local_cluster(3)
     leave(world, nodes[0])
     world.crash(nodes[0])
@@ -148,8 +144,7 @@ def test_cluster_that_joins_through_a_node_that_had_left_takes_it_in() -> None:
     assert not nodes[0].disk.left
 
 
-def test_node_that_left_and_joins_by_a_dead_seed_finds_the_others_by_its_contacts() -> None:
-    """A node that left and joins through a dead seed finds the others by its contacts."""
+def test_rejoin_through_a_dead_seed_falls_back_to_contacts() -> None:
     world, nodes = local_cluster(3)
     leave(world, nodes[2])
     world.crash(nodes[2])
@@ -160,8 +155,8 @@ def test_node_that_left_and_joins_by_a_dead_seed_finds_the_others_by_its_contact
     assert world.run_until(lambda: all_alive(nodes[1:]), 10.0) is not None
 
 
-def test_join_through_oneself_is_no_join() -> None:
-    """A node that joins through its own address, which lists of seeds often hold, has not joined."""
+def test_joining_own_address_does_not_count_as_a_join() -> None:
+    """Seed lists often include the node's own address."""
     world = World(1, Settings.lan(), transport=ObjectTransport)
     node = world.add()
     world.join(node, node)
@@ -174,8 +169,8 @@ def test_join_through_oneself_is_no_join() -> None:
 # --- force-leave --------------------------------------------------------------------------------
 
 
-def test_defect_13_force_leave_of_a_failed_member_makes_it_left_everywhere() -> None:
-    """A failed member that is forced to leave is left everywhere, by one event that has the issuer."""
+def test_force_leave_marks_a_failed_member_as_left_everywhere() -> None:
+    """Each node publishes one event, which names the issuer."""
     world, nodes = local_cluster(5)
     world.crash(nodes[4])
     assert world.run_until(lambda: all_see(nodes[:4], nodes[4], Status.FAILED), 30.0) is not None
@@ -187,8 +182,7 @@ def test_defect_13_force_leave_of_a_failed_member_makes_it_left_everywhere() -> 
         assert event.evidence.by == nodes[1].id
 
 
-def test_force_leave_of_an_alive_member_shows_nowhere_and_is_refuted() -> None:
-    """An alive member that is forced to leave refutes it, and no event shows it as left."""
+def test_force_leave_of_an_alive_member_is_refuted_without_a_leave_event() -> None:
     world, nodes = local_cluster(4)
     incarnation = nodes[3].engine.local.incarnation
     force_leave(world, nodes[0], nodes[3])
@@ -198,8 +192,7 @@ def test_force_leave_of_an_alive_member_shows_nowhere_and_is_refuted() -> None:
     assert not [c for node in nodes for c in node.changes if c.kind is ChangeKind.LEAVE]
 
 
-def test_force_leave_of_a_suspect_member_makes_it_left_when_its_time_is_up() -> None:
-    """A dead suspect that is forced to leave is left when its suspicion ends."""
+def test_force_leave_of_a_suspect_takes_effect_when_the_suspicion_expires() -> None:
     world, nodes = local_cluster(4)
     world.crash(nodes[3])
     assert world.run_until(lambda: status(nodes[0], nodes[3]) is Status.SUSPECT, 10.0) is not None
@@ -209,16 +202,14 @@ def test_force_leave_of_a_suspect_member_makes_it_left_when_its_time_is_up() -> 
     assert not changes(nodes[0], ChangeKind.FAILED)
 
 
-def test_force_leave_of_nobody_or_oneself_changes_nothing() -> None:
-    """Forcing an unknown member, or the node itself, to leave changes nothing."""
+def test_force_leave_of_an_unknown_member_or_self_changes_nothing() -> None:
     world, nodes = local_cluster(2)
     assert nodes[0].engine.force_leave(world.now, MemberId(bytes(16)), prune=True) == []
     assert nodes[0].engine.force_leave(world.now, nodes[0].id, prune=False) == []
     assert all_alive(nodes)
 
 
-def test_force_left_member_that_was_alive_after_all_returns() -> None:
-    """A member that was cut off and forced to leave refutes it once it is reachable."""
+def test_partitioned_member_refutes_a_force_leave_after_healing() -> None:
     world, nodes = local_cluster(4)
     world.network.cut(nodes[:3], nodes[3:])
     world.run(30.0)
@@ -232,8 +223,8 @@ def test_force_left_member_that_was_alive_after_all_returns() -> None:
 # --- prune and reap -----------------------------------------------------------------------------
 
 
-def test_defect_12_pruned_member_is_gone_everywhere_and_stays_gone() -> None:
-    """Off all lists at once, out of every address book, and not brought back by its old record."""
+def test_pruned_member_stays_removed_everywhere() -> None:
+    """It leaves every member list and address book at once, and its old record does not restore it."""
     world, nodes = local_cluster(5)
     old = nodes[4].engine.local.record
     world.crash(nodes[4])
@@ -247,7 +238,7 @@ def test_defect_12_pruned_member_is_gone_everywhere_and_stays_gone() -> None:
     assert len({node.engine.membership.hash.digest for node in nodes[:4]}) == 1
 
 
-def test_defect_12_pruned_member_that_starts_again_returns() -> None:
+def test_pruned_member_returns_after_a_restart() -> None:
     """It finds the others from its own disk, at a higher incarnation."""
     world, nodes = local_cluster(4)
     world.crash(nodes[3])
@@ -270,7 +261,7 @@ def test_pruned_member_that_never_died_returns() -> None:
     assert world.run_until(lambda: all_alive(nodes), 90.0) is not None
 
 
-def test_prune_reaches_one_who_was_away() -> None:
+def test_prune_reaches_a_partitioned_node() -> None:
     """A node cut off during the prune learns of it by sync, and does not bring the member back."""
     world, nodes = local_cluster(5)
     world.crash(nodes[4])
@@ -285,8 +276,8 @@ def test_prune_reaches_one_who_was_away() -> None:
     assert all_alive(nodes[:4])
 
 
-def test_defect_11_left_and_failed_members_are_reaped() -> None:
-    """After the reap time they are off every list, with one event each; nothing brings them back."""
+def test_left_and_failed_members_are_reaped() -> None:
+    """Each is removed everywhere with one event, and stays removed."""
     world, nodes = local_cluster(5, settings=Settings.local(reap_after_s=300.0))
     records = [nodes[index].engine.local.record for index in (3, 4)]
     leave(world, nodes[3])
@@ -304,8 +295,7 @@ def test_defect_11_left_and_failed_members_are_reaped() -> None:
     assert all(len(node.engine.membership) == 3 for node in nodes[:3])
 
 
-def test_reaped_member_returns_when_it_comes_itself() -> None:
-    """A reaped member returns by the contacts on its disk, though all others forgot it."""
+def test_reaped_member_rejoins_through_its_stored_contacts() -> None:
     world, nodes = local_cluster(4, settings=Settings.local(reap_after_s=300.0))
     world.crash(nodes[3])
     world.run(400.0)
@@ -314,8 +304,8 @@ def test_reaped_member_returns_when_it_comes_itself() -> None:
     assert world.run_until(lambda: all_alive(nodes), 10.0) is not None
 
 
-def test_defect_11_members_that_left_do_not_fill_the_list() -> None:
-    """At most three may be alive; twenty come and go, one after the other, and each finds a seat."""
+def test_departed_members_do_not_count_toward_the_member_limit() -> None:
+    """With a limit of three, twenty members join and leave in turn."""
     world = World(1, Settings.local(members_max=3), transport=ObjectTransport)
     nodes = world.cluster(2)
     for number in range(20):
@@ -342,8 +332,7 @@ def test_newcomer_learns_of_old_failures_as_failed() -> None:
     assert member.age_s(world.now) >= HOUR_S - 60
 
 
-def test_eviction_news_cost_no_storm() -> None:
-    """A minute after a force-leave the cluster is as quiet as before it."""
+def test_traffic_returns_to_baseline_after_a_force_leave() -> None:
     world, nodes = local_cluster(5)
     world.crash(nodes[4])
     world.run(60.0)

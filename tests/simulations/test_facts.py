@@ -18,21 +18,21 @@ from tests.simulations.playbook import HOUR_S, lan_cluster
 from tests.support.effort import long_cases
 
 LARGE = bytes(range(1, 251)) * 10
-"""2,500 bytes: no datagram holds it."""
+"""2,500 bytes, which does not fit in a datagram."""
 
 
 def stands(node: Node, owner: Node) -> dict[bytes, bytes]:
-    """Return what a node holds to stand of another."""
+    """Return the live facts that one node stores for another."""
     return {key: fact.value for key, fact in node.engine.membership.facts.of(owner.id).items() if fact.value}
 
 
 def all_hold(nodes: list[Node], owner: Node) -> bool:
-    """Return whether all hold the facts of one node."""
+    """Return whether every node has one owner's facts."""
     return all(stands(node, owner) == owner.disk.facts for node in nodes)
 
 
 def churn(world: World, nodes: list[Node], each_s: float = 1.0) -> None:
-    """Change small facts for ever, at one node after the other."""
+    """Keep changing small facts at each node in turn."""
     turn = 0
 
     def change() -> None:
@@ -44,10 +44,10 @@ def churn(world: World, nodes: list[Node], each_s: float = 1.0) -> None:
     change()
 
 
-def test_small_facts_are_known_to_all_within_a_second() -> None:
-    """Small facts, their changes and removals are mostly known to all within a second.
+def test_small_facts_usually_spread_within_a_second() -> None:
+    """Of 120 changes in forty clusters, the median took 0.25 s.
 
-    Of 120 in forty clusters half took 0.25 s, and two, of which gossip missed a member, over a second.
+    Two took over a second because gossip missed a member.
     """
     world, nodes = lan_cluster(20)
     taken_s = []
@@ -58,8 +58,7 @@ def test_small_facts_are_known_to_all_within_a_second() -> None:
     assert sum(one > 1.0 for one in taken_s) <= 1
 
 
-def test_large_fact_is_known_to_all_by_syncs() -> None:
-    """A fact larger than a datagram is known to all by syncs."""
+def test_large_fact_spreads_by_sync() -> None:
     world, nodes = lan_cluster(12)
     sizes: list[int] = []
 
@@ -78,8 +77,8 @@ def test_large_fact_is_known_to_all_by_syncs() -> None:
     assert max(sizes, default=0) < len(LARGE)
 
 
-def test_large_fact_is_known_to_all_while_small_ones_change() -> None:
-    """One small change a second, anywhere in the cluster, is an ordinary day: it must not hold up the repair."""
+def test_large_fact_spreads_while_small_ones_change() -> None:
+    """One small change per second is normal load, and must not delay the repair."""
     world, nodes = lan_cluster(12)
     churn(world, nodes)
     world.run(5.0)
@@ -90,7 +89,7 @@ def test_large_fact_is_known_to_all_while_small_ones_change() -> None:
 
 
 def test_missed_claim_about_a_member_is_repaired_while_facts_change() -> None:
-    """One misses a change of tags in a cut too short to be noticed; facts that change do not hold up the repair."""
+    """A node misses a tag change during a partition that is too short to be detected."""
     world, nodes = lan_cluster(12)
     churn(world, nodes[:4], 0.25)
     world.run(5.0)
@@ -129,7 +128,7 @@ def test_burst_of_facts_does_not_delay_claims_about_members() -> None:
 
 @pytest.mark.parametrize("transport", [ObjectTransport, SealedTransport])
 def test_newcomer_knows_all_facts_as_soon_as_it_has_joined(transport: type[Transport]) -> None:
-    """They follow the members on the same stream: few of them within milliseconds."""
+    """Facts follow the members on the same stream, so a small set arrives within milliseconds."""
     world = World(1, Settings.lan(), transport=transport)
     nodes = world.cluster(5)
     for node in nodes:
@@ -143,7 +142,6 @@ def test_newcomer_knows_all_facts_as_soon_as_it_has_joined(transport: type[Trans
 
 
 def test_facts_of_a_failed_and_of_a_left_member_stay_until_it_is_reaped() -> None:
-    """Facts of a failed or left member stay until it is reaped; its status shows what they are worth."""
     world, nodes = lan_cluster(5, settings=Settings.lan(reap_after_s=HOUR_S))
     for node in nodes[3:]:
         world.put_fact(node, b"web", b"80")
@@ -160,8 +158,7 @@ def test_facts_of_a_failed_and_of_a_left_member_stay_until_it_is_reaped() -> Non
     assert len(one.engine.membership.facts) == 0
 
 
-def test_facts_of_a_pruned_and_of_a_revoked_member_go_at_once() -> None:
-    """Facts of a pruned or revoked member are removed at once, with an event."""
+def test_facts_of_pruned_and_revoked_members_are_removed_at_once() -> None:
     gone: list[tuple[int, bytes]] = []
 
     class Gone:
@@ -188,8 +185,7 @@ def test_facts_of_a_pruned_and_of_a_revoked_member_go_at_once() -> None:
     assert len(gone) == len(set(gone))
 
 
-def test_reinstated_member_brings_its_facts() -> None:
-    """A revoked member that is reinstated has its facts again."""
+def test_reinstated_member_regains_its_facts() -> None:
     world, nodes = lan_cluster(5)
     world.put_fact(nodes[4], b"web", b"80")
     world.run(1.0)
@@ -201,8 +197,8 @@ def test_reinstated_member_brings_its_facts() -> None:
     assert world.run_until(lambda: all_hold(nodes, nodes[4]), 20.0, 0.1) is not None
 
 
-def test_one_that_was_away_brings_nothing_back() -> None:
-    """It missed the removal, the watermark, and the owner's life and disk."""
+def test_returning_node_does_not_resurrect_removed_facts() -> None:
+    """It missed the removal, the watermark, and the owner's restart without its disk."""
     world, nodes = lan_cluster(6)
     owner, away = nodes[1], nodes[5]
     for n in range(80):
@@ -226,8 +222,8 @@ def test_one_that_was_away_brings_nothing_back() -> None:
 
 
 @pytest.mark.parametrize("seed", [1, *long_cases(2, 3)])
-def test_held_facts_never_vanish_at_an_observer(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
-    """An owner that writes anew what stands, to be rid of tombstones, removed none of it: nobody may see it gone."""
+def test_tombstone_compaction_never_hides_live_facts(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+    """The owner republishes its live facts to drop tombstones. No observer may see them disappear."""
     monkeypatch.setattr(publisher_module, "TOMBSTONES_MIN", 8)
     blinks: list[str] = []
 
@@ -260,7 +256,7 @@ def test_held_facts_never_vanish_at_an_observer(monkeypatch: pytest.MonkeyPatch,
 
 
 def test_views_agree_about_a_member_with_too_many_facts(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its code was changed. All hold the same part of it, else syncs never end."""
+    """All members must keep the same subset of an attacker's facts, or syncs would never end."""
     world, nodes = lan_cluster(6)
     monkeypatch.setattr(publisher_module, "OWN_FACTS_MAX", 1_000)
     monkeypatch.setattr(facts_module, "FACTS_MAX", 1_000)

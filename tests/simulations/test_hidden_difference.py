@@ -1,4 +1,4 @@
-"""Facts whose marks make up for a revocation: a member that was away learns of it all the same."""
+"""An insider cannot hide a revocation with facts whose marks cancel it out in the view hash."""
 
 from collections.abc import Sequence
 from itertools import count, islice, product
@@ -14,29 +14,29 @@ from shoal.simulations.world import Node, World
 from tests.simulations.playbook import local_cluster
 
 SUM_SIZE = 3
-"""Bytes of each mark that are added up here, for a short search: with 8, as it was, and 16 facts it took 1 to 8 s."""
+"""Bytes of each mark that are summed, to keep the search short. With 8 bytes and 16 facts it takes 1 to 8 s."""
 SUM_RANGE = 1 << (8 * SUM_SIZE)
 CHOICE_COUNT = 160
 """Values for each of four keys: 655 million sums, for 16.8 million numbers."""
 
 
 def add_up(marks: Sequence[bytes]) -> int:
-    """Hash as it was done once, by a sum."""
+    """A weak hash that sums the marks."""
     return sum(int.from_bytes(mark[:SUM_SIZE], "big") for mark in marks) % SUM_RANGE
 
 
 def digest_by_sum(marks: Sequence[bytes]) -> bytes:
-    """Return the digest of a bucket, were it a sum."""
+    """Return a bucket's digest under the weak hash."""
     return add_up(marks).to_bytes(DIGEST_SIZE, "big") if marks else bucket_digest(marks)
 
 
 def marks_in(node: Node, bucket: int) -> Sequence[bytes]:
-    """Return what a node's view hash holds in a bucket."""
+    """Return the marks in one bucket of a node's view hash."""
     return node.engine.membership.hash.share().fingerprints[bucket]
 
 
 def mark_of(fact: Fact) -> int:
-    """Return a fact's part in such a sum."""
+    """Return a fact's contribution to the sum."""
     view = ViewHash()
     Facts(view).merge(fact)
     return add_up(view.share().fingerprints[fact_id(fact.owner, fact.key)[-1]])
@@ -59,8 +59,8 @@ def make_up_for(world: World, insider: Node, difference: int, bucket: int) -> li
 
 
 @pytest.mark.parametrize("is_sum", [False, True], ids=["as it is", "with the mend taken out"])
-def test_revocation_is_hidden_by_no_facts(monkeypatch: pytest.MonkeyPatch, is_sum: bool) -> None:
-    """Where buckets were hashed by sums, the member that was away held the revoked one on its list for good."""
+def test_crafted_facts_cannot_hide_a_revocation(monkeypatch: pytest.MonkeyPatch, is_sum: bool) -> None:
+    """With an additive bucket hash, the absent member would list the revoked one forever."""
     if is_sum:
         monkeypatch.setattr(view_hash, "bucket_digest", digest_by_sum)
     world, nodes = local_cluster(5)

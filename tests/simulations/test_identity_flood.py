@@ -1,4 +1,4 @@
-"""A flood of new identities: no refutation may drown in it."""
+"""A flood of new identities must not crowd out refutations."""
 
 import pytest
 
@@ -11,13 +11,13 @@ from tests.simulations.playbook import all_see, deliver, failures, lan_cluster
 from tests.support.effort import long_cases
 
 CONGESTED = 64
-"""Broadcasts with which a refutation waits its turn for longer than it has."""
+"""A queue length at which a refutation would miss its deadline if it had to wait in line."""
 SYBILS = [author(300 + index) for index in range(4)]
 
 
 @pytest.mark.parametrize("size", [8, *long_cases(24)])
-def test_insider_who_floods_with_identities_and_accuses_ends_nobody(size: int) -> None:
-    """Among five new identities a second for each node, and four accusers, a victim's refutation gets through."""
+def test_identity_flood_with_accusations_fails_no_member(size: int) -> None:
+    """A refutation gets through despite four accusers and five new identities per node per second."""
     world, nodes = lan_cluster(size)
     evil, victim = nodes[-1], nodes[1]
     honest = [node for node in nodes if node not in (evil, victim)]
@@ -36,8 +36,8 @@ def test_insider_who_floods_with_identities_and_accuses_ends_nobody(size: int) -
     assert all_see(honest, victim, Status.ALIVE)
 
 
-def test_dead_member_is_found_failed_in_a_flood_too() -> None:
-    """Asked once more, it does not answer; the second look begins early enough not to delay the verdict."""
+def test_dead_member_is_detected_during_an_identity_flood() -> None:
+    """The final probe starts early enough not to delay the verdict."""
     engine = started(ME, Settings.lan(lha_suspicion=False), *(who.record(FIRST) for who in (PEER, SUBJECT, ACCUSER)))
     for index in range(CONGESTED + 200):
         deliver_claim(engine, 0.0, author(1_000 + index).record(FIRST))

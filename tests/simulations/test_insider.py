@@ -23,8 +23,8 @@ MINUTES_10_S = 600
 
 
 @pytest.mark.parametrize("lasts_s", [60, *long_cases(MINUTES_10_S)])
-def test_insider_lone_accuser_who_never_stops_ends_nobody(lasts_s: int) -> None:
-    """Every 10 ms, always at the newest incarnation: no failure, and bounded refutations."""
+def test_persistent_accuser_fails_no_member(lasts_s: int) -> None:
+    """It accuses the newest incarnation every 10 ms. The number of refutations stays bounded."""
     world, nodes = lan_cluster(5)
     evil, victim = nodes[4], nodes[1]
     packets = sent(nodes)
@@ -38,8 +38,7 @@ def test_insider_lone_accuser_who_never_stops_ends_nobody(lasts_s: int) -> None:
     assert all_alive(nodes)
 
 
-def test_insider_who_says_forgotten_without_end_costs_bounded_refutations() -> None:
-    """Nobody rises without end because somebody claims to have pruned it."""
+def test_repeated_forgotten_messages_cause_bounded_refutations() -> None:
     world, nodes = lan_cluster(3)
     victim = nodes[1]
     for _ in range(6_000):
@@ -50,8 +49,8 @@ def test_insider_who_says_forgotten_without_end_costs_bounded_refutations() -> N
     assert failures(nodes) == []
 
 
-def test_insider_who_evicts_without_end_ends_nobody() -> None:
-    """An eviction shows nowhere on an alive member, and is refuted at a bounded pace."""
+def test_repeated_evictions_remove_no_member() -> None:
+    """Evicting an alive member has no visible effect, and refutations are rate limited."""
     world, nodes = lan_cluster(4)
     victim, evil = nodes[1], nodes[3]
     for turn in range(6_000):
@@ -65,7 +64,7 @@ def test_insider_who_evicts_without_end_ends_nobody() -> None:
     assert not [c for node in nodes for c in node.changes if c.kind in (ChangeKind.LEAVE, ChangeKind.REAP)]
 
 
-def test_insider_many_accusers_at_once_never_shorten_below_the_shortest() -> None:
+def test_many_accusers_cannot_shorten_a_suspicion_below_the_minimum() -> None:
     """A hundred identities accuse a member that is cut off: it still has alpha * interval."""
     world, nodes = lan_cluster(4)
     victim = nodes[3]
@@ -80,8 +79,8 @@ def test_insider_many_accusers_at_once_never_shorten_below_the_shortest() -> Non
     assert [round(change.at - began, 3) for change in failures(nodes[:1], victim)] == [4.0]
 
 
-def test_insider_a_hundred_accusers_without_end_end_nobody() -> None:
-    """Identities cost nothing: each 10 ms another one accuses, at the newest incarnation, for a minute."""
+def test_hundred_persistent_accusers_fail_no_member() -> None:
+    """Identities are free, so a different one accuses the newest incarnation every 10 ms for a minute."""
     world, nodes = lan_cluster(5)
     victim, crowd = nodes[1], [author(100 + index) for index in range(100)]
     for turn in range(6_000):
@@ -94,15 +93,13 @@ def test_insider_a_hundred_accusers_without_end_end_nobody() -> None:
     assert all_alive(nodes)
 
 
-def test_insider_of_two_processes_of_one_identity_one_ends() -> None:
-    """Two processes from copies of one data directory: one of the two ends within seconds."""
+def test_one_of_two_processes_with_the_same_identity_exits() -> None:
     world, nodes = local_cluster(4)
     twin = world.twin(nodes[3], Address("10.9.9.9", 7_000))
     assert world.run_until(lambda: nodes[3].cloned or twin.cloned, 30.0) is not None
 
 
-def test_insider_accuser_hardly_anybody_knows_is_refuted_like_any() -> None:
-    """A member refutes an accusation by an accuser that only one other member knows."""
+def test_accusation_by_a_barely_known_accuser_is_refuted() -> None:
     world, nodes = local_cluster(4)
     claim_of_failure = Claim(author(9).accuse(nodes[2].id, nodes[2].engine.local.incarnation))
     deliver(world, nodes[1], nodes[0], Claim(author(9).record(5)), claim_of_failure)
@@ -111,8 +108,7 @@ def test_insider_accuser_hardly_anybody_knows_is_refuted_like_any() -> None:
     assert nodes[2].engine.counters.refutations == 1
 
 
-def test_insider_accusation_of_an_incarnation_nobody_signed_is_nothing() -> None:
-    """An accusation at an incarnation that its subject never had, or about an unknown member, changes nothing."""
+def test_accusation_of_an_unknown_incarnation_or_member_is_ignored() -> None:
     world, nodes = local_cluster(4)
     began, incarnation = world.now, nodes[2].engine.local.incarnation
     for strange in (incarnation - 1, incarnation + 1, incarnation + 10**9):
@@ -123,8 +119,7 @@ def test_insider_accusation_of_an_incarnation_nobody_signed_is_nothing() -> None
     assert nodes[2].engine.counters.refutations == 0
 
 
-def test_insider_claims_of_any_age_do_not_end_a_live_member() -> None:
-    """An accusation of any age, an hour or a day, does not end a live member."""
+def test_backdated_accusation_does_not_fail_a_live_member() -> None:
     world, nodes = local_cluster(4)
     victim = nodes[2]
     for age_s in (3_600, 86_399, 86_400, 10**9):
@@ -136,7 +131,7 @@ def test_insider_claims_of_any_age_do_not_end_a_live_member() -> None:
 
 
 def test_insider_equivocator_converges() -> None:
-    """Two records of one incarnation are sent to two halves: all end with the same one."""
+    """Each half of the cluster gets a different record for the same incarnation."""
     world, nodes = local_cluster(6)
     world.run(10.0)
     liar = author(200)
@@ -162,8 +157,7 @@ def test_insider_corrections_to_one_sender_are_bounded() -> None:
     assert 1 <= nodes[0].engine.counters.corrections - before <= 2
 
 
-def test_insider_who_replays_the_victims_past_is_corrected() -> None:
-    """Old records and accusations of a member that has refuted them change nothing."""
+def test_replayed_records_and_accusations_change_nothing() -> None:
     world, nodes = local_cluster(4)
     old = nodes[2].engine.local.record
     claim_of_failure = accusation(nodes[1], nodes[2], old.incarnation)

@@ -1,4 +1,4 @@
-"""Insiders against rotations, all messages sealed: each attack here succeeded once, or harmed an honest member."""
+"""Regression tests for insider attacks on key rotation, with all messages encrypted."""
 
 import pytest
 
@@ -15,7 +15,7 @@ from tests.simulations.world.sealed_cluster import sealed_cluster
 
 
 def restart_each(world: World, nodes: list[Node], pause_s: float) -> None:
-    """Restart one node after the other; each was down for two seconds."""
+    """Restart the nodes in turn, with two seconds of downtime each."""
     for node in nodes:
         world.crash(node)
         world.run(2.0)
@@ -24,7 +24,7 @@ def restart_each(world: World, nodes: list[Node], pause_s: float) -> None:
 
 
 def new_key(transport: SealedTransport) -> bytes:
-    """Return the key that the only rotation put in use."""
+    """Return the key that the only rotation activated."""
     (done,) = transport.keys.rotations
     assert isinstance(done, RotationDone), done
     return done.key_id
@@ -33,8 +33,7 @@ def new_key(transport: SealedTransport) -> bytes:
 # --- who is sent the new key --------------------------------------------------------------------------
 
 
-def test_who_claims_to_hold_the_new_key_is_not_sent_it() -> None:
-    """A new identity of a revoked member that claims to hold the new key is not sent it."""
+def test_new_identity_that_claims_to_have_the_new_key_is_not_sent_it() -> None:
     world, transport, nodes = settled(6)
     world.revoke(nodes[0], nodes[5].id)
     transport.keys.rotate(nodes[0])
@@ -57,7 +56,7 @@ def test_who_claims_to_hold_the_new_key_is_not_sent_it() -> None:
 
 
 def cut_off(world: World, nodes: list[Node], revoked: list[Node]) -> Node:
-    """Cut the fourth node off, and those that are to be revoked: an attacker's code ignores revocations."""
+    """Partition off the fourth node and those to be revoked, since an attacker ignores revocations."""
     away, honest = nodes[3], nodes[:3]
     world.network.cut([away], honest)
     world.network.cut(revoked, honest)
@@ -68,7 +67,7 @@ def cut_off(world: World, nodes: list[Node], revoked: list[Node]) -> Node:
 
 
 def steal_from(world: World, away: Node, revoked: list[Node]) -> None:
-    """Heal the member that was away, while the revoked ones sync with it without end."""
+    """Reconnect the absent member while the revoked ones keep syncing with it."""
     world.network.mend([away], world.nodes[:3])
     for _ in range(500):
         for node in revoked:
@@ -76,8 +75,7 @@ def steal_from(world: World, away: Node, revoked: list[Node]) -> None:
         world.run(0.02)
 
 
-def test_reinstating_a_revoked_member_gets_it_no_new_key() -> None:
-    """A revoked member that reinstates itself by a new identity with the old key does not get the new key."""
+def test_member_reinstated_by_its_own_fake_identity_gets_no_new_key() -> None:
     world, transport, nodes = settled(5)
     revoked = nodes[4:]
     away = cut_off(world, nodes, revoked)
@@ -92,8 +90,7 @@ def test_reinstating_a_revoked_member_gets_it_no_new_key() -> None:
     assert new_key(transport) not in transport.keyring(revoked[0]).key_ids
 
 
-def test_member_that_was_reinstated_since_gets_the_key_of_a_later_rotation() -> None:
-    """A member that was revoked an hour ago, and reinstated, gets the key of a later rotation."""
+def test_reinstated_member_gets_the_key_of_a_later_rotation() -> None:
     world, transport, nodes = settled(4)
     world.revoke(nodes[0], nodes[3].id)
     world.run(5.0)
@@ -109,7 +106,7 @@ def test_member_that_was_reinstated_since_gets_the_key_of_a_later_rotation() -> 
 
 
 def test_revoked_members_with_many_facts_get_no_new_key(monkeypatch: pytest.MonkeyPatch) -> None:
-    """However much ends with them, a member that returns reads all revocations before it has the key."""
+    """A returning member reads all revocations before it gets the key, however many facts they remove."""
     monkeypatch.setattr(facts, "FACTS_MAX", 16)
     world, transport, nodes = sealed_cluster(6)
     for node in nodes[4:]:
@@ -129,7 +126,7 @@ def test_revoked_members_with_many_facts_get_no_new_key(monkeypatch: pytest.Monk
 
 @pytest.mark.parametrize("kind", ["rotated", "flushed", "by hand"])
 def test_member_that_was_down_comes_back(kind: str) -> None:
-    """A member that was down during a rotation comes back with its old key, also where an insider retired keys."""
+    """It returns with its old key after a rotation, even if an insider retired keys."""
     world, transport, nodes = settled(5)
     away, mallory = nodes[3], nodes[4]
     world.crash(away)
@@ -159,8 +156,8 @@ def test_member_that_was_down_comes_back(kind: str) -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 7))
-def test_two_rotations_at_one_moment_leave_one_key(seed: int) -> None:
-    """Both put their key in use at the same millisecond, and retire the other's."""
+def test_simultaneous_rotations_leave_one_key(seed: int) -> None:
+    """Both activate their key in the same millisecond and retire the other's."""
     world, transport, nodes = settled(5, seed)
     transport.keys.rotate(nodes[0])
     transport.keys.rotate(nodes[1])
@@ -173,8 +170,8 @@ def test_two_rotations_at_one_moment_leave_one_key(seed: int) -> None:
 # --- who stops a rotation -----------------------------------------------------------------------------
 
 
-def test_insider_that_retires_the_new_key_stops_no_rotation() -> None:
-    """Until the key of a rotation is in use, nobody else retires it."""
+def test_insider_cannot_stop_a_rotation_by_retiring_the_new_key() -> None:
+    """No other member can retire a rotation's key before it is active."""
     world, transport, nodes = settled(6)
     mallory, old = nodes[5], transport.keyring(nodes[0]).primary
     transport.keys.rotate(nodes[0])
@@ -195,8 +192,8 @@ def test_insider_that_retires_the_new_key_stops_no_rotation() -> None:
 # --- what is remembered -------------------------------------------------------------------------------
 
 
-def test_strangers_that_are_refused_leave_nothing() -> None:
-    """Identities without end that are of our view, and of another license: none is remembered."""
+def test_rejected_strangers_leave_no_state() -> None:
+    """An endless series of identities presents the same view but a different license."""
     world, _, nodes = sealed_cluster(3)
     context = nodes[0].engine.context
     for number in range(300):
@@ -207,8 +204,8 @@ def test_strangers_that_are_refused_leave_nothing() -> None:
     assert len(context.times) <= len(context.membership)
 
 
-def test_use_that_nothing_can_follow_stops_no_rotation() -> None:
-    """A key that an insider put in use with the last version there is, and the largest id, is retired first."""
+def test_activation_at_the_maximum_version_cannot_stop_a_rotation() -> None:
+    """A key that an insider activated with the maximum version and the largest ID is retired first."""
     world, transport, nodes = settled(4)
     mallory = nodes[3]
     while derive_key_id(key := world.rng.randbytes(CLUSTER_KEY_SIZE))[:1] != b"\xff":
@@ -225,8 +222,8 @@ def test_use_that_nothing_can_follow_stops_no_rotation() -> None:
     assert {transport.keyring(node).primary for node in nodes[:3]} == {new_key(transport)}
 
 
-def test_member_that_was_cut_off_passes_the_new_key_to_no_newcomer() -> None:
-    """A revoked member's owner joins those that are cut off, under a new id, and gets no key when the cut heals."""
+def test_partitioned_member_does_not_pass_the_new_key_to_a_newcomer() -> None:
+    """The revoked attacker joins the isolated side under a new ID, and gets no key when the partition heals."""
     world, transport, nodes = settled(6)
     away, mallory, honest = nodes[3:5], nodes[5], nodes[:3]
     world.network.cut(away, honest)
@@ -246,8 +243,8 @@ def test_member_that_was_cut_off_passes_the_new_key_to_no_newcomer() -> None:
 
 
 @pytest.mark.parametrize("rotates", [False, True])
-def test_members_with_a_key_each_find_each_other_after_restarts(rotates: bool) -> None:
-    """An insider that gave each member another key dissolves no cluster: each disk has the former one, too."""
+def test_members_with_different_keys_reconnect_after_restarts(rotates: bool) -> None:
+    """An insider gives each member a different key, but every disk also keeps the previous one."""
     world, transport, nodes = settled(5)
     mallory, honest = nodes[4], nodes[:4]
     old, signer = transport.keyring(nodes[0]).primary, own_signer(world, mallory)
@@ -273,8 +270,8 @@ def test_members_with_a_key_each_find_each_other_after_restarts(rotates: bool) -
 
 
 @pytest.mark.parametrize("is_accused", [False, True])
-def test_member_that_was_away_returns_though_the_one_that_rotated_is_gone(is_accused: bool) -> None:
-    """The others pass it the new key, also if the rotating node was accused a moment before."""
+def test_absent_member_returns_after_the_rotating_node_is_gone(is_accused: bool) -> None:
+    """The others pass it the new key, even if the rotating node was accused a moment before."""
     world, transport, nodes = settled(5)
     rotating, away = nodes[0], nodes[4]
     world.crash(away)
@@ -293,8 +290,8 @@ def test_member_that_was_away_returns_though_the_one_that_rotated_is_gone(is_acc
     assert new_key(transport) in transport.keyring(away).key_ids
 
 
-def test_revoked_member_brings_no_key_back_through_one_that_was_away() -> None:
-    """It gives a member that missed its revocation and the rotation a key that seems to be in use since later."""
+def test_revoked_member_cannot_plant_a_key_through_an_absent_member() -> None:
+    """It gives a member that missed the revocation and rotation a key that appears to be newer."""
     world, transport, nodes = settled(5)
     *honest, away, thief = nodes
     world.crash(away)

@@ -1,4 +1,4 @@
-"""Keys that an insider knew before a rotation, all messages sealed: none of them outlives it."""
+"""No key that an insider knew before a rotation survives it. All messages are encrypted."""
 
 import pytest
 
@@ -22,7 +22,7 @@ STAGES = {"added": 1, "used": 2, "alone": 3}
 
 
 def send(world: World, sender: Node, target: Node, *changes: KeyChange) -> None:
-    """Send one member some changes, and wait no longer than they take."""
+    """Send one member some changes, and wait only until they arrive."""
     world.transport.inject(sender, target, Packet((), tuple(map(Claim, changes))), sender.engine.local.record)
     world.run(0.002)
 
@@ -37,7 +37,7 @@ def plant(
     rotates: bool = False,
     version: int = LATE,
 ) -> None:
-    """Bring the planted key to a stage at one member."""
+    """Advance the planted key to the given stage at one member."""
     steps = ((KeyStep.ADD, PLANTED), (KeyStep.USE, PLANTED_ID), (KeyStep.RETIRE, transport.keyring(at).primary))
     sign = own_signer(world, by).change_keys
     send(world, by, at, *(sign(step, version, key, rotates=rotates) for step, key in steps[: STAGES[stage]]))
@@ -73,7 +73,7 @@ def key_file_of(transport: SealedTransport, node: Node) -> Keyring:
 
 
 def held_after_syncs(world: World, transport: SealedTransport, nodes: list[Node]) -> set[tuple[bytes, ...]]:
-    """Have the last member sync with each other one, twice; return the sets of keys that members hold then."""
+    """Sync the last member with every other member twice, and return the members' key sets."""
     for node in 2 * nodes[:-1]:
         dial_sync(world, nodes[-1], node.id)
         world.run(1.5)
@@ -83,7 +83,7 @@ def held_after_syncs(world: World, transport: SealedTransport, nodes: list[Node]
 @pytest.mark.parametrize("rotates", [False, True])
 @pytest.mark.parametrize("stage", STAGES)
 @pytest.mark.parametrize("planter", ["revoked", "gone"])
-def test_key_planted_at_a_member_that_is_away_ends(planter: str, stage: str, rotates: bool) -> None:
+def test_key_planted_at_an_absent_member_is_dropped(planter: str, stage: str, rotates: bool) -> None:
     """The insider plants it under the id that is revoked, or under another one that leaves before the rotation."""
     world, transport, nodes = settled(4)
     *honest, away, mallory = nodes
@@ -100,7 +100,7 @@ def test_key_planted_at_a_member_that_is_away_ends(planter: str, stage: str, rot
 
 
 @pytest.mark.parametrize("stage", ["added", "used"])
-def test_key_planted_during_the_rotation_ends(stage: str) -> None:
+def test_key_planted_during_a_rotation_is_dropped(stage: str) -> None:
     """An identity that came after the revocation plants it at a member that holds the new key already."""
     world, transport, nodes = settled(4)
     *honest, silent, mallory = nodes
@@ -121,7 +121,7 @@ def test_key_planted_during_the_rotation_ends(stage: str) -> None:
     assert held_after_syncs(world, transport, honest) == {(new,)}
 
 
-def test_key_that_an_honest_member_added_before_it_went_away_ends() -> None:
+def test_key_added_by_an_honest_member_before_its_absence_is_dropped() -> None:
     """The insider was the only one that received it."""
     world, transport, nodes = settled(4)
     *honest, away, mallory = nodes
@@ -138,7 +138,7 @@ def test_key_that_an_honest_member_added_before_it_went_away_ends() -> None:
     assert held_after_syncs(world, transport, [*honest, away]) == {(new,)}
 
 
-def test_planted_key_ends_though_the_key_of_the_rotation_was_replaced_by_hand() -> None:
+def test_planted_key_is_dropped_after_a_manual_key_replacement() -> None:
     """The member that was away never needs the key of the rotation, and still learns of the rotation."""
     world, transport, nodes = settled(4)
     *honest, away, mallory = nodes
@@ -153,7 +153,7 @@ def test_planted_key_ends_though_the_key_of_the_rotation_was_replaced_by_hand() 
     assert held_after_syncs(world, transport, [*honest, away]) == {(latest,)}
 
 
-def test_planted_key_ends_though_the_insider_brought_the_old_one_too() -> None:
+def test_planted_key_is_dropped_when_the_insider_also_added_the_old_key() -> None:
     """Its revocation drops one of the two at the member that was away, which must not be left with the planted one."""
     world, transport, nodes = settled(4)
     *honest, away, mallory = nodes
@@ -169,7 +169,7 @@ def test_planted_key_ends_though_the_insider_brought_the_old_one_too() -> None:
 
 
 def test_key_that_was_retired_before_the_rotation_admits_no_revoked_member() -> None:
-    """Somebody reinstates the insider, which then comes with a key that was retired while it was a member."""
+    """The insider is reinstated, and presents a key that was retired while it was a member."""
     world, transport, nodes = settled(3)
     *honest, mallory = nodes
     first = transport.keyring(mallory).copy()
@@ -185,8 +185,8 @@ def test_key_that_was_retired_before_the_rotation_admits_no_revoked_member() -> 
     assert not any(node.engine.membership.is_live(mallory.id) for node in honest)
 
 
-def test_key_that_was_retired_before_the_rotation_is_never_in_use_again() -> None:
-    """Its use has a late version, so it would take the place of the new key if anybody retired that."""
+def test_key_retired_before_a_rotation_is_never_reactivated() -> None:
+    """Its activation has a high version, so it would replace the new key if that were retired."""
     world, transport, nodes = settled(3)
     *honest, mallory = nodes
     sign = own_signer(world, mallory).change_keys
@@ -224,7 +224,7 @@ def test_key_of_an_earlier_rotation_is_not_replayed() -> None:
     assert held_after_syncs(world, transport, [*honest, away]) == {(new,)}
 
 
-def test_key_file_of_the_first_start_brings_no_key_back() -> None:
+def test_original_key_file_does_not_restore_a_retired_key() -> None:
     """A node merges its key file at each start, and the insider made it forget that this key was retired."""
     world, transport, nodes = settled(3)
     node, _, mallory = nodes
@@ -237,8 +237,8 @@ def test_key_file_of_the_first_start_brings_no_key_back() -> None:
     assert stored.key_ids == (new,)
 
 
-def test_member_that_the_insider_reaches_first_passes_no_key_on() -> None:
-    """One that has just started follows the revoked member's rotation, and the others stay with theirs."""
+def test_member_reached_first_by_the_insider_does_not_spread_its_key() -> None:
+    """A freshly started node follows the revoked member's rotation, but the others keep their own."""
     world, transport, nodes = settled(4)
     *honest, away, mallory = nodes
     world.crash(away)
@@ -253,8 +253,7 @@ def test_member_that_the_insider_reaches_first_passes_no_key_on() -> None:
     assert {transport.keyring(node).key_ids for node in honest} == {(new,)}
 
 
-def test_new_key_file_ends_a_planted_key() -> None:
-    """A member that was away is started with the present key file, and brings nothing along."""
+def test_restart_with_the_current_key_file_drops_a_planted_key() -> None:
     world, transport, nodes = settled(4)
     *honest, away, mallory = nodes
     plant(world, transport, mallory, away, "alone", version=transport.keyring(away).primary_stamp + 1)
@@ -297,8 +296,8 @@ def test_rotations_on_both_sides_of_a_partition_leave_one_key() -> None:
 
 
 @pytest.mark.parametrize("file", ["between", "first"])
-def test_stale_key_file_takes_no_key_away(file: str) -> None:
-    """A node never held the key of the file: it was away while that was in use, or it joined afterwards."""
+def test_stale_key_file_removes_no_key(file: str) -> None:
+    """The node never had the file's key, because it was absent while that was active or joined later."""
     world, transport, nodes = settled(3)
     *honest, node = nodes
     stale = key_file_of(transport, honest[0])

@@ -62,7 +62,7 @@ def test_newcomer_gets_a_key_that_was_added_during_its_join(seed):
 
 
 @pytest.mark.parametrize("missed", ["add", "use", "retire", "add use retire"])
-def test_member_gets_missed_changes_from_others_than_their_author(missed, monkeypatch):
+def test_member_gets_missed_changes_from_a_node_other_than_their_author(missed, monkeypatch):
     """Syncs are switched off: they would carry the keys too, but an agreeing view triggers none."""
     world, transport, nodes = cluster(4, Settings.lan())
     author, behind, old = nodes[0], nodes[3], transport.keyring(nodes[0]).primary

@@ -1,4 +1,4 @@
-"""Rotations of the cluster key under attack, all messages sealed: nobody stops one, or gets its key once revoked."""
+"""An attacker can neither stop a key rotation nor obtain the new key once revoked. All messages are encrypted."""
 
 from collections.abc import Iterable
 
@@ -17,11 +17,11 @@ from tests.simulations.world.sealed_cluster import sealed_cluster
 from tests.support.effort import long_cases
 
 SETTLED_S = 70.0
-"""By then all know each other for a minute."""
+"""By this time all members have known each other for a minute."""
 
 
 def rotated(transport: SealedTransport) -> bytes:
-    """Return the key that the only rotation put in use."""
+    """Return the key that the only rotation activated."""
     (done,) = transport.keys.rotations
     assert isinstance(done, RotationDone), done
     return done.key_id
@@ -31,7 +31,7 @@ def rotated(transport: SealedTransport) -> bytes:
 
 
 def send_keys(world: World, signers: Iterable[Signer], targets: Iterable[Node]) -> None:
-    """Have each identity introduce itself to each member, with another key."""
+    """Have each identity introduce itself to each member, with a different key."""
     for signer in signers:
         key = signer.change_keys(KeyStep.ADD, world.unix_ms(signer.node), world.rng.randbytes(CLUSTER_KEY_SIZE))
         for target in targets:
@@ -40,8 +40,8 @@ def send_keys(world: World, signers: Iterable[Signer], targets: Iterable[Node]) 
 
 
 @pytest.mark.long
-def test_rotation_goes_through_while_strangers_fill_the_ring() -> None:
-    """Forty identities bring a key each, again and again; by then they have been members for long."""
+def test_rotation_succeeds_while_fake_members_fill_the_keyring() -> None:
+    """Forty long-established identities keep adding a key each."""
     world, transport, nodes = sealed_cluster()
     world.run(SETTLED_S)
     mallory = nodes[4]
@@ -52,7 +52,7 @@ def test_rotation_goes_through_while_strangers_fill_the_ring() -> None:
     assert all(len(transport.keyring(node).key_ids) == 1 for node in honest), "whom nobody knows brings no key"
     for _ in range(20):
         world.run(5.0)
-        for signer in signers:  # none answers a probe: it refutes
+        for signer in signers:  # they answer no probes, so they must refute
             signer.incarnation += 1
         send_keys(world, signers, honest)
     assert all(len(transport.keyring(node).key_ids) == 8 for node in honest), "the attack has to come to its point"
@@ -72,7 +72,7 @@ def test_rotation_goes_through_while_strangers_fill_the_ring() -> None:
 
 
 def begin_theft(seed: int) -> tuple[World, SealedTransport, list[Node], Node]:
-    """Revoke a member and rotate the key; at once its owner begins anew, with the cluster key that it still holds."""
+    """Revoke a member and rotate the key. The attacker immediately starts a new identity with the old key."""
     world, transport, nodes = sealed_cluster(6, seed)
     world.run(SETTLED_S)
     world.crash(nodes[3])
@@ -100,7 +100,7 @@ def go_on_stealing(world: World, nodes: list[Node], thief: Node, duration_s: flo
 
 @pytest.mark.parametrize("seed", [1, *long_cases(2, 3, 4, 5)])
 def test_revoked_member_does_not_get_the_new_key(seed: int) -> None:
-    """Neither as the one that was revoked nor as a new one, though a member returns in the midst of it."""
+    """It fails under both its old and a new identity, even though a member returns during the attack."""
     world, transport, nodes, thief = begin_theft(seed)
     go_on_stealing(world, nodes, thief, 20.0)
     new = rotated(transport)
@@ -110,8 +110,8 @@ def test_revoked_member_does_not_get_the_new_key(seed: int) -> None:
 
 
 @pytest.mark.long
-def test_thief_gets_the_new_key_of_members_that_send_it_to_all(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With the mend taken out, the same attack reaches its aim: so it is one."""
+def test_key_theft_succeeds_if_members_send_the_key_to_everyone(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Disabling the defense shows that the attack is real."""
     monkeypatch.setattr(KeySharing, "may_have", lambda self, peer, change: True)
     monkeypatch.setattr(KeySharing, "is_closed", lambda self, now: False)
     world, transport, nodes, thief = begin_theft(1)
@@ -120,7 +120,7 @@ def test_thief_gets_the_new_key_of_members_that_send_it_to_all(monkeypatch: pyte
 
 
 def test_newcomer_waits_while_the_key_is_rotated() -> None:
-    """A newcomer waits until a rotation has ended; an attacker that begins ever new rotations does not keep it out."""
+    """An attacker cannot lock the newcomer out by starting one rotation after another."""
     world, transport, nodes = sealed_cluster()
     world.run(SETTLED_S)
     keys = nodes[1].engine.keys

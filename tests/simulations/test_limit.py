@@ -1,4 +1,4 @@
-"""Who is kept out, wherever it comes in: license and node limit, at the door, in gossip and in sync."""
+"""The license and the node limit are enforced in joins, gossip and syncs."""
 
 import pytest
 
@@ -12,8 +12,7 @@ from tests.protocol.wire.sample import author
 from tests.simulations.playbook import all_alive, all_see, deliver, status
 
 
-def test_limit_join_beyond_it_is_refused_with_its_reason() -> None:
-    """Where three may be alive the fourth is refused with `node_limit`, and nobody lists it."""
+def test_join_over_the_limit_is_rejected_with_node_limit() -> None:
     world = World(1, Settings.lan(members_max=3), transport=ObjectTransport)
     nodes = world.cluster(3)
     extra = world.add()
@@ -23,8 +22,7 @@ def test_limit_join_beyond_it_is_refused_with_its_reason() -> None:
     assert all_see(nodes, extra, None)
 
 
-def test_limit_seat_of_one_that_left_is_free() -> None:
-    """A member that left has no seat."""
+def test_leaving_frees_a_seat() -> None:
     world = World(1, Settings.lan(members_max=3), transport=ObjectTransport)
     nodes = world.cluster(3)
     world.perform_request(nodes[2], nodes[2].engine.leave(world.now))
@@ -35,8 +33,7 @@ def test_limit_seat_of_one_that_left_is_free() -> None:
     assert all_alive([*nodes[:2], extra])
 
 
-def test_limit_six_at_once_for_three_seats_take_three() -> None:
-    """Of six that join at once for three seats three get one; the others are refused, and leave."""
+def test_six_concurrent_joins_fill_exactly_three_seats() -> None:
     world = World(1, Settings.lan(members_max=4), transport=ObjectTransport)
     seed = world.add()
     guests = [world.add() for _ in range(6)]
@@ -55,8 +52,8 @@ def test_limit_six_at_once_for_three_seats_take_three() -> None:
 
 
 @pytest.mark.parametrize("by", ["gossip", "sync"])
-def test_limit_record_that_comes_by_the_side_door_is_refused(by: str) -> None:
-    """One node without the limit took it in; those with the limit do not."""
+def test_gossiped_record_over_the_limit_is_rejected(by: str) -> None:
+    """A node without the limit admits the member, but the others do not."""
     world = World(1, Settings.lan(members_max=3), transport=ObjectTransport)
     nodes = world.cluster(2)
     lax = world.add(settings=Settings.lan())
@@ -73,8 +70,7 @@ def test_limit_record_that_comes_by_the_side_door_is_refused(by: str) -> None:
     assert all_see(nodes, lax, Status.ALIVE)
 
 
-def test_license_of_another_kind_is_refused_at_the_door_by_either_side() -> None:
-    """Members of another license are refused, whichever side dials."""
+def test_different_license_is_rejected_whichever_side_dials() -> None:
     world = World(1, Settings.lan(license_id="acme"), transport=ObjectTransport)
     nodes = world.cluster(2)
     for settings in (Settings.lan(), Settings.lan(license_id="other")):
@@ -89,8 +85,7 @@ def test_license_of_another_kind_is_refused_at_the_door_by_either_side() -> None
         assert len(stranger.engine.membership) == 1
 
 
-def test_license_of_another_kind_is_refused_in_gossip() -> None:
-    """A record of another license is not merged, though its signature is good."""
+def test_different_license_is_rejected_in_gossip() -> None:
     world = World(1, Settings.lan(license_id="acme"), transport=ObjectTransport)
     nodes = world.cluster(2)
     deliver(world, nodes[1], nodes[0], Claim(author(99).record(5, license_id="other")))
@@ -98,8 +93,8 @@ def test_license_of_another_kind_is_refused_in_gossip() -> None:
     assert nodes[0].engine.counters.claims_refused == 1
 
 
-def test_limit_partition_heals_though_both_halves_are_known() -> None:
-    """A partition of a full cluster heals: members that come back need no new seat."""
+def test_partition_of_a_full_cluster_heals() -> None:
+    """Returning members need no new seat."""
     world = World(1, Settings.local(members_max=4), transport=ObjectTransport)
     nodes = world.cluster(4)
     world.network.cut(nodes[:2], nodes[2:])

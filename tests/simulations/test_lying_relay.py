@@ -23,7 +23,7 @@ both_transports = pytest.mark.parametrize("transport", [ObjectTransport, SealedT
 
 
 class QuietLiar(LyingMember):
-    """Answers for all, dead or silent, and keeps to itself that they do not answer its own probes."""
+    """Acks for every member, even dead ones, and does not report its own failed probes."""
 
     def _answer_for(self, request: PingReq) -> Ack:
         return Ack(request.number, self.node.engine.membership.hash.hint)
@@ -41,7 +41,10 @@ def settled(size: int, transport: Callable[[World], Transport], seed: int = 1) -
 
 
 def found_after_s(transport: Callable[[World], Transport], *, is_silent: bool) -> tuple[float | None, list[Node]]:
-    """End one of four members while another lies as a relay. Return when the other two hold it failed, and all."""
+    """Crash one of four members while another lies as a relay.
+
+    Return when the other two, and all, declare it failed.
+    """
     world, nodes = settled(4, transport)
     first, second, liar, dead = nodes
     QuietLiar(world, liar, 2 * WATCHED_S, pace=0.0).begin()
@@ -54,32 +57,31 @@ def found_after_s(transport: Callable[[World], Transport], *, is_silent: bool) -
 
 @both_transports
 @pytest.mark.parametrize("is_silent", [False, True])
-def test_relay_that_lies_hides_no_death(transport: Callable[[World], Transport], is_silent: bool) -> None:
-    """Each probe asks the liar, whose ack is believed for some seconds; whether the port refuses or all is silent."""
+def test_lying_relay_cannot_hide_a_crash(transport: Callable[[World], Transport], is_silent: bool) -> None:
+    """Every probe uses the liar, whose ack is trusted for a few seconds. Covers a closed port and a silent host."""
     found_s, _ = found_after_s(transport, is_silent=is_silent)
     assert found_s is not None
     assert found_s < 25.0
 
 
 def test_verdict_names_the_relay_that_lied() -> None:
-    """The accuser's evidence about the dead member shows on whose word it was alive."""
+    """The accuser's evidence shows which relay vouched for the dead member."""
     _, (*honest, liar, dead) = found_after_s(ObjectTransport, is_silent=True)
     rows = [row for node in honest if (row := node.engine.membership.get(dead.id)) is not None]
     assert {evidence.by for row in rows for evidence in row.evidence if evidence.event == "hearsay"} == {liar.id}
 
 
-def test_relay_that_lies_hides_a_death_where_it_is_believed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without the check of hearsay the dead member stays alive for as long as the relay lies."""
+def test_lying_relay_hides_a_crash_if_indirect_acks_are_trusted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(relayed_ack, "TRUSTED_INTERVALS", float("inf"))
     assert found_after_s(ObjectTransport, is_silent=False)[0] is None
 
 
 @both_transports
 @pytest.mark.parametrize("both_ways", [False, True])
-def test_member_behind_a_cut_link_proves_itself_unseen(
+def test_indirectly_reachable_member_proves_liveness_without_events(
     transport: Callable[[World], Transport], both_ways: bool
 ) -> None:
-    """Three that cannot reach a member share one record of it each half minute, and nobody shows any change."""
+    """The three members that cannot reach it share one fresh record every 30 s."""
     world, nodes = settled(7, transport)
     far, before, began_at = nodes[0], nodes[0].engine.local.incarnation, world.now
     Cut(WATCHED_S, (1, 2, 3), (0,), both_ways=both_ways).apply(world)

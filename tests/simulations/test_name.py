@@ -1,4 +1,4 @@
-"""Names and addresses used again."""
+"""Reuse of names and addresses."""
 
 from shoal.protocol.address import Address
 from shoal.protocol.refusal import Refusal
@@ -26,8 +26,7 @@ def join(world: World, newcomer: Node, seed: Node) -> Refusal | None:
     return newcomer.joins[-1].refusal
 
 
-def test_defect_08_same_node_at_a_new_address_after_a_restart() -> None:
-    """A node that restarts at a new address keeps its name, and is probed there."""
+def test_node_keeps_its_name_after_restarting_at_a_new_address() -> None:
     world, nodes = local_cluster(4)
     world.crash(nodes[3])
     world.restart(nodes[3], address=ELSEWHERE)
@@ -37,8 +36,8 @@ def test_defect_08_same_node_at_a_new_address_after_a_restart() -> None:
     assert all_alive(nodes)
 
 
-def test_defect_08_name_of_a_dead_holder_is_free_at_once() -> None:
-    """New identity, same name, another address; the holder does not answer, so it is superseded and left."""
+def test_name_of_a_dead_member_can_be_reused_at_once() -> None:
+    """The previous owner does not answer, so it is superseded and marked as left."""
     world, nodes = local_cluster(4)
     world.crash(nodes[3])
     newcomer = world.add("n3", address=ELSEWHERE)
@@ -49,7 +48,7 @@ def test_defect_08_name_of_a_dead_holder_is_free_at_once() -> None:
     assert not changes(nodes[0], ChangeKind.FAILED, nodes[3])
 
 
-def test_defect_08_same_name_and_address_with_a_new_identity_supersedes() -> None:
+def test_new_identity_with_the_same_name_and_address_supersedes_the_old() -> None:
     """A machine that lost its data directory: the old id becomes left, the new one keeps the name."""
     world, nodes = local_cluster(4)
     world.crash(nodes[3])
@@ -61,8 +60,7 @@ def test_defect_08_same_name_and_address_with_a_new_identity_supersedes() -> Non
     assert {shown(node, newcomer) for node in held} == {"n3"}
 
 
-def test_defect_08_name_of_a_live_holder_is_refused() -> None:
-    """A newcomer with a live member's name is refused with `name_in_use`; nothing changes for the others."""
+def test_name_of_a_live_member_is_rejected() -> None:
     world, nodes = local_cluster(4)
     newcomer = world.add("n3", address=ELSEWHERE)
     assert join(world, newcomer, nodes[0]) is Refusal.NAME_IN_USE
@@ -70,15 +68,13 @@ def test_defect_08_name_of_a_live_holder_is_refused() -> None:
     assert all_alive(nodes)
 
 
-def test_defect_08_name_of_the_seed_itself_is_refused() -> None:
-    """A newcomer with the seed's name is refused."""
+def test_name_of_the_seed_is_rejected() -> None:
     world, nodes = local_cluster(2)
     newcomer = world.add("n0", address=ELSEWHERE)
     assert join(world, newcomer, nodes[0]) is Refusal.NAME_IN_USE
 
 
-def test_defect_08_name_of_one_that_left_is_free() -> None:
-    """A newcomer may take the name of a member that left."""
+def test_name_of_a_member_that_left_can_be_reused() -> None:
     world, nodes = local_cluster(3)
     world.perform_request(nodes[2], nodes[2].engine.leave(world.now))
     world.run(3.0)
@@ -89,8 +85,8 @@ def test_defect_08_name_of_one_that_left_is_free() -> None:
     assert shown(nodes[1], nodes[2]) == f"n2~{format_ulid(nodes[2].id)[-4:]}"
 
 
-def test_defect_09_address_of_a_dead_member_used_by_another_node() -> None:
-    """Another name at the same address: the old one fails, the new one is alive, neither is confused."""
+def test_address_of_a_dead_member_can_be_reused() -> None:
+    """The old member fails and the new one, which has a different name, is alive."""
     world, nodes = local_cluster(4)
     world.crash(nodes[3])
     newcomer = world.add("other", address=nodes[3].address)
@@ -101,7 +97,7 @@ def test_defect_09_address_of_a_dead_member_used_by_another_node() -> None:
     assert all_alive(held)
 
 
-def test_two_of_one_name_after_a_partition_the_older_id_keeps_it() -> None:
+def test_older_id_keeps_a_duplicate_name_after_a_partition() -> None:
     """Both stay; the younger is shown as name~last4, with a conflict event on both sides."""
     world = World(1, transport=ObjectTransport)
     nodes = world.cluster(4)

@@ -1,4 +1,4 @@
-"""Partitions of any length heal by themselves (defects 3, 4 and 5 of the project's list)."""
+"""Partitions of any length heal automatically."""
 
 import pytest
 
@@ -12,13 +12,12 @@ from tests.simulations.playbook import HOUR_S, all_alive, all_see, lan_cluster, 
 from tests.support.effort import long_cases
 
 RETRY_CAP_S = 60.0
-"""The longest pause between two tries at a contact that is off the list, at an interval of 1 s."""
+"""The maximum backoff for a contact that is not on the member list, at a probe interval of 1 s."""
 
 
 @pytest.mark.parametrize("size", [2, 3, 6])
 @pytest.mark.parametrize("seed", [1, 2])
-def test_defect_04_partition_of_a_minute_heals_within_30_s(size: int, seed: int) -> None:
-    """Each half holds the other failed; then one cluster again, in one view."""
+def test_one_minute_partition_heals_within_30_s(size: int, seed: int) -> None:
     world, nodes = local_cluster(size, seed)
     left, right = nodes[: size // 2], nodes[size // 2 :]
     world.network.cut(left, right)
@@ -32,8 +31,8 @@ def test_defect_04_partition_of_a_minute_heals_within_30_s(size: int, seed: int)
 
 
 @pytest.mark.parametrize("size", [20, *long_cases(60)])
-def test_defect_04_even_partition_heals_in_seconds_and_nobody_thinks_it_stalled(size: int) -> None:
-    """A late confirmation is not taken for lateness of the node itself: 60 nodes then took 41 s to heal, not 5."""
+def test_even_split_heals_in_seconds_without_false_stall_detection(size: int) -> None:
+    """If late confirmations were mistaken for local stalls, 60 nodes would need 41 s to heal instead of 5."""
     world, nodes = lan_cluster(size)
     world.network.cut(nodes[: size // 2], nodes[size // 2 :])
     world.run(60.0)
@@ -42,8 +41,7 @@ def test_defect_04_even_partition_heals_in_seconds_and_nobody_thinks_it_stalled(
     assert sum(node.engine.counters.stalls for node in nodes) == 0
 
 
-def test_defect_04_partition_of_an_hour_heals_within_30_s() -> None:
-    """After an hour's partition both halves list each other again within 30 s."""
+def test_one_hour_partition_heals_within_30_s() -> None:
     world, nodes = local_cluster(4)
     world.network.cut(nodes[:2], nodes[2:])
     world.run(HOUR_S)
@@ -52,8 +50,8 @@ def test_defect_04_partition_of_an_hour_heals_within_30_s() -> None:
 
 
 @pytest.mark.long
-def test_defect_04_partition_of_25_hours_heals_though_both_were_reaped() -> None:
-    """After 25 hours both halves have reaped each other, and find each other by the address book."""
+def test_25_hour_partition_heals_after_both_sides_were_reaped() -> None:
+    """The halves find each other through the address book."""
     world, nodes = local_cluster(2)
     world.network.cut(nodes[:1], nodes[1:])
     world.run(25 * HOUR_S)
@@ -62,8 +60,8 @@ def test_defect_04_partition_of_25_hours_heals_though_both_were_reaped() -> None
     assert world.run_until(lambda: all_alive(nodes), RETRY_CAP_S + 30.0) is not None
 
 
-def test_defect_04_halves_that_reaped_each_other_heal() -> None:
-    """Two halves that reaped each other heal: each gets a `Forgotten` from the other, and refutes it."""
+def test_halves_that_reaped_each_other_reconnect() -> None:
+    """Each gets a `Forgotten` from the other and refutes it."""
     world, nodes = local_cluster(8, settings=Settings.local(reap_after_s=600.0))
     world.network.cut(nodes[:4], nodes[4:])
     world.run(1_500.0)
@@ -72,8 +70,7 @@ def test_defect_04_halves_that_reaped_each_other_heal() -> None:
     assert world.run_until(lambda: all_alive(nodes), RETRY_CAP_S + 30.0) is not None
 
 
-def test_defect_03_all_five_crash_and_restart_from_disks_without_join() -> None:
-    """Five members that are killed at once find each other again by their disks, without a join."""
+def test_whole_cluster_restarts_from_disk_without_a_join() -> None:
     world, nodes = local_cluster(5)
     for node in nodes:
         world.crash(node)
@@ -83,8 +80,8 @@ def test_defect_03_all_five_crash_and_restart_from_disks_without_join() -> None:
     assert world.run_until(lambda: all_alive(nodes), 10.0) is not None
 
 
-def test_healed_cluster_comes_to_rest() -> None:
-    """A minute after healing no sync is started by differing views, and traffic is that of probes."""
+def test_traffic_returns_to_baseline_after_healing() -> None:
+    """After a minute, differing views trigger no more syncs, and only probe traffic remains."""
     world, nodes = local_cluster(6)
     world.network.cut(nodes[:3], nodes[3:])
     world.run(60.0)
@@ -96,8 +93,8 @@ def test_healed_cluster_comes_to_rest() -> None:
     assert sum(node.engine.counters.syncs for node in nodes) - syncs <= 6 * (60 / 7.5 + 1)
 
 
-def test_flapping_partition_ends_in_one_view() -> None:
-    """Cut and healed every 10 s for five minutes, at other places each time."""
+def test_views_converge_after_a_flapping_partition() -> None:
+    """The cluster is split differently and healed every 10 s for five minutes."""
     world, nodes = local_cluster(6)
     for turn in range(30):
         if turn % 2:
@@ -111,7 +108,7 @@ def test_flapping_partition_ends_in_one_view() -> None:
 
 
 def test_loss_of_a_third_of_all_datagrams_fails_nobody() -> None:
-    """With a third of all datagrams lost no member is declared failed: relays, a second ping and the stream answer."""
+    """Relays, a second ping and the TCP fallback compensate for the loss."""
     world = World(2, Settings.lan(), transport=ObjectTransport)
     nodes = world.cluster(8)
     world.network.loss = 0.33
@@ -119,8 +116,7 @@ def test_loss_of_a_third_of_all_datagrams_fails_nobody() -> None:
     assert not [change for node in nodes for change in node.changes if change.status is Status.FAILED]
 
 
-def test_defect_03_fifty_joins_through_one_seed_at_once() -> None:
-    """Fifty joins through one seed at once all succeed, and all list all within ten seconds."""
+def test_fifty_concurrent_joins_through_one_seed_converge() -> None:
     world = World(3, Settings.lan(), transport=ObjectTransport)
     nodes = [world.add() for _ in range(50)]
     for node in nodes[1:]:
@@ -131,8 +127,8 @@ def test_defect_03_fifty_joins_through_one_seed_at_once() -> None:
     assert not [change for node in nodes for change in node.changes if change.status is Status.FAILED]
 
 
-def test_partition_heals_in_seconds_among_many_that_crashed_for_good() -> None:
-    """Hundreds of old contacts, read from the disks, do not come before a member that was just lost."""
+def test_partition_heals_in_seconds_despite_many_dead_contacts() -> None:
+    """A recently lost member takes priority over hundreds of old contacts from disk."""
     world = World(1, Settings.lan(), transport=ObjectTransport)
     nodes = world.cluster(4)
     dead = {}

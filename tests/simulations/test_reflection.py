@@ -16,11 +16,11 @@ from shoal.simulations.world.sealed_transport import SealedTransport
 from tests.simulations.world.sealed_cluster import sealed_cluster
 
 PROBES_SIZE = 5 * 512
-"""Bytes a second that a member gets of five that probe it in turn: attack or not."""
+"""Bytes per second that any member receives from the probes of five others."""
 
 
 class Reflection:
-    """Five members, one of which attacks a host that is none, through another one."""
+    """Five members, one of which uses another to attack an outside host."""
 
     def __init__(self) -> None:
         self.world, self.transport, nodes = sealed_cluster()
@@ -32,7 +32,7 @@ class Reflection:
         self.transport.tap = self._count
 
     def make_up(self, serial: int, place: Node) -> Signer:
-        """Make up an identity whose record has a node's address."""
+        """Create a fake identity whose record has a node's address."""
         return made_up_signer(self.world, self.mallory, serial, address=place.address)
 
     def _count(self, source: Node, target: Node, datagram: bytes) -> None:
@@ -40,11 +40,11 @@ class Reflection:
             self.received += len(datagram)
 
     def introduce(self, signer: Signer) -> None:
-        """Send what a member begins with."""
+        """Send a member's introduction."""
         self._send(signer, Ping(1), is_plain=False)
 
     def ask(self, signer: Signer, message: Message) -> None:
-        """Send a question in as few bytes as possible."""
+        """Send a request in as few bytes as possible."""
         self._send(signer, message, is_plain=True)
 
     def _send(self, signer: Signer, message: Message, *, is_plain: bool) -> None:
@@ -56,7 +56,7 @@ class Reflection:
         self.transport.inject_bytes(signer.node, relay, datagram)
 
     def make_news(self, serial: int) -> None:
-        """Keep gossip queued at all times, which would go along with an answer."""
+        """Keep gossip queued at all times, so that it could be piggybacked on responses."""
         world, node = self.world, self.relay
         world.perform(node, "tags", node.engine.set_tags(node.now(world.now), {"serial": str(serial)}, ()))
 
@@ -78,7 +78,7 @@ def ping_on(reflection: Reflection) -> None:
 
 
 def have_it_pinged(reflection: Reflection) -> None:
-    """Hundreds of requests to ping it, each with a millisecond to answer, under twenty identities."""
+    """Send hundreds of relay requests with a 1 ms timeout, under twenty identities."""
     reflection.introduce(reflection.signer)
     others = [reflection.make_up(serial, reflection.mallory) for serial in range(1, 21)]
     for other in others:
@@ -89,8 +89,8 @@ def have_it_pinged(reflection: Reflection) -> None:
 
 
 @pytest.mark.parametrize("attack", [introduce_once, ping_on, have_it_pinged])
-def test_address_that_is_not_proven_gets_no_more_than_was_sent(attack: Callable[[Reflection], None]) -> None:
-    """In answers, in gossip, and in pings that others asked for; beside the probes that each member gets."""
+def test_traffic_to_an_unverified_address_is_not_amplified(attack: Callable[[Reflection], None]) -> None:
+    """Counts responses, gossip and relayed pings, but not the probes that every member gets."""
     reflection = Reflection()
     began = reflection.world.now
     attack(reflection)
@@ -99,10 +99,9 @@ def test_address_that_is_not_proven_gets_no_more_than_was_sent(attack: Callable[
 
 
 @pytest.mark.parametrize(("attack", "factor"), [(introduce_once, 5.0), (ping_on, 4.0)])
-def test_address_that_is_not_checked_gets_many_times_as_much(
+def test_traffic_is_amplified_without_address_verification(
     attack: Callable[[Reflection], None], factor: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Without the check of addresses the same attacks send a third party many times the attacker's traffic."""
     monkeypatch.setattr(AddressProofs, "is_proven", lambda self, id, address: True)
     reflection = Reflection()
     attack(reflection)
@@ -110,7 +109,7 @@ def test_address_that_is_not_checked_gets_many_times_as_much(
 
 
 def bytes_to_victim(*, accuse: bool) -> int:
-    """Make up eight members at a third party's address among ten; the bytes it gets in 11 s."""
+    """Add eight fake members at a victim's address to a cluster of ten, and return the bytes that it gets in 11 s."""
     world, transport, nodes = sealed_cluster(10)
     world.run(60.0)
     mallory, victim, got = nodes[-1], world.add("victim"), [0]
@@ -131,8 +130,8 @@ def bytes_to_victim(*, accuse: bool) -> int:
     return got[0]
 
 
-def test_accusing_made_up_members_brings_no_more_than_their_probes(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Accusing made-up members brings the victim no more than their probes, which are small while it is not proven."""
+def test_accusing_fake_members_adds_no_traffic_beyond_their_probes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Probes stay small while the address is unverified."""
     probed = bytes_to_victim(accuse=False)
     assert 0 < bytes_to_victim(accuse=True) <= 1.1 * probed
     ask = Pinger.ask
@@ -141,7 +140,7 @@ def test_accusing_made_up_members_brings_no_more_than_their_probes(monkeypatch: 
 
 
 def test_members_prove_their_addresses_to_each_other_within_seconds() -> None:
-    """Gossip goes to proven addresses alone: a newcomer is in it as soon as it has joined."""
+    """Gossip goes only to verified addresses, and must include a newcomer as soon as it has joined."""
     world, transport, nodes = sealed_cluster(30)
     assert isinstance(world, World)
     assert isinstance(transport, SealedTransport)
@@ -153,7 +152,7 @@ def test_members_prove_their_addresses_to_each_other_within_seconds() -> None:
 
 @pytest.mark.parametrize("one_way_s", [0.001, 0.05, 0.1, 0.2])
 def test_distant_members_prove_their_addresses_and_are_quiet(one_way_s: float) -> None:
-    """At 100 ms and more between them they asked each other without end, sixty times as much as at rest."""
+    """At latencies of 100 ms or more, a loop of challenges would raise traffic sixtyfold."""
     latency = Latency.uniform(0.8 * one_way_s, 1.2 * one_way_s)
     world = World(1, Settings.lan(), transport=SealedTransport, latency=latency)
     nodes = world.cluster(6)

@@ -1,4 +1,4 @@
-"""Revocations: whatever happens at the same moment, all come to hold the same, and no other member is harmed."""
+"""Revocations converge despite concurrent events, and harm no other member."""
 
 from collections.abc import Callable
 
@@ -32,7 +32,7 @@ Cluster = Callable[[int], tuple[World, list[Node]]]
 
 
 def is_out(nodes: list[Node], subject: Node) -> bool:
-    """Return whether a node is on nobody's list, all know why, and all have one view."""
+    """Return whether all members share one view in which the node is revoked and unlisted."""
     is_revoked = all(node.engine.membership.revocations.is_revoked(subject.id) for node in nodes)
     return is_revoked and all_see(nodes, subject, None) and all_alive(nodes)
 
@@ -47,7 +47,7 @@ def is_expelled(node: Node) -> bool:
 
 @pytest.mark.parametrize("size", [2, 3, 5, 40])
 def test_revoked_member_is_off_every_list_within_seconds(size: int) -> None:
-    """All publish within seconds that a revoked member left; it stops, and nobody is suspected."""
+    """Every member publishes a leave event, the revoked node stops, and no member is suspected."""
     world, nodes = local_cluster(size)
     subject, others = nodes[-1], nodes[:-1]
     world.revoke(nodes[0], subject.id)
@@ -63,8 +63,7 @@ def test_revoked_member_is_off_every_list_within_seconds(size: int) -> None:
     assert subject.sent == before
 
 
-def test_revocation_survives_a_restart_of_all() -> None:
-    """A revocation is on every disk, the subject's too, and holds through a restart of all."""
+def test_revocation_survives_a_full_cluster_restart() -> None:
     world, nodes = local_cluster(4)
     subject, others = nodes[3], nodes[:3]
     world.revoke(nodes[0], subject.id)
@@ -79,8 +78,8 @@ def test_revocation_survives_a_restart_of_all() -> None:
     assert subject.engine.membership.live_count == 0
 
 
-def test_revoked_member_is_refused_at_the_door_with_the_reason() -> None:
-    """By whomever it asks; a lost disk does not help it, and neither does another address."""
+def test_join_of_a_revoked_member_is_rejected_with_the_reason() -> None:
+    """Every member rejects it, even after it loses its disk or changes its address."""
     world, nodes = local_cluster(4)
     subject, others = nodes[3], nodes[:3]
     world.revoke(nodes[0], subject.id)
@@ -99,7 +98,7 @@ def test_revoked_member_is_refused_at_the_door_with_the_reason() -> None:
 
 
 def test_revoked_member_whose_join_is_refused_stays_silent() -> None:
-    """A revoked member whose join is refused stays silent, also if the other side learned of it only then."""
+    """This holds even if the other side has only just learned of the revocation."""
     world, nodes = local_cluster(5)
     subject = nodes[4]
     world.revoke(nodes[0], subject.id)
@@ -112,7 +111,7 @@ def test_revoked_member_whose_join_is_refused_stays_silent() -> None:
 
 
 def test_revoked_member_that_was_dead_already_stays_revoked() -> None:
-    """Failed and revoked: off the list at once; back from the dead: refused."""
+    """A failed member is removed as soon as it is revoked, and is rejected when it restarts."""
     world, nodes = local_cluster(4)
     subject, others = nodes[3], nodes[:3]
     world.crash(subject)
@@ -131,7 +130,6 @@ def test_revoked_member_that_was_dead_already_stays_revoked() -> None:
 
 
 def test_revocation_beats_the_subjects_own_refutation() -> None:
-    """A revocation wins over the subject's refutation at the same moment: no incarnation helps."""
     world, nodes = lan_cluster(5)
     subject, others = nodes[4], nodes[:4]
     deliver(world, nodes[1], subject, accusation(nodes[1], subject, subject.engine.local.incarnation))
@@ -145,8 +143,7 @@ def test_revocation_beats_the_subjects_own_refutation() -> None:
 
 
 @pytest.mark.parametrize("after_s", [0.0, 0.001, 0.002, 0.003, 0.004, 0.006, 0.01, 0.02, 0.2, 0.5])
-def test_revocation_during_the_subjects_join(after_s: float) -> None:
-    """A member that is revoked while it joins stays revoked, whichever message the revocation meets."""
+def test_member_revoked_at_any_point_of_its_join_stays_revoked(after_s: float) -> None:
     world, nodes = local_cluster(4)
     subject = world.add()
     world.join(subject, nodes[1])
@@ -159,8 +156,7 @@ def test_revocation_during_the_subjects_join(after_s: float) -> None:
 
 
 @pytest.mark.parametrize("after_s", [0.0, 0.001, 0.002, 0.003, 0.004, 0.006, 0.01])
-def test_revocation_during_a_sync(after_s: float) -> None:
-    """A sync under way does not bring back a member that is revoked meanwhile."""
+def test_sync_in_progress_does_not_restore_a_revoked_member(after_s: float) -> None:
     world, nodes = local_cluster(4)
     subject, others = nodes[3], nodes[:3]
     world.network.cut([nodes[2]], [nodes[0], nodes[1]])
@@ -174,8 +170,7 @@ def test_revocation_during_a_sync(after_s: float) -> None:
     assert world.run_until(lambda: is_out(others, subject), 60.0) is not None
 
 
-def test_revocation_and_eviction_of_one_member() -> None:
-    """A member that is forced to leave, pruned and revoked at one moment is off the list, with one event."""
+def test_concurrent_force_leave_prune_and_revocation_emit_one_event() -> None:
     world, nodes = local_cluster(5)
     subject, others = nodes[4], nodes[:4]
     world.crash(subject)
@@ -187,8 +182,8 @@ def test_revocation_and_eviction_of_one_member() -> None:
     assert {len(changes(node, ChangeKind.REAP, subject)) for node in others} == {1}
 
 
-def test_revocation_by_all_at_once_ends_with_one_statement() -> None:
-    """Each signs its own; the largest digest of the newest stays, the same with everybody."""
+def test_concurrent_revocations_converge_on_one_statement() -> None:
+    """Among the newest versions, the largest digest wins everywhere."""
     world, nodes = local_cluster(6)
     subject, others = nodes[5], nodes[:5]
     for node in others:
@@ -198,8 +193,7 @@ def test_revocation_by_all_at_once_ends_with_one_statement() -> None:
     assert len(held) == 1
 
 
-def test_revocation_wins_over_a_reinstatement_of_one_moment() -> None:
-    """A revocation wins over a reinstatement of the same version."""
+def test_revocation_beats_a_reinstatement_of_the_same_version() -> None:
     world, nodes = local_cluster(5)
     subject, others = nodes[4], nodes[:4]
     world.revoke(nodes[0], subject.id)
@@ -211,8 +205,8 @@ def test_revocation_wins_over_a_reinstatement_of_one_moment() -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 7))
-def test_revocation_whose_issuer_dies_at_once_reaches_all(seed: int) -> None:
-    """A revocation whose issuer dies at once reaches all by way of the subject, whose acks have it."""
+def test_revocation_spreads_even_if_its_issuer_crashes_at_once(seed: int) -> None:
+    """The subject's acks carry it to the other members."""
     world, nodes = lan_cluster(5, seed)
     issuer, subject, others = nodes[0], nodes[4], nodes[1:4]
     world.revoke(issuer, subject.id)
@@ -222,8 +216,7 @@ def test_revocation_whose_issuer_dies_at_once_reaches_all(seed: int) -> None:
     assert world.run_until(lambda: is_out([issuer, *others], subject), 30.0) is not None
 
 
-def test_revocation_that_only_a_dead_issuers_disk_has_counts_once_it_is_back() -> None:
-    """A revocation that only a dead issuer's disk holds counts once the issuer is back."""
+def test_revocation_stored_only_on_the_issuers_disk_applies_after_its_restart() -> None:
     world, nodes = lan_cluster(5)
     issuer, subject, others = nodes[0], nodes[4], nodes[1:4]
     world.network.cut([issuer], nodes[1:])
@@ -237,7 +230,6 @@ def test_revocation_that_only_a_dead_issuers_disk_has_counts_once_it_is_back() -
 
 
 def test_revocation_outlives_its_issuers_membership() -> None:
-    """A revocation outlives its issuer's membership."""
     world, nodes = local_cluster(5)
     issuer, subject, others = nodes[3], nodes[4], nodes[:3]
     world.revoke(issuer, subject.id)
@@ -250,7 +242,7 @@ def test_revocation_outlives_its_issuers_membership() -> None:
 
 
 def test_two_members_that_revoke_each_other_leave_one_view() -> None:
-    """Both are revoked for all; or one stays for all, where the datagrams of the other were dropped everywhere."""
+    """Either both are revoked everywhere, or one remains because all members dropped the other's datagrams."""
     out_counts = set()
     for seed in range(1, 9):
         world, nodes = local_cluster(5, seed)
@@ -268,8 +260,7 @@ def test_two_members_that_revoke_each_other_leave_one_view() -> None:
 # --- partitions ---------------------------------------------------------------------------------
 
 
-def test_subject_that_was_cut_off_reaches_nobody_once_it_is_revoked() -> None:
-    """Revoked on the far side of a partition: after it is healed it is refused, and harms nobody."""
+def test_member_revoked_during_a_partition_is_rejected_after_healing() -> None:
     world, nodes = local_cluster(5)
     subject, others = nodes[4], nodes[:4]
     world.network.cut(others, [subject])
@@ -287,7 +278,6 @@ def test_subject_that_was_cut_off_reaches_nobody_once_it_is_revoked() -> None:
 
 
 def test_side_that_was_cut_off_with_the_subject_merges_the_revocation() -> None:
-    """The side that was cut off with a revoked member revokes it too once the cut is over."""
     world, nodes = local_cluster(6)
     subject, others = nodes[5], nodes[:5]
     world.network.cut(nodes[:3], nodes[3:])
@@ -315,8 +305,7 @@ def test_subject_reinstated_in_a_partition_returns(reinstater: int) -> None:
     assert len({node.engine.membership.revocations.get(subject.id) for node in nodes}) == 1
 
 
-def test_subject_revoked_after_it_was_reinstated_elsewhere_is_revoked() -> None:
-    """A member that is reinstated on one side, and then revoked on the other, is revoked."""
+def test_later_revocation_beats_a_reinstatement_across_a_partition() -> None:
     world, nodes = local_cluster(6)
     subject, others = nodes[5], nodes[:5]
     world.network.cut(nodes[:3], nodes[3:])
@@ -356,7 +345,6 @@ def test_reinstated_member_returns(how: str) -> None:
 
 
 def test_invitation_of_a_revoked_member_is_refused() -> None:
-    """An invitation of a revoked member is refused until it is reinstated."""
     world, nodes = local_cluster(4)
     subject, others = nodes[3], nodes[:3]
     world.revoke(nodes[0], subject.id)
@@ -368,8 +356,8 @@ def test_invitation_of_a_revoked_member_is_refused() -> None:
     assert subject.engine.local.has_left
 
 
-def test_revoked_and_reinstated_ten_times_over() -> None:
-    """Of ten revocations and reinstatements each follows the last, from any signer, whatever its clock shows."""
+def test_repeated_revocations_and_reinstatements_apply_in_order() -> None:
+    """Each supersedes the previous one, regardless of its signer's clock."""
     world, nodes = local_cluster(4)
     subject, others = nodes[3], nodes[:3]
     nodes[1].clock.wall_offset_s = -3_600.0
@@ -386,8 +374,8 @@ def test_revoked_and_reinstated_ten_times_over() -> None:
 
 
 @pytest.mark.parametrize("loss", [0.0, 0.05])
-def test_revoked_member_that_ignores_its_revocation_gets_nowhere(loss: float) -> None:
-    """A revoked member that ignores its revocation joins, syncs and sends its record for a minute, in vain."""
+def test_member_that_ignores_its_own_revocation_stays_excluded(loss: float) -> None:
+    """It tries to join, sync and gossip its record for a minute."""
     world, nodes = lan_cluster(5)
     subject, others = nodes[4], nodes[:4]
     world.network.loss = loss
@@ -403,8 +391,7 @@ def test_revoked_member_that_ignores_its_revocation_gets_nowhere(loss: float) ->
     assert not [c for node in others for c in node.changes if c.at >= began and c.id == subject.id]
 
 
-def test_member_that_ignores_revocations_brings_nobody_back() -> None:
-    """A member that ignores the revocation of another, and sends its record, does not bring it back."""
+def test_member_that_ignores_revocations_cannot_restore_a_revoked_member() -> None:
     world, nodes = lan_cluster(5)
     subject, loyal, others = nodes[4], nodes[3], nodes[:3]
     stubborn = ATTACKERS["stubborn"](world, loyal, 30.0, 20.0)
@@ -422,7 +409,7 @@ def test_member_that_ignores_revocations_brings_nobody_back() -> None:
 
 
 def test_flood_of_revocations_costs_a_bounded_number_of_statements() -> None:
-    """Of ids that nobody has; nobody who is there is harmed, and all hold the same in the end."""
+    """The revoked IDs are unused. No real member is harmed, and the views converge."""
     world, nodes = lan_cluster(5)
     flooder = ATTACKERS["flooder"](world, nodes[4], 20.0, 100.0)
     flooder.begin()
@@ -436,14 +423,13 @@ def test_flood_of_revocations_costs_a_bounded_number_of_statements() -> None:
 
 @pytest.mark.parametrize("transport", [ObjectTransport, SealedTransport])
 @pytest.mark.parametrize("is_kept", [True, False], ids=["kept by those who knew it", "kept by the bound alone"])
-def test_flood_under_many_names_brings_nobody_back(
+def test_revocation_flood_from_many_issuers_restores_no_member(
     monkeypatch: pytest.MonkeyPatch, transport: Callable[[World], Transport], is_kept: bool
 ) -> None:
-    """A flood of revocations does not bring a revoked member back.
+    """Revocations of fake IDs, dated a century ahead and each from a new issuer, fill the shared store twice over.
 
-    Revocations dated a century ahead, about made-up ids, each by another issuer, fill the shared store twice over.
-    Members that had the subject on their lists keep it out, also after a restart; one that was away learns it from them
-    as soon as it admits the subject. Without what they store besides, the subject comes back.
+    Members that had listed the subject keep it out, even after a restart. An absent member learns of the revocation
+    from them as soon as it admits the subject. Without their overflow store, the subject returns.
     """
     monkeypatch.setattr(revocations_module, "REVOCATIONS_MAX", 24)
     if not is_kept:
@@ -481,7 +467,7 @@ def test_flood_under_many_names_brings_nobody_back(
 
 
 def test_any_member_may_revoke_any_other() -> None:
-    """A limit, not a defect: where no operator's key is set, any member can revoke any other, and reinstate it."""
+    """This is a known limitation of clusters without an operator key."""
     world, nodes = local_cluster(4, settings=Settings.local())
     world.revoke(nodes[3], nodes[0].id)
     assert world.run_until(lambda: is_out(nodes[1:], nodes[0]), 5.0) is not None

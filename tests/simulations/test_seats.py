@@ -31,8 +31,7 @@ def gave_way(node: Node) -> bool:
 
 @pytest.mark.parametrize("seed", range(1, 7))
 @pytest.mark.parametrize("count", [2, 4])
-def test_last_seat_wanted_by_several_at_once_is_given_to_one(count: int, seed: int) -> None:
-    """Several join at one moment for one seat: all end with one view, and the others are refused."""
+def test_race_for_the_last_seat_has_one_winner(count: int, seed: int) -> None:
     world, nodes = full_cluster(seed=seed, free=1)
     newcomers = [world.add() for _ in range(count)]
     for newcomer, member in zip(newcomers, nodes, strict=False):
@@ -43,14 +42,13 @@ def test_last_seat_wanted_by_several_at_once_is_given_to_one(count: int, seed: i
     assert all_alive([*nodes, *inside])
     for loser in newcomers:
         if loser not in inside and not gave_way(loser):
-            world.join(loser, nodes[0])  # its stream may have been closed when the seat went, for it to ask again
+            world.join(loser, nodes[0])  # its stream may have been closed when the seat was taken, to make it retry
             world.run(2.0)
             assert loser.joins[-1].refusal is Refusal.NODE_LIMIT
     assert not any(gave_way(node) for node in nodes)
 
 
-def test_seat_of_one_that_failed_is_taken_until_it_is_force_left() -> None:
-    """A failed member keeps its seat until it is forced to leave."""
+def test_failed_member_keeps_its_seat_until_force_leave() -> None:
     world, nodes = full_cluster()
     world.crash(nodes[4])
     world.run(30.0)
@@ -64,8 +62,8 @@ def test_seat_of_one_that_failed_is_taken_until_it_is_force_left() -> None:
     assert world.run_until(lambda: all_alive([*nodes[:4], newcomer]), 5.0) is not None
 
 
-def test_seat_of_one_that_is_revoked_is_free_at_once() -> None:
-    """The seat of a revoked member is free at once; once it is reinstated and invited, there may be none for it."""
+def test_revocation_frees_a_seat_at_once() -> None:
+    """After reinstatement, there may be no seat left for the member."""
     world, nodes = full_cluster()
     world.revoke(nodes[0], nodes[4].id)
     world.run(1.0)
@@ -80,8 +78,8 @@ def test_seat_of_one_that_is_revoked_is_free_at_once() -> None:
     assert all_alive([*nodes[:4], newcomer])
 
 
-def test_newcomers_that_take_the_seats_of_the_force_left_one_after_the_other_stay() -> None:
-    """Each still finds out for itself that the force-left are gone, while the next one comes."""
+def test_successive_newcomers_keep_seats_freed_by_force_leave() -> None:
+    """Each newcomer is still confirming that the force-left members are gone when the next one joins."""
     world, nodes = full_cluster(7)
     for node in nodes[5:]:
         world.crash(node)
@@ -100,7 +98,7 @@ def test_newcomers_that_take_the_seats_of_the_force_left_one_after_the_other_sta
 
 
 def test_partition_that_gave_seats_away_heals_with_more_members_than_seats() -> None:
-    """Nobody is removed, and the door is shut until there are seats again."""
+    """No member is removed, and joins are rejected until a seat is free."""
     world, nodes = full_cluster()
     left, right = nodes[:3], nodes[3:]
     world.network.cut(left, right)
@@ -132,8 +130,8 @@ def test_partition_that_gave_seats_away_heals_with_more_members_than_seats() -> 
     assert all_alive([*nodes[:3], newcomers[1], late])
 
 
-def test_renewed_license_lets_in_and_an_expired_one_does_not() -> None:
-    """A renewed license admits newcomers, an expired one does not; members go on, whatever the license is."""
+def test_renewed_license_admits_newcomers_and_an_expired_one_does_not() -> None:
+    """Existing members are unaffected in both cases."""
     world, nodes = full_cluster()
     late = world.add()
     for terms, refusal in ((Terms("", SEATS + 1, expired=True), Refusal.LICENSE_EXPIRED), (Terms("", SEATS + 1), None)):
@@ -166,7 +164,7 @@ def test_renewed_license_lets_in_and_an_expired_one_does_not() -> None:
     ],
 )
 @pytest.mark.long
-def test_plan_that_once_went_wrong_goes_well(scenario: str, seed: int, nodes: int) -> None:
-    """Plans that once failed: losers of a race were not found, or had to step down too early."""
+def test_seat_race_regression_plans_pass(scenario: str, seed: int, nodes: int) -> None:
+    """The losers of a race must be identified, and must not step down too early."""
     one = SCENARIOS[scenario]
     assert Run(one.plan(seed, nodes), one).carry_out("").violations == ()

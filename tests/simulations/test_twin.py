@@ -1,4 +1,4 @@
-"""An image with an identity in it, from which several machines start at once."""
+"""Several machines start at once from an image that contains a node identity."""
 
 import pytest
 
@@ -14,14 +14,14 @@ from tests.support.effort import long_cases
 
 @pytest.mark.parametrize("transport", [ObjectTransport, SealedTransport], ids=["objects", "sealed"])
 @pytest.mark.parametrize("seed", [1, 2, 3, *long_cases(*range(4, 9))])
-def test_of_many_copies_that_start_at_once_one_stays(
+def test_only_one_of_many_simultaneous_copies_survives(
     seed: int, transport: type[ObjectTransport] | type[SealedTransport]
 ) -> None:
-    """Each comes in through another member, where none of them can be asked about yet; all end but one."""
+    """Each joins through a different member, before any of them can be probed."""
     world = World(seed, Settings.lan(), transport=transport)
     *others, image = world.cluster(6)
     world.crash(image)
-    world.run(60.0 * (seed % 2))  # the node that the image was made of was found failed, or not missed yet
+    world.run(60.0 * (seed % 2))  # the original is either already failed or not yet suspected
     copies = []
     for number in range(3 + seed % 4):
         copies.append(world.twin(image, Address(f"10.9.9.{number + 1}", 7_000)))

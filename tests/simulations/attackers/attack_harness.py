@@ -11,7 +11,7 @@ ATTACKER = 0
 
 
 class AttackHarness:
-    """A world of a few nodes that know each other; the first of them attacks."""
+    """A small converged cluster whose first node attacks."""
 
     def __init__(
         self, kind: str, size: int = 5, *, seed: int = 1, settings: Settings | None = None, encode: bool = False
@@ -25,7 +25,7 @@ class AttackHarness:
         self.attacker: Attacker | None = None
 
     def attack(self, for_s: float, pace: float) -> Attacker:
-        """Begin the attack, and run until its time is over."""
+        """Run the attack to completion."""
         attacker = self.begin(for_s, pace)
         self.world.run(for_s + 0.1)
         return attacker
@@ -39,10 +39,10 @@ class AttackHarness:
 
     @property
     def healthy(self) -> list[Node]:
-        """All the others."""
+        """The nodes that do not attack."""
         return self.nodes[1:]
 
     def forgeries_held(self) -> int:
-        """Count the rows at healthy nodes that rest on a forged record."""
+        """Count the member entries at healthy nodes that have a forged record."""
         forged = self.impact.forged
         return sum(member.record.raw in forged for node in self.healthy for member in node.engine.membership)

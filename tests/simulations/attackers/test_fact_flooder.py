@@ -14,7 +14,7 @@ merge = Facts.merge
 
 
 def views_of(nodes: list[Node], owner: Node) -> set[frozenset[bytes]]:
-    """Return the different stores that are held of one."""
+    """Return the distinct sets of facts that nodes store for one owner."""
     return {frozenset(f.raw for f in node.engine.membership.facts.of(owner.id).values()) for node in nodes}
 
 
@@ -25,7 +25,7 @@ def forgeries_held(harness: AttackHarness) -> int:
 
 @pytest.mark.long
 def test_fact_flooder_harms_nobody() -> None:
-    """No forged fact is held, a member that relays one is muted, and an honest member's fact reaches all meanwhile."""
+    """No forged fact is stored, its sender is muted, and an honest member's fact still spreads."""
     harness = AttackHarness("boaster")
     attacker = harness.begin(20.0, 100.0)
     world, honest = harness.world, harness.nodes[2]
@@ -42,23 +42,21 @@ def test_fact_flooder_harms_nobody() -> None:
 
 
 def equivocate(harness: AttackHarness) -> None:
-    """Send each half another value of one version, once, and run on."""
+    """Send each half of the cluster a different value for one version, and keep running."""
     attacker = harness.begin(60.0, 0.0)
     assert isinstance(attacker, FactFlooder)
     attacker._equivocate()
     harness.world.run(20.0)
 
 
-def test_fact_flooders_two_facts_of_one_version_end_as_one() -> None:
-    """Of two facts of one version all members end with the one of the larger digest."""
+def test_conflicting_facts_converge_on_the_larger_digest() -> None:
     harness = AttackHarness("boaster")
     equivocate(harness)
     assert len(views_of(harness.healthy, harness.nodes[0])) == 1
     assert len(harness.nodes[1].engine.membership.facts) == 1
 
 
-def test_fact_flooder_that_is_honest_again_removes_all() -> None:
-    """When the attack is over, the node's own engine meets the facts of the attack, and removes them."""
+def test_fact_flooder_removes_its_facts_after_the_attack() -> None:
     harness = AttackHarness("boaster")
     harness.attack(5.0, 60.0)
     harness.world.run(30.0)
@@ -68,8 +66,7 @@ def test_fact_flooder_that_is_honest_again_removes_all() -> None:
 
 
 @pytest.mark.long
-def test_fact_flooder_is_held_to_its_bounds() -> None:
-    """A node's facts stay within their bounds, however long it floods."""
+def test_flooded_facts_stay_within_limits() -> None:
     harness = AttackHarness("boaster", 3)
     harness.attack(60.0, 200.0)
     harness.world.run(10.0)
@@ -77,12 +74,12 @@ def test_fact_flooder_is_held_to_its_bounds() -> None:
 
 
 def syncs_of(world: World, nodes: list[Node]) -> int:
-    """Count the syncs that some began."""
+    """Count the syncs that the given nodes started."""
     return sum(node.engine.counters.syncs for node in nodes)
 
 
 def syncs_of_a_minute(harness: AttackHarness, changes: int) -> int:
-    """Count the syncs of the healthy while one of them changes a fact every ten seconds."""
+    """Count the syncs of healthy nodes while one of them changes a fact every ten seconds."""
     before = syncs_of(harness.world, harness.healthy)
     for turn in range(changes):
         harness.world.put_fact(harness.nodes[2], b"web", b"%d" % turn)
@@ -92,7 +89,7 @@ def syncs_of_a_minute(harness: AttackHarness, changes: int) -> int:
 
 @pytest.mark.long
 def test_fact_flooder_at_its_bounds_costs_no_syncs(monkeypatch: pytest.MonkeyPatch) -> None:
-    """All hold the same facts of a flooder at its bounds: another member's change costs one sync at most."""
+    """Members agree on a flooder's facts, so another member's change costs at most one sync."""
     monkeypatch.setattr(facts_module, "FACTS_MAX", 200)
     quiet, harness = AttackHarness("boaster", 6), AttackHarness("boaster", 6)
     quiet.world.run(75.1)
@@ -103,10 +100,9 @@ def test_fact_flooder_at_its_bounds_costs_no_syncs(monkeypatch: pytest.MonkeyPat
     assert (views, syncs <= usual + 6) == (1, True), f"{views} views, {syncs} syncs of 5 nodes; {usual} without it"
 
 
-def test_fact_flooder_parts_views_where_the_larger_digest_does_not_count(
+def test_conflicting_facts_split_views_without_the_digest_tiebreak(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Without the rule that the larger digest wins, each half keeps its own value of one version."""
 
     def first_heard(self: Facts, fact: Fact, known_s: KnownS) -> FactOutcome:
         held = self.get(fact.owner, fact.key)
@@ -120,8 +116,7 @@ def test_fact_flooder_parts_views_where_the_larger_digest_does_not_count(
     assert len(views_of(harness.healthy, harness.nodes[0])) > 1
 
 
-def test_fact_flooders_forgeries_are_held_where_signatures_are_not_checked(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without a check of signatures forged facts are held: the check is what stops them."""
+def test_forged_facts_are_stored_without_signature_checks(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = AttackHarness("boaster")
     monkeypatch.setattr(harness.world.signatures, "is_genuine", lambda statement: True)
     attacker = harness.begin(3.0, 60.0)

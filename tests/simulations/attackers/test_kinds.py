@@ -1,4 +1,4 @@
-"""Replayer, equivocator, flooder and slow stream; and what stands against each."""
+"""The replayer, equivocator, flooder and slow stream, and the defense against each."""
 
 import pytest
 
@@ -20,14 +20,13 @@ def retag(harness: AttackHarness, index: int) -> None:
 
 
 def stale_rows(harness: AttackHarness) -> int:
-    """Count the states at healthy nodes that are not of the subject's last record."""
+    """Count the outdated member records at healthy nodes."""
     nodes = harness.nodes
     last = {node.id: node.engine.local.incarnation for node in nodes}
     return sum(member.record.incarnation < last[member.id] for node in nodes[1:] for member in node.engine.membership)
 
 
-def test_replayer_turns_nobody_back() -> None:
-    """Old records of all members are sent without end, and change nothing."""
+def test_replayed_records_change_nothing() -> None:
     harness = AttackHarness("replayer")
     harness.begin(6.0, 40.0)
     retag(harness, 2)
@@ -36,8 +35,7 @@ def test_replayer_turns_nobody_back() -> None:
     assert (harness.impact.harms, harness.impact.suspicions) == ([], 0)
 
 
-def test_replayer_wins_where_the_last_record_is_stored(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Replayed records win where the engine does not order them by incarnation."""
+def test_replay_succeeds_without_incarnation_ordering(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def newest_heard(held: MemberState, statement: MemberStatement) -> MemberState:
         if isinstance(statement, Record) and statement.raw != held.record.raw:
@@ -54,14 +52,13 @@ def test_replayer_wins_where_the_last_record_is_stored(monkeypatch: pytest.Monke
 
 
 def split_views(harness: AttackHarness) -> int:
-    """Count the different records of the attacker that are held."""
+    """Count the distinct stored records of the attacker."""
     attacker = harness.nodes[0]
     held = [node.engine.membership.get(attacker.id) for node in harness.healthy]
     return len({member.record.raw for member in held if member is not None})
 
 
-def test_equivocator_parts_views_for_a_moment_only() -> None:
-    """Two records of one incarnation are sent, and all come to hold the same one; checkers know the equivocator."""
+def test_equivocator_splits_views_only_briefly() -> None:
     harness = AttackHarness("equivocator")
     attacker = harness.begin(5.0, 2.0)
     assert harness.world.equivocators == {0}
@@ -70,8 +67,7 @@ def test_equivocator_parts_views_for_a_moment_only() -> None:
     assert harness.world.run_until(lambda: split_views(harness) == 1, 10.0) is not None
 
 
-def test_equivocator_parts_views_for_good_where_the_first_heard_stays(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without the rule for equal incarnations each half keeps its own record for good."""
+def test_equivocator_splits_views_permanently_without_a_tiebreak(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def no_tie(record: Record) -> tuple[int, bool, bytes]:
         return (record.incarnation, record.has_left, b"")
@@ -93,8 +89,7 @@ def updates(harness: AttackHarness) -> int:
 
 
 @pytest.mark.long
-def test_flooder_is_held_to_a_pace_by_budgets_alone(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With budgets a flooder's records cost less than it sends; without, all of them are gossiped."""
+def test_only_budgets_limit_the_gossip_of_flooded_records(monkeypatch: pytest.MonkeyPatch) -> None:
     guarded = AttackHarness("flooder")
     guarded.attack(8.0, 300.0)
     counters = [node.engine.counters for node in guarded.healthy]
@@ -107,8 +102,7 @@ def test_flooder_is_held_to_a_pace_by_budgets_alone(monkeypatch: pytest.MonkeyPa
     assert updates(open_to_all) > 1.5 * updates(guarded)
 
 
-def test_slow_stream_fills_what_may_be_held_and_no_more(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each node holds as many streams as one peer may have, and closes the next at once; without a bound all."""
+def test_slow_streams_are_capped_by_the_per_peer_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = AttackHarness("slow_stream", 3)
     attacker = harness.attack(4.0, 40.0)
     assert attacker.counts["streams"] >= 100
@@ -122,8 +116,8 @@ def test_slow_stream_fills_what_may_be_held_and_no_more(monkeypatch: pytest.Monk
 
 @pytest.mark.parametrize("kind", sorted(ATTACKERS.keys() - {"crowd"}))
 @pytest.mark.long
-def test_attack_sealed_sends_as_much_as_in_objects(kind: str) -> None:
-    """A sealed attack sends as much as one with objects, to a newcomer too, whose address is not proven yet."""
+def test_attack_sends_as_much_with_either_transport(kind: str) -> None:
+    """This includes traffic to a newcomer whose address is still unverified."""
     counts = []
     for encode in (False, True):
         harness = AttackHarness(kind, 4, encode=encode)
@@ -137,8 +131,7 @@ def test_attack_sealed_sends_as_much_as_in_objects(kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", sorted(ATTACKERS))
-def test_attack_is_the_same_each_time(kind: str) -> None:
-    """The same seed makes the same attack: all chance is from the world's generator."""
+def test_attack_is_deterministic(kind: str) -> None:
     digests = []
     for _ in range(2):
         harness = AttackHarness(kind, 4)
@@ -149,8 +142,7 @@ def test_attack_is_the_same_each_time(kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", sorted(ATTACKERS))
-def test_attack_ends_with_its_time(kind: str) -> None:
-    """After the attack the process is an honest member again, and sends no more of it."""
+def test_attack_stops_after_its_duration(kind: str) -> None:
     harness = AttackHarness(kind, 4)
     honest = harness.nodes[0].engine
     attacker = harness.attack(1.0, 40.0)

@@ -1,4 +1,4 @@
-"""The lone liar."""
+"""A single lying member."""
 
 import pytest
 
@@ -9,8 +9,7 @@ from shoal.simulations.attackers.lying_member import LyingMember
 from tests.simulations.attackers.attack_harness import AttackHarness
 
 
-def test_liar_accuses_all_and_ends_nobody() -> None:
-    """Everybody is suspected again and again, and everybody refutes."""
+def test_liar_causes_suspicions_but_no_failures() -> None:
     harness = AttackHarness("liar")
     attacker = harness.attack(20.0, 60.0)
     assert attacker.counts["accusations"] >= 2_000
@@ -18,16 +17,14 @@ def test_liar_accuses_all_and_ends_nobody() -> None:
     assert harness.impact.harms == []
 
 
-def test_liar_ends_members_that_neither_refute_nor_are_asked_once_more(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The two guards together are what stands between it and the living."""
+def test_liar_causes_failures_without_refutation_and_final_probe(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(OwnRecord, "_refute", lambda local, now: False)
     harness = AttackHarness("liar", settings=Settings.lan(final_probe=False))
     harness.attack(10.0, 60.0)
     assert any("though it runs" in harm for harm in harness.impact.harms)
 
 
-def test_liar_answers_for_others_falsely() -> None:
-    """Nack for a member that lives, ack for one that is dead; other messages reach its engine."""
+def test_liar_nacks_for_live_members_and_acks_for_dead_ones() -> None:
     harness = AttackHarness("liar")
     liar = harness.begin(5.0, 0.0)
     assert isinstance(liar, LyingMember)
@@ -42,8 +39,7 @@ def test_liar_answers_for_others_falsely() -> None:
     assert second.number == 9
 
 
-def test_liar_passes_on_nothing_and_shows_wrong_hashes() -> None:
-    """The acks of a lying member do not match its view, and it sends only its own claims."""
+def test_liar_forwards_no_gossip_and_reports_wrong_hashes() -> None:
     harness = AttackHarness("liar")
     liar = harness.begin(5.0, 0.0)
     assert isinstance(liar, LyingMember)

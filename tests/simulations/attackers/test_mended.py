@@ -1,4 +1,4 @@
-"""Attacks that did harm once, each with the plan that reached it: none does any more."""
+"""Regression tests for attacks, with the plans that exposed them."""
 
 from pathlib import Path
 
@@ -18,11 +18,11 @@ from tests.support.effort import long_cases
 
 LONG_AGO_S = 10**9
 PLANS = Path(__file__).parent / "plans"
-"""As the scenarios drew them then, by scenario and seed: they draw otherwise now."""
+"""Stored plans by scenario and seed, which stay fixed when a scenario changes."""
 
 
 def violations_of(name: str) -> tuple[Violation, ...]:
-    """Carry out a stored plan; return its violations."""
+    """Run a stored plan and return its violations."""
     plan = decode_plan((PLANS / f"{name}.json").read_bytes())
     return Run(plan, SCENARIOS[plan.scenario]).carry_out("").violations
 
@@ -47,11 +47,8 @@ def settled(size: int, seed: int) -> tuple[World, list[Node], Puppet]:
 
 
 @pytest.mark.parametrize("loss", [0.0, 0.05])
-def test_accusation_that_its_subject_cannot_read_is_refuted_all_the_same(loss: float) -> None:
-    """A member refutes accusations by unknown accusers.
-
-    It was declared failed for good once it had lost their keys.
-    """
+def test_accusation_by_an_unknown_accuser_is_refuted(loss: float) -> None:
+    """Otherwise a member that has lost the accuser's key would stay failed permanently."""
     world, nodes, puppet = settled(10, 1)
     victim, others = nodes[3], [node for node in nodes[1:] if node is not nodes[3]]
     crowd = [puppet.make_signer(index) for index in range(1, 4)]
@@ -72,13 +69,13 @@ def test_accusation_that_its_subject_cannot_read_is_refuted_all_the_same(loss: f
 
 
 @pytest.mark.parametrize("plan", ["liar-1", *long_cases("liar-4")])
-def test_newcomer_is_not_made_to_hold_healthy_members_failed(plan: str) -> None:
-    """Old accusations do not make a newcomer declare healthy members failed; one lost ping was enough once."""
+def test_old_accusations_do_not_make_a_newcomer_fail_healthy_members(plan: str) -> None:
+    """A single lost ping must not be enough for a verdict."""
     assert violations_of(plan) == ()
 
 
-def test_full_pinger_lets_nobody_take_a_name() -> None:
-    """A join check that could not ask the holder of a name once took that for silence, and accused the holder."""
+def test_full_ping_table_does_not_allow_a_name_takeover() -> None:
+    """Being unable to ping a name's owner must not be mistaken for the owner's silence."""
     world, nodes, puppet = settled(5, 1)
     target, victim = nodes[1], nodes[2]
     fill_pinger(world, puppet, target)
@@ -91,7 +88,7 @@ def test_full_pinger_lets_nobody_take_a_name() -> None:
 
 
 def fill_pinger(world: World, puppet: Puppet, target: Node) -> None:
-    """Ping members that do not answer, until there is no room for one more ping."""
+    """Ping members that do not answer, until the table of pending pings is full."""
     silent = puppet.make_signer(1_000)
     crowd = [puppet.make_signer(index + 1) for index in range(64)]
     for one in crowd:
@@ -108,19 +105,16 @@ def fill_pinger(world: World, puppet: Puppet, target: Node) -> None:
 
 @pytest.mark.parametrize("plan", ["name_reuse-5", "name_reuse-12"])
 def test_name_reuse_after_a_partition_is_an_event_on_both_sides(plan: str) -> None:
-    """Who returned to find its name taken was no `member-conflict` where it had been held failed."""
+    """`member-conflict` is published even at nodes that had declared the returning member failed."""
     assert violations_of(plan) == ()
 
 
-def test_rotation_reaches_all_though_chance_is_against_one() -> None:
-    """A rotation reaches all, though a member misses it at first.
-
-    It was gossiped as often as a claim, and no hash shows that a member missed it.
-    """
+def test_rotation_reaches_a_member_that_gossip_missed() -> None:
+    """The view hash does not reveal a missed key change, so ordinary gossip is not enough."""
     assert violations_of("key_rotation-496") == ()
 
 
 @pytest.mark.parametrize("plan", ["stalled_process-30", "stalled_process-1021", "slow_member-7", "slow_member-1031"])
-def test_stalls_neither_accuse_nor_starve(plan: str) -> None:
-    """A probe lost its second half to a stall, and a stutter kept every timer from being served."""
+def test_stalls_cause_no_accusations_and_starve_no_timers(plan: str) -> None:
+    """A stall must not cut a probe short, and repeated stalls must not keep timers from firing."""
     assert violations_of(plan) == ()

@@ -23,7 +23,7 @@ def carry_out(name: str, seed: int, nodes: int, **options: str) -> Result:
 
 @pytest.mark.parametrize("seed", [1, *long_cases(2, 3)])
 def test_liar_harms_nobody(seed: int) -> None:
-    """A member that lies for 15 s ends none, while some die and one joins."""
+    """A member lies for 15 s, while some members crash and one joins."""
     result = carry_out("liar", seed, 6 + seed, for_s="15")
     assert result.violations == ()
     assert all(result.counts[count] > 0 for count in LIAR.reached)
@@ -31,15 +31,15 @@ def test_liar_harms_nobody(seed: int) -> None:
 
 @pytest.mark.parametrize("kind", sorted(PACES))
 @pytest.mark.long
-def test_forger_and_its_kin_harm_nobody(kind: str) -> None:
-    """Each kind for some seconds, while one restarts and one leaves."""
+def test_forger_scenario_harms_no_member(kind: str) -> None:
+    """Each kind of attack runs for a few seconds, while one member restarts and one leaves."""
     result = carry_out("forger", 5, 7, kind=kind, for_s="6")
     assert result.violations == ()
     assert result.counts["attack"] == 1
 
 
-def test_attackers_of_every_kind_come_in_each_seeds_plans() -> None:
-    """Five scenarios together have attackers of every kind, the loud ones last; their plans survive JSON."""
+def test_every_seed_covers_all_attacker_kinds() -> None:
+    """Five scenarios together cover every kind, with accusers last, and their plans round-trip through JSON."""
     for seed in range(20):
         plans = [
             SCENARIOS[name].plan(seed, 9) for name in ("forger", "liar", "revocation", "crowd", "malicious_watcher")
@@ -50,7 +50,6 @@ def test_attackers_of_every_kind_come_in_each_seeds_plans() -> None:
         assert decode_plan(encode_plan(plans[0])) == plans[0]
 
 
-def test_forger_of_no_known_kind_is_refused() -> None:
-    """The refusal of an unknown kind names the known ones."""
+def test_unknown_attacker_kind_error_lists_the_valid_kinds() -> None:
     with pytest.raises(InvalidRequest, match="kind is one of boaster, equivocator, flooder, forger"):
         FORGER.plan(1, 9, {"kind": "angel"})

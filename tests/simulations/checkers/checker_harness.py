@@ -15,10 +15,10 @@ class CheckerHarness:
         self.watch = Watch(self.world, ALL_CHECKERS)
         self.world.watch(self.watch, routine=True)
         self.nodes = self.world.cluster(size)
-        """They have known each other for some seconds."""
+        """Start a cluster that has been converged for a few seconds."""
 
     def complainers(self) -> set[str]:
-        """Return the names of all checkers that reported something; the run is over."""
+        """Finish the run, and return the names of the checkers that reported a violation."""
         return {violation.checker for violation in self.watch.finish()}
 
     def crash(self, node: Node, run_s: float = 40.0) -> None:

@@ -1,4 +1,4 @@
-"""The checker of bounds, before engines that know no bound."""
+"""The bounds checker, with engines that ignore their limits."""
 
 from collections.abc import Callable
 
@@ -89,8 +89,7 @@ BOUNDS: dict[str, tuple[object, str, Callable[[CheckerHarness], None]]] = {
 
 
 @pytest.mark.parametrize("bound", BOUNDS)
-def test_bounds_reports_an_engine_without_one(monkeypatch: pytest.MonkeyPatch, bound: str) -> None:
-    """The checker reports each list, queue and cache that an engine fills beyond its bound."""
+def test_bounds_reports_each_exceeded_limit(monkeypatch: pytest.MonkeyPatch, bound: str) -> None:
     module, name, fill = BOUNDS[bound]
     monkeypatch.setattr(module, name, NO_BOUND)
     harness = CheckerHarness()
@@ -102,19 +101,16 @@ def test_bounds_reports_an_engine_without_one(monkeypatch: pytest.MonkeyPatch, b
 
 @pytest.mark.parametrize("bound", BOUNDS)
 def test_bounds_accepts_the_production_engine(bound: str) -> None:
-    """The checker reports nothing where the production engine gets the same input."""
     harness = CheckerHarness()
     BOUNDS[bound][2](harness)
     assert harness.complainers() == set()
 
 
-def test_bounds_reports_a_newcomer_for_whom_there_was_no_seat(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine that admits newcomers beyond its three seats."""
+def test_bounds_reports_a_newcomer_over_the_seat_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Membership, "_rejects_new", lambda self, now, record: False)
     monkeypatch.setattr(Membership, "check_peer", lambda self, now, id, license_id, *, lets_in: None)
     assert CheckerHarness(5, settings=Settings.lan(members_max=3)).complainers() == {"bounds"}
 
 
 def test_bounds_accepts_refused_newcomers() -> None:
-    """The checker reports nothing where five newcomers want three seats, and two are refused."""
     assert CheckerHarness(5, settings=Settings.lan(members_max=3)).complainers() == set()

@@ -1,4 +1,4 @@
-"""The checker of one engine's parts, before engines one of whose parts forgets something."""
+"""The consistency checker, with engines in which one component misses an update."""
 
 from collections.abc import Callable
 
@@ -60,8 +60,7 @@ DEFECTS: dict[str, tuple[type, str, Callable[..., object]]] = {
 
 
 @pytest.mark.parametrize("defect", DEFECTS)
-def test_parts_agree_reports_an_engine_with_a_forgetful_part(monkeypatch: pytest.MonkeyPatch, defect: str) -> None:
-    """The checker reports each part of an engine that misses a prune or a refutation."""
+def test_parts_agree_reports_a_component_that_misses_an_update(monkeypatch: pytest.MonkeyPatch, defect: str) -> None:
     where, method, broken = DEFECTS[defect]
     monkeypatch.setattr(where, method, broken)
     harness = CheckerHarness()

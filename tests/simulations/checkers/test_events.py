@@ -38,7 +38,6 @@ def play(harness: CheckerHarness) -> None:
 
 
 def test_published_changes_accepts_the_production_engine() -> None:
-    """The production engine publishes every change, and the checker reports nothing."""
     harness = CheckerHarness()
     play(harness)
     kinds = {change.kind for node in harness.nodes for change in node.changes}
@@ -48,7 +47,6 @@ def test_published_changes_accepts_the_production_engine() -> None:
 
 @pytest.mark.parametrize("kind", KEPT, ids=lambda kind: kind.value)
 def test_published_changes_reports_a_missing_event(monkeypatch: pytest.MonkeyPatch, kind: ChangeKind) -> None:
-    """The checker reports an engine that never publishes one kind of change."""
     change = Context.change
 
     def keep(self: Context, now: float, kind_: ChangeKind, member: Member, **details: Any) -> None:
@@ -63,7 +61,6 @@ def test_published_changes_reports_a_missing_event(monkeypatch: pytest.MonkeyPat
 
 @pytest.mark.parametrize("wrong", [{"status": Status.ALIVE}, {"incarnation": 7}, {"kind": ChangeKind.LEAVE}])
 def test_published_changes_reports_a_wrong_event(monkeypatch: pytest.MonkeyPatch, wrong: dict[str, object]) -> None:
-    """The checker reports an engine that publishes another kind in place of a failure."""
     emit = Context.emit
 
     def twist(self: Context, effect: object) -> None:

@@ -23,7 +23,7 @@ merge, put, take_away = Facts.merge, Facts._put, Facts._remove
 def publish(
     harness: CheckerHarness, index: int, key: bytes = b"web", value: bytes | None = b"80", run_s: float = 2.0
 ) -> Fact | None:
-    """Publish a fact of a node, and run until all hold it; return it."""
+    """Publish a fact, run until every node has it, and return it."""
     node = harness.nodes[index]
     harness.world.put_fact(node, key, value)
     harness.world.run(run_s)
@@ -31,13 +31,13 @@ def publish(
 
 
 def held(harness: CheckerHarness, subject: Node) -> list[dict[bytes, bytes]]:
-    """Return what each holds to stand of one."""
+    """Return the live facts that each node stores for one owner."""
     facts = [node.engine.membership.facts.of(subject.id) for node in harness.nodes]
     return [{key: fact.value for key, fact in of.items() if fact.value} for of in facts]
 
 
-def test_facts_that_come_change_and_go_break_no_law() -> None:
-    """Through a crash, a start with the disk and one without, and a watermark."""
+def test_adding_changing_and_removing_facts_breaks_no_law() -> None:
+    """Covers a crash, restarts with and without the disk, and a watermark."""
     harness = CheckerHarness()
     world, one = harness.world, harness.nodes[1]
     for n in range(100):
@@ -59,7 +59,6 @@ def test_facts_that_come_change_and_go_break_no_law() -> None:
 
 
 def test_facts_genuine_reports_a_fact_that_its_owner_never_published() -> None:
-    """The checker reports a forged fact that an engine without a check of signatures holds."""
     harness = CheckerHarness()
     one, two = harness.nodes[:2]
     body = encode_fact(two.id, b"web", 5, b"80")
@@ -67,16 +66,14 @@ def test_facts_genuine_reports_a_fact_that_its_owner_never_published() -> None:
     assert harness.complainers() == {"facts-said", "genuine"}
 
 
-def test_facts_genuine_reports_a_fact_that_only_a_key_signed() -> None:
-    """The checker reports a fact with a good signature that its owner's engine never published."""
+def test_facts_genuine_reports_a_validly_signed_but_unpublished_fact() -> None:
     harness = CheckerHarness()
     one, two = harness.nodes[:2]
     harness.receive(harness.nodes[2], one, Claim(own_signer(harness.world, two).fact(b"web", 5, b"80")))
     assert harness.complainers() == {"facts-said"}
 
 
-def test_facts_grow_reports_an_engine_that_stores_the_last_fact(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine where an old value that is sent again replaces a newer one."""
+def test_facts_grow_reports_an_old_value_replacing_a_newer_one(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def take_any(self: Facts, fact: Fact, known_s: KnownS) -> FactOutcome:
         before = self.get(fact.owner, fact.key)
@@ -93,8 +90,7 @@ def test_facts_grow_reports_an_engine_that_stores_the_last_fact(monkeypatch: pyt
     assert harness.complainers() == {"facts-grow"}
 
 
-def test_facts_grow_reports_a_return_from_behind_the_watermark(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports a removed fact that is back in an engine without watermarks."""
+def test_facts_grow_reports_a_fact_resurrected_below_the_watermark(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(publisher_module, "TOMBSTONES_MIN", 1)
     monkeypatch.setattr(publisher_module, "WATERMARK_INTERVALS", 1)
     harness = CheckerHarness()
@@ -115,7 +111,6 @@ def test_facts_grow_reports_a_return_from_behind_the_watermark(monkeypatch: pyte
 
 
 def test_facts_grow_reports_an_engine_without_events(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine that merges a fact without an event."""
 
     def take(self: FactPublisher, now: float, fact: Fact) -> None:
         self._context.membership.facts.merge(fact)
@@ -127,7 +122,7 @@ def test_facts_grow_reports_an_engine_without_events(monkeypatch: pytest.MonkeyP
 
 
 def test_facts_grow_reports_a_fact_that_is_lost() -> None:
-    """The checker reports a fact that was published and is not held any more, though the hash is right."""
+    """The fact disappears from the store while the view hash stays correct."""
     harness = CheckerHarness()
     fact = publish(harness, 1)
     facts = harness.nodes[0].engine.membership.facts
@@ -155,7 +150,7 @@ replace = ViewHash.replace
 
 
 def _hash_no_fact(self: ViewHash, id: MemberId, old_mark: bytes, new_mark: bytes) -> None:
-    if id[:1] == b"\x01":  # ids of members begin with their time, which is of this age
+    if id[:1] == b"\x01":  # member IDs start with a present-day timestamp
         replace(self, id, old_mark, new_mark)
 
 
@@ -169,10 +164,10 @@ DEFECTS: dict[str, tuple[type, str, Callable[..., object]]] = {
 
 
 @pytest.mark.parametrize(("part", "method", "defect"), DEFECTS.values(), ids=DEFECTS)
-def test_parts_agree_reports_facts_that_are_kept_wrongly(
+def test_parts_agree_reports_inconsistent_fact_bookkeeping(
     monkeypatch: pytest.MonkeyPatch, part: type, method: str, defect: Callable[..., object]
 ) -> None:
-    """Counts, shares of the hash, watermarks, and facts of those who are gone."""
+    """Covers counts, hash contributions, watermarks and the facts of removed members."""
     monkeypatch.setattr(publisher_module, "TOMBSTONES_MIN", 1)
     monkeypatch.setattr(publisher_module, "WATERMARK_INTERVALS", 0)
     harness = CheckerHarness()
@@ -186,8 +181,7 @@ def test_parts_agree_reports_facts_that_are_kept_wrongly(
     assert "parts-agree" in harness.complainers()
 
 
-def test_bounds_reports_more_fact_broadcasts_than_may_be(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports a queue of facts beyond its bound."""
+def test_bounds_reports_an_oversized_fact_queue(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = CheckerHarness()
     monkeypatch.setattr(Gossiper, "arm", lambda self, now: None)
     harness.nodes[1].engine.gossip.fact_queue._broadcasts_max = 10_000
@@ -197,7 +191,7 @@ def test_bounds_reports_more_fact_broadcasts_than_may_be(monkeypatch: pytest.Mon
 
 
 def test_bounds_reports_an_owner_with_too_many_facts(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The constant that the engine goes by is not the one that is measured."""
+    """The engine enforces a different limit from the one that the checker uses."""
     monkeypatch.setattr("shoal.simulations.checkers.bound.FACTS_MAX", 20)
     harness = CheckerHarness()
     for n in range(30):

@@ -1,4 +1,4 @@
-"""Who may be held failed though it runs: nobody, but for a moment who was really away."""
+"""A running member may be declared failed only briefly, after a real outage."""
 
 import pytest
 
@@ -20,10 +20,9 @@ GRACE_S = 2.0
         pytest.param(GRACE_S + 0.4, 0.1, False, False, id="the new process is meant"),
     ],
 )
-def test_verdict_after_an_outage_is_right_if_the_former_process_is_meant(
+def test_verdict_on_the_old_process_is_allowed_shortly_after_an_outage(
     down_s: float, later_s: float, is_former: bool, is_right: bool
 ) -> None:
-    """A verdict on a member that is back is right after a real outage, about its former process, and only at first."""
     world, nodes = (harness := CheckerHarness()).world, harness.nodes
     found: list[str] = []
     checker = FalsePositives(world, lambda *violation: found.append(violation[0]), FalsePositivePolicy.ALL)

@@ -1,4 +1,4 @@
-"""The checker of seats, before engines that do not count."""
+"""The seat checker, with engines that do not enforce the limit."""
 
 import pytest
 
@@ -27,23 +27,20 @@ def send_newcomers(harness: CheckerHarness, *serials: int) -> None:
 
 
 def test_seats_accepts_a_full_cluster() -> None:
-    """The checker reports nothing while newcomers to a full cluster are refused."""
     harness = full()
     send_newcomers(harness, 1, 2)
     assert len(harness.nodes[0].engine.membership) == SEATS
     assert harness.complainers() == set()
 
 
-def test_seats_reports_a_newcomer_for_whom_there_was_no_seat(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine that admits every newcomer with the right license."""
+def test_seats_reports_a_newcomer_over_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = full()
     monkeypatch.setattr(Admission, "admits", lambda self, now, id, license_id: True)
     send_newcomers(harness, 1)
     assert "seats" in harness.complainers()
 
 
-def test_seats_reports_a_race_without_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports more members beyond the seats than a race may bring."""
+def test_seats_reports_more_excess_members_than_a_race_allows(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = full()
     monkeypatch.setattr(Admission, "admits", lambda self, now, id, license_id: True)
     send_newcomers(harness, *range(RACE_EXCESS_MAX + 2, 0, -1))
@@ -51,8 +48,7 @@ def test_seats_reports_a_race_without_end(monkeypatch: pytest.MonkeyPatch) -> No
     assert any("beyond the seats" in v.text for v in harness.watch.violations if v.checker == "seats")
 
 
-def test_seats_reports_an_engine_that_counts_the_failed_as_gone(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine that gives a failed member's seat away."""
+def test_seats_reports_reuse_of_a_failed_members_seat(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Membership, "seats_taken", property(lambda self: self.live_count))
     harness = full()
     harness.crash(harness.nodes[3])
@@ -60,8 +56,8 @@ def test_seats_reports_an_engine_that_counts_the_failed_as_gone(monkeypatch: pyt
     assert "seats" in harness.complainers()
 
 
-def test_seats_accepts_members_that_a_healed_partition_brings() -> None:
-    """One side gave the seats of the other away; together they are more than seats."""
+def test_seats_accepts_excess_members_after_a_partition_heals() -> None:
+    """One side reassigned the other's seats, so together they exceed the limit."""
     harness = full()
     world, nodes = harness.world, harness.nodes
     world.network.cut(nodes[:3], nodes[3:])

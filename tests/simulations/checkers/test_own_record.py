@@ -13,7 +13,7 @@ from tests.simulations.checkers.checker_harness import CheckerHarness
 
 
 def test_own_incarnation_reports_a_start_that_ignores_the_reserve(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports a node whose clock went back an hour, and which begins below its reserve."""
+    """The node's clock goes back an hour, and it starts below its reserve."""
     harness = CheckerHarness()
     node = harness.nodes[2]
     harness.world.crash(node)
@@ -23,8 +23,8 @@ def test_own_incarnation_reports_a_start_that_ignores_the_reserve(monkeypatch: p
     assert harness.complainers() == {"own-incarnation"}
 
 
-def test_own_incarnation_excuses_one_who_lost_its_disk() -> None:
-    """A node that lost its disk may begin below its old incarnation: it has the clock alone."""
+def test_own_incarnation_exempts_a_node_that_lost_its_disk() -> None:
+    """Such a node has only the clock to go by, so it may start below its old incarnation."""
     harness = CheckerHarness()
     node = harness.nodes[2]
     harness.world.crash(node)
@@ -36,7 +36,6 @@ def test_own_incarnation_excuses_one_who_lost_its_disk() -> None:
 
 
 def test_own_status_reports_an_engine_that_merges_accusations_of_itself(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine that merges an accusation of itself."""
 
     def believe(self: UpdateHandler, now: float, sender: MemberId, claim: Claim) -> None:
         if isinstance(claim.statement, Accusation):
@@ -50,7 +49,6 @@ def test_own_status_reports_an_engine_that_merges_accusations_of_itself(monkeypa
 
 
 def test_persisted_first_reports_a_leave_that_is_sent_before_it_is_stored(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports a leave that is sent before it is stored."""
     begin = LeaveSequence.begin
 
     def send_before_storing(self: LeaveSequence, now: float) -> None:
@@ -65,7 +63,6 @@ def test_persisted_first_reports_a_leave_that_is_sent_before_it_is_stored(monkey
 
 
 def test_persisted_first_reports_an_incarnation_beyond_the_reserve(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an incarnation beyond the reserve on disk."""
     monkeypatch.setattr(world_module, "RESERVE_STEP", 2)
     harness = CheckerHarness()
     node = harness.nodes[1]

@@ -13,12 +13,11 @@ from tests.simulations.checkers.checker_harness import CheckerHarness
 
 
 def stranger(harness: CheckerHarness) -> Signer:
-    """Return a member whose engine is not of this world."""
+    """Return a member whose engine is not part of this world."""
     return made_up_signer(harness.world, harness.nodes[4], 1)
 
 
-def test_one_record_reports_a_member_that_changes_its_tags_without_rising() -> None:
-    """The checker reports two observers with different records of one incarnation."""
+def test_one_record_reports_a_tag_change_without_a_new_incarnation() -> None:
     harness = CheckerHarness()
     signer = stranger(harness)
     for place, target in enumerate(harness.nodes[:2]):
@@ -26,8 +25,7 @@ def test_one_record_reports_a_member_that_changes_its_tags_without_rising() -> N
     assert harness.complainers() == {"one-record"}
 
 
-def test_one_record_excuses_an_announced_equivocator() -> None:
-    """A node that is marked as an equivocator may sign two records of one incarnation; no other may."""
+def test_one_record_exempts_only_declared_equivocators() -> None:
     harness = CheckerHarness()
     node = harness.nodes[4]
     harness.world.equivocators.add(node.index)
@@ -38,7 +36,6 @@ def test_one_record_excuses_an_announced_equivocator() -> None:
 
 
 def test_genuine_reports_an_engine_that_changes_records(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine that stores a record with other tags than its subject's."""
     apply = Membership._apply_record
 
     def embellish(self: Membership, now: float, record: Record, age_s: int, member: Member | None) -> MergeResult:
@@ -51,7 +48,6 @@ def test_genuine_reports_an_engine_that_changes_records(monkeypatch: pytest.Monk
 
 
 def test_genuine_reports_an_accusation_that_its_author_did_not_sign() -> None:
-    """The checker reports an accusation that its author did not sign."""
     harness = CheckerHarness()
     one, two, three, *_ = harness.nodes
     body = encode_accusation(two.id, three.id, three.engine.local.incarnation)

@@ -18,13 +18,13 @@ merge = Revocations.merge
 
 
 def revoke(harness: CheckerHarness, subject: int = 4, *, revoked: bool = True, run_s: float = 3.0) -> None:
-    """Have the first node revoke or reinstate another, and run until all hold it."""
+    """Have the first node revoke or reinstate another, and run until every node has merged that."""
     harness.world.revoke(harness.nodes[0], harness.nodes[subject].id, revoked=revoked)
     harness.world.run(run_s)
 
 
 def test_revocation_and_reinstatement_break_no_law() -> None:
-    """A member is revoked, joins in vain, is reinstated, and is invited: no law is broken."""
+    """A member is revoked, fails to join, and is then reinstated and invited."""
     harness = CheckerHarness()
     revoke(harness)
     harness.world.join(harness.nodes[4], harness.nodes[1])
@@ -38,7 +38,6 @@ def test_revocation_and_reinstatement_break_no_law() -> None:
 
 
 def test_revoked_stay_off_reports_an_engine_that_admits_the_revoked(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine whose list accepts the record of a revoked member."""
     harness = CheckerHarness()
     subject = harness.nodes[4]
     record = subject.engine.local.record
@@ -49,7 +48,6 @@ def test_revoked_stay_off_reports_an_engine_that_admits_the_revoked(monkeypatch:
 
 
 def test_revoked_stay_off_reports_an_engine_that_keeps_the_revoked(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine that stores a revocation, and keeps the member on its list."""
     harness = CheckerHarness()
     harness.world.crash(harness.nodes[4])
     monkeypatch.setattr(RevocationHandler, "_remove_revoked", lambda self, now, revocation: None)
@@ -57,8 +55,7 @@ def test_revoked_stay_off_reports_an_engine_that_keeps_the_revoked(monkeypatch: 
     assert harness.complainers() == {"out-stays-out"}
 
 
-def test_revocations_grow_reports_an_engine_that_stores_the_last_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine where an old revocation that is sent again replaces a newer one."""
+def test_revocations_grow_reports_an_old_revocation_replacing_a_newer_one(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def take_any(self: Revocations, revocation: Revocation, member_s: float | None = None) -> bool:
         self._held.pop(revocation.subject, None)
@@ -75,7 +72,6 @@ def test_revocations_grow_reports_an_engine_that_stores_the_last_one(monkeypatch
 
 
 def test_revocations_grow_reports_an_engine_that_forgets_at_a_restart(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine that forgets the revocations on its disk when it starts."""
     harness = CheckerHarness()
     revoke(harness)
     harness.world.crash(harness.nodes[1])
@@ -85,7 +81,6 @@ def test_revocations_grow_reports_an_engine_that_forgets_at_a_restart(monkeypatc
 
 
 def test_revocations_may_be_dropped_beyond_their_bound(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Beyond their bound the oldest revocations are dropped, and no law is broken."""
     monkeypatch.setattr(revocations_module, "REVOCATIONS_MAX", 3)
     monkeypatch.setattr("shoal.simulations.checkers.revocation.REVOCATIONS_MAX", 3)
     harness = CheckerHarness()
@@ -101,7 +96,6 @@ def test_revocations_may_be_dropped_beyond_their_bound(monkeypatch: pytest.Monke
 
 
 def test_removed_with_cause_reports_an_engine_that_drops_a_live_member(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports a live member that is taken off a list."""
     handle_news = UpdateHandler._handle_record
 
     def drop(self: UpdateHandler, now: float, member: object, applied: object, claim: Claim) -> None:
@@ -121,7 +115,6 @@ def test_removed_with_cause_reports_an_engine_that_drops_a_live_member(monkeypat
 
 
 def test_removed_with_cause_reports_an_engine_that_reaps_too_early() -> None:
-    """The checker reports an engine that reaps after a tenth of its time."""
     harness = CheckerHarness()
     harness.crash(harness.nodes[4], 30.0)
     one = harness.nodes[0]
@@ -145,7 +138,6 @@ def test_persisted_first_reports_a_revocation_that_is_sent_before_it_is_stored(m
 
 
 def test_genuine_reports_a_revocation_that_its_issuer_did_not_sign() -> None:
-    """The checker reports a revocation that its issuer did not sign."""
     harness = CheckerHarness()
     one, two = harness.nodes[:2]
     ghost = MemberId(bytes(16))
@@ -154,8 +146,7 @@ def test_genuine_reports_a_revocation_that_its_issuer_did_not_sign() -> None:
     assert "genuine" in harness.complainers()
 
 
-def test_silent_after_leave_reports_a_revoked_node_that_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports a revoked node that has left, and goes on to contact its former peers."""
+def test_silent_after_leave_reports_a_revoked_node_that_contacts_peers(monkeypatch: pytest.MonkeyPatch) -> None:
     take = RevocationHandler.merge
 
     def go_on(self: RevocationHandler, now: float, revocation: Revocation, *, relay: bool) -> None:

@@ -1,4 +1,4 @@
-"""Checkers of silence, each before an engine that breaks its law and no other."""
+"""Checkers of silence, each with an engine that breaks its law and no other."""
 
 import pytest
 
@@ -10,8 +10,7 @@ from shoal.protocol.wire.statement import decode_statement
 from tests.simulations.checkers.checker_harness import CheckerHarness
 
 
-def test_silent_after_leave_reports_an_engine_that_gossips_on(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine that leaves, and gossips on."""
+def test_silent_after_leave_reports_continued_gossip(monkeypatch: pytest.MonkeyPatch) -> None:
     begin = LeaveSequence.begin
 
     def talk(self: LeaveSequence, now: float) -> None:
@@ -27,7 +26,6 @@ def test_silent_after_leave_reports_an_engine_that_gossips_on(monkeypatch: pytes
 
 
 def test_silent_after_leave_accepts_a_node_that_leaves_and_returns() -> None:
-    """The checker reports nothing of a node that leaves, is silent for ten seconds, and joins."""
     harness = CheckerHarness()
     harness.world.leave(harness.nodes[1])
     harness.world.run(10.0)
@@ -36,8 +34,7 @@ def test_silent_after_leave_accepts_a_node_that_leaves_and_returns() -> None:
     assert harness.complainers() == set()
 
 
-def test_silent_after_leave_reports_a_join_that_goes_on_after_the_leave(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine that leaves while it joins, and lets that join bring it back."""
+def test_silent_after_leave_reports_a_join_that_outlives_the_leave(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Streams, "cancel_joins", lambda self, now: None)
     harness = CheckerHarness()
     harness.world.join(harness.nodes[1], harness.nodes[0])
@@ -59,16 +56,14 @@ def test_silent_after_leave_accepts_a_join_that_was_asked_for_before_a_revocatio
     assert harness.complainers() == set()
 
 
-def test_quiet_about_the_dead_reports_retries_that_do_not_decay(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine that pings a failed member once an interval, for ever."""
+def test_quiet_about_the_dead_reports_retries_without_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(address_book, "RETRY_LONGEST_ON_LIST_INTERVALS", 1)
     harness = CheckerHarness()
     harness.crash(harness.nodes[4], 120.0)
     assert harness.complainers() == {"quiet-about-the-dead"}
 
 
-def test_quiet_about_the_dead_accepts_retries_that_decay() -> None:
-    """The checker reports nothing of the production engine in the ten minutes after a death."""
+def test_quiet_about_the_dead_accepts_retries_with_backoff() -> None:
     harness = CheckerHarness()
     harness.crash(harness.nodes[4], 600.0)
     assert harness.complainers() == set()

@@ -1,4 +1,4 @@
-"""Checkers of what an observer holds over time, each before an engine that breaks its law and no other."""
+"""The status history checkers, each with an engine that breaks only its law."""
 
 import pytest
 
@@ -16,7 +16,6 @@ from tests.simulations.checkers.checker_harness import CheckerHarness
 
 
 def test_incarnation_grows_reports_an_engine_that_stores_older_records(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine that stores whatever record comes last."""
 
     def take_any(entry: MemberState, statement: MemberStatement) -> MemberState:
         return MemberState(statement) if isinstance(statement, Record) else add_statement(entry, statement)
@@ -35,7 +34,6 @@ def test_incarnation_grows_reports_an_engine_that_stores_older_records(monkeypat
 def test_no_resurrection_reports_an_engine_where_an_old_record_revives_a_member(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The checker reports an engine where an old record brings a failed member back at the same incarnation."""
     accept = UpdateHandler.accept
 
     def forgive(self: UpdateHandler, now: float, sender: MemberId, claim: Claim) -> bool:
@@ -53,8 +51,7 @@ def test_no_resurrection_reports_an_engine_where_an_old_record_revives_a_member(
     assert harness.complainers() == {"no-resurrection"}
 
 
-def test_no_resurrection_reports_an_engine_that_forgets_whom_it_pruned(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Who was taken off the list is back with the incarnation at which it was."""
+def test_no_resurrection_reports_a_pruned_member_back_at_the_same_incarnation(monkeypatch: pytest.MonkeyPatch) -> None:
     forget = Membership.forget
 
     def forget_all(self: Membership, member: object, gone_at: float) -> None:
@@ -71,8 +68,7 @@ def test_no_resurrection_reports_an_engine_that_forgets_whom_it_pruned(monkeypat
     assert harness.complainers() == {"no-resurrection"}
 
 
-def test_legal_states_reports_an_engine_that_takes_an_accusation_back(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports a suspect that is alive again at the end of its suspicion, without a new record."""
+def test_legal_states_reports_a_suspicion_cleared_without_refutation(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def acquit(self: SuspicionTable, now: float, id: MemberId) -> None:
         member = self._context.membership.writable(id)

@@ -1,4 +1,4 @@
-"""Checkers of when verdicts are reached, each before an engine that breaks its law and no other."""
+"""The checkers of verdict timing, each with an engine that breaks only its law."""
 
 import pytest
 
@@ -15,7 +15,6 @@ def _deadline(share: float) -> property:
 
 
 def test_verdict_in_time_reports_a_suspicion_that_is_too_short(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports a suspicion that ends after a third of its shortest time."""
     monkeypatch.setattr(Suspicion, "deadline", _deadline(0.3))
     harness = CheckerHarness()
     harness.crash(harness.nodes[4])
@@ -23,7 +22,6 @@ def test_verdict_in_time_reports_a_suspicion_that_is_too_short(monkeypatch: pyte
 
 
 def test_verdict_in_time_reports_a_suspicion_that_does_not_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports a dead member that is suspect long after the longest suspicion."""
     monkeypatch.setattr(Suspicion, "deadline", _deadline(100.0))
     harness = CheckerHarness()
     harness.crash(harness.nodes[4], 80.0)
@@ -39,7 +37,6 @@ def test_verdict_in_time_reports_a_silent_host_that_gets_only_the_grace_period(m
 
 
 def test_stalled_judge_reports_an_engine_that_blames_others_for_its_own_stall(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine that does not notice that it was stopped, and accuses others."""
     handle_ack = Prober.handle_ack
 
     def late_is_never(self: Prober, now: float, sender: MemberId, number: int) -> bool:
@@ -60,7 +57,6 @@ def test_stalled_judge_reports_an_engine_that_blames_others_for_its_own_stall(mo
 
 
 def test_stalled_judge_accepts_an_engine_that_notices_its_stall() -> None:
-    """The checker reports nothing where the production engine is stopped for the same time."""
     harness = CheckerHarness()
     node = harness.nodes[0]
     harness.world.run(10.0)
@@ -71,7 +67,6 @@ def test_stalled_judge_accepts_an_engine_that_notices_its_stall() -> None:
 
 
 def test_stalled_judge_reports_an_engine_that_gives_relays_no_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The checker reports an engine that ends a probe in the step in which it asks relays."""
     handle_timeout = Prober.handle_timeout
 
     def end_at_once(self: Prober, now: float) -> None:
@@ -85,8 +80,8 @@ def test_stalled_judge_reports_an_engine_that_gives_relays_no_time(monkeypatch: 
     assert harness.complainers() == {"stalled-judge"}
 
 
-def test_stalled_judge_accepts_an_engine_whose_deadlines_come_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """After a stall the asking of relays and the end of the probe may be due together: the end then waits."""
+def test_stalled_judge_accepts_simultaneous_deadlines(monkeypatch: pytest.MonkeyPatch) -> None:
+    """After a stall, the relay requests and the probe deadline may be due together. The deadline is then extended."""
     monkeypatch.setattr(Prober, "begin_anew", lambda self, now: None)
     harness = CheckerHarness()
     world, node = harness.world, harness.nodes[0]

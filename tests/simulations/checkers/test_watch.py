@@ -1,4 +1,4 @@
-"""The Watch: what it shows, how much of it, and that healthy engines in all kinds of trouble break no law."""
+"""`Watch`: dispatch to checkers, audit limits, and the absence of false alarms under faults."""
 
 import pytest
 
@@ -16,7 +16,7 @@ LAWS = {checker.name for checker in ALL_CHECKERS}
 
 
 class Audited(Checker):
-    """Stores the nodes that it was shown."""
+    """Records which nodes were audited."""
 
     name = "audited"
     seen: list[int]
@@ -26,29 +26,26 @@ class Audited(Checker):
         self.__dict__.setdefault("seen", []).append(node.index)
 
 
-def test_checkers_each_have_a_name_and_a_law() -> None:
-    """Each checker has a law, and a name that no other has."""
+def test_each_checker_has_a_unique_name_and_a_law() -> None:
     assert len(LAWS) == len(ALL_CHECKERS)
     assert all(checker.__doc__ and checker.name for checker in ALL_CHECKERS)
 
 
 @pytest.mark.parametrize("seed", [*range(1, 8), *long_cases(*range(8, 31))])
-def test_checkers_accept_the_production_engine_in_trouble(seed: int) -> None:
+def test_checkers_accept_the_production_engine_under_faults(seed: int) -> None:
     """Crashes, pauses, cuts, leaves, restarts, prunes, tags, jumps: eight within twenty seconds."""
     run = Run(TROUBLE.plan(seed, TROUBLE.size(seed)), TROUBLE)
     run.carry_out("")
     assert [violation for violation in run.watch.violations if violation.checker in LAWS] == []
 
 
-def test_checkers_change_nothing_in_a_run() -> None:
-    """The same plan has the same digest with and without checkers."""
+def test_checkers_do_not_change_the_digest() -> None:
     plan = TROUBLE.plan(3, 7)
     runs = [Run(plan, TROUBLE, checkers=checkers) for checkers in (ALL_CHECKERS, ())]
     assert len({run.carry_out("").digest for run in runs}) == 1
 
 
-def test_watch_excuses_an_attacker_and_nobody_else() -> None:
-    """A node that attacks is excused from the laws about its signatures; no other node is."""
+def test_watch_exempts_only_attackers() -> None:
     harness = CheckerHarness()
     own = harness.nodes[4].id
     Attack(4, "equivocator", 20.0, 20.0).apply(harness.world)
@@ -58,8 +55,7 @@ def test_watch_excuses_an_attacker_and_nobody_else() -> None:
     assert not any(checker.is_excused(harness.nodes[0].id) for checker in harness.watch.checkers)
 
 
-def test_watch_audits_all_of_a_small_world_and_a_large_one_in_turn() -> None:
-    """An audit covers all nodes of a small world, and some of a large one, in turn."""
+def test_watch_audits_small_worlds_fully_and_large_ones_in_rotation() -> None:
     world = World(1, transport=ObjectTransport)
     watch = Watch(world, (Audited,))
     nodes = world.settled(60)

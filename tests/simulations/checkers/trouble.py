@@ -1,4 +1,4 @@
-"""Short runs in which much goes wrong at once, and no checker must report anything."""
+"""Short runs with many overlapping faults, in which no checker may report a violation."""
 
 from shoal.simulations.checkers.false_positives import FalsePositivePolicy
 from shoal.simulations.faults import (
@@ -23,7 +23,7 @@ FAULTS = 8
 
 
 def draw(draft: Draft) -> None:
-    """Draw eight faults within twenty seconds, each at any node."""
+    """Plan eight faults at random nodes within twenty seconds."""
     draft.beginning = draft.rng.choice(("joined", "settled"))
     draft.drift = draft.rng.choice((0.0, 0.0001))
     draft.profile = draft.rng.choice(("lan", "local"))

@@ -1,4 +1,4 @@
-"""Runs that are over, and false accounts of them."""
+"""Finished runs, and helpers that tamper with their results."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -13,7 +13,7 @@ from shoal.simulations.world import Node
 
 
 def carry_out(name: str, seed: int, nodes: int, options: dict[str, str] | None = None, **changes: object) -> Run:
-    """Draw a plan, change it as given, and run it."""
+    """Generate a plan, apply the given changes, and run it."""
     scenario = SCENARIOS[name]
     plan = msgspec.structs.replace(scenario.plan(seed, nodes, options), **changes)
     run = Run(plan, scenario)
@@ -22,13 +22,13 @@ def carry_out(name: str, seed: int, nodes: int, options: dict[str, str] | None =
 
 
 def verdict(run: Run) -> str:
-    """Return all that the scenario's judge finds wrong."""
+    """Return the messages of the scenario's judge."""
     judge = SCENARIOS[run.plan.scenario].judge
     return "" if judge is None else "\n".join(judge(run))
 
 
 def add_false_change(run: Run, observer: Node, subject: Node, kind: ChangeKind, status: Status = Status.FAILED) -> None:
-    """Add a change to an observer's events that never happened."""
+    """Add a fabricated change to an observer's events."""
     at = observer.now(run.world.now)
     incarnation = subject.engine.local.incarnation
     observer.changes.append(Change(kind, subject.id, subject.name, subject.address, incarnation, status, at))
@@ -47,7 +47,7 @@ def delay(run: Run, kind: ChangeKind, by_s: float) -> None:
 
 
 def revive(run: Run) -> None:
-    """Make every member alive again that others hold failed or left, without a new record."""
+    """Mark every failed or left member as alive, without a new record."""
     for observer, subject in pairs(run):
         member = observer.engine.membership.get(subject.id)
         if member is not None:

@@ -1,4 +1,4 @@
-"""The judges of who may be a member find what is wrong in runs whose account was made false."""
+"""The judges of the admission scenarios detect errors in tampered runs."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -29,8 +29,7 @@ def is_out(run: Run, fault: AnyFault) -> bool:
     return run.world.revocations.is_revoked(run.nodes[fault.concerns[0]].id)
 
 
-def test_revocation_sees_a_revoked_member_on_a_list(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The judge reports a revoked member that is on a list."""
+def test_revocation_judge_reports_a_listed_revoked_member(monkeypatch: pytest.MonkeyPatch) -> None:
     run = carry_out("revocation", seed_with("revocation", 8, "Revoke"), 8)
     assert verdict(run) == ""
     subject = next(run.nodes[fault.concerns[0]] for _, fault in faults_of(run, Revoke) if is_out(run, fault))
@@ -41,8 +40,7 @@ def test_revocation_sees_a_revoked_member_on_a_list(monkeypatch: pytest.MonkeyPa
     assert "counts as a member, and is revoked" in verdict(run)
 
 
-def test_revocation_sees_a_revoked_node_that_goes_on() -> None:
-    """The judge reports a node that holds its own revocation and goes on."""
+def test_revocation_judge_reports_a_revoked_node_that_stays_active() -> None:
     for seed in range(1, 60):
         run = carry_out("revocation", seed, 8)
         for _, fault in faults_of(run, Revoke):
@@ -55,8 +53,7 @@ def test_revocation_sees_a_revoked_node_that_goes_on() -> None:
     raise LookupError("no id is revoked")
 
 
-def test_revocation_sees_an_invited_member_that_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The judge reports a reinstated and invited member that is not on the lists."""
+def test_revocation_judge_reports_a_missing_invited_member(monkeypatch: pytest.MonkeyPatch) -> None:
     run = carry_out("revocation", seed_with("revocation", 8, "Revoke", "Reinstate", "Invite"), 8)
     assert verdict(run) == ""
     back = {fault.subject for _, fault in faults_of(run, Invite) if isinstance(fault, Invite)}
@@ -77,7 +74,7 @@ def end_first(run: Run) -> None:
 
 
 def remove_one(run: Run) -> None:
-    """Add an event that another left."""
+    """Add a leave event for another member."""
     add_false_change(run, run.members[0], run.members[1], ChangeKind.LEAVE)
 
 
@@ -122,8 +119,7 @@ SEATS: list[tuple[str, Doctor, str]] = [
 
 @pytest.mark.parametrize(("name", "doctor", "wrong"), SEATS)
 @pytest.mark.long
-def test_seats_are_judged(name: str, doctor: Doctor, wrong: str) -> None:
-    """The judges of both scenarios about seats report a member beyond them, and one that was refused a free seat."""
+def test_seat_judges_report_wrong_admissions_and_rejections(name: str, doctor: Doctor, wrong: str) -> None:
     run = carry_out(name, seed_with(name, 6, "Start"), 6)
     assert verdict(run) == ""
     doctor(run)
@@ -133,8 +129,7 @@ def test_seats_are_judged(name: str, doctor: Doctor, wrong: str) -> None:
 @pytest.mark.parametrize(
     ("expired", "wrong"), [(True, "though the license had expired"), (False, "and there are 8 seats")]
 )
-def test_last_seat_sees_a_license_that_is_not_enforced(expired: bool, wrong: str) -> None:
-    """The judge reports a newcomer that an expired license admitted, or that was refused a free seat."""
+def test_last_seat_judge_reports_an_unenforced_license(expired: bool, wrong: str) -> None:
     run = carry_out("last_seat", 1, 6)
     assert verdict(run) == ""
     late = run.nodes[-1 if expired else -2]

@@ -1,4 +1,4 @@
-"""The judge of the scenario about facts, and the comparison in the end, find what is wrong in runs made false."""
+"""The facts scenario's judge and the final comparison detect errors in tampered runs."""
 
 import pytest
 
@@ -25,14 +25,13 @@ def finished() -> Run:
 
 
 def forge(run: Run, observer: Node, subject: Node, key: bytes, value: bytes) -> Fact:
-    """Have an observer hold a fact that its owner never published."""
+    """Have an observer store a fact that its owner never published."""
     fact = own_signer(run.world, subject).fact(key, 1 << 60, value)
     observer.engine.membership.facts.merge(fact)
     return fact
 
 
-def test_judge_sees_removed_facts_that_are_held() -> None:
-    """The comparison finds facts that were removed, differ from their owner's, or are missing."""
+def test_judge_reports_removed_altered_and_missing_facts() -> None:
     for key, value, wrong in (
         (b"old", b"v", "which took it back"),
         (b"web", b"v", "another value"),
@@ -44,30 +43,27 @@ def test_judge_sees_removed_facts_that_are_held() -> None:
         assert "which published another value" in run.disagreement()
 
 
-def test_judge_sees_facts_of_a_revoked_member() -> None:
-    """The judge reports facts of a revoked member on any node."""
+def test_judge_reports_facts_of_a_revoked_member() -> None:
     run = finished()
     forge(run, run.nodes[2], run.nodes[3], b"web", b"v")
     assert "n2 holds facts of n3, which is revoked" in verdict(run)
 
 
-def test_judge_sees_different_facts_of_the_dead() -> None:
-    """All members must hold the same facts of a dead one."""
+def test_judge_reports_disagreement_on_a_dead_members_facts() -> None:
     run = finished()
     forge(run, run.nodes[2], run.nodes[4], b"web", b"v")
     assert "different facts of n4, which is gone" in verdict(run)
 
 
-def test_comparison_leaves_attackers_out() -> None:
-    """The comparison leaves attackers out: their facts are not those that they were to publish."""
+def test_comparison_ignores_attackers() -> None:
     run = finished()
     forge(run, run.nodes[2], run.nodes[1], b"old", b"v")
     run.world.equivocators.add(1)
     assert "which published another value" not in run.disagreement()
 
 
-def test_faults_that_make_no_sense_do_nothing() -> None:
-    """Faults about keys never put, facts beyond the bounds, and dead nodes do nothing: a shrunk plan may hold them."""
+def test_inapplicable_faults_do_nothing() -> None:
+    """A shrunk plan may refer to missing keys, oversized facts or dead nodes."""
     faults: list[AnyFault] = [RemoveFact(1, "web"), RemoveFacts(1, 5), PutFact(2, "web", 5_000), PutFact(2, "", 5)]
     faults += [Crash(3), PutFacts(3, 4)]
     plan = Plan(scenario="facts", seed=1, nodes=4, faults=tuple(Planned(1.0, fault) for fault in faults), lasts_s=2.0)
@@ -78,7 +74,6 @@ def test_faults_that_make_no_sense_do_nothing() -> None:
 
 
 def test_many_facts_are_put_and_removed_at_once() -> None:
-    """Many facts are put and removed at once, and the disk has those that are left."""
     faults = (Planned(0.0, PutFacts(1, 30, 50)), Planned(1.0, PutFacts(1, 30, 50)), Planned(2.0, RemoveFacts(1, 28)))
     run = Run(Plan(scenario="facts", seed=1, nodes=4, faults=faults, lasts_s=4.0), SCENARIOS["facts"])
     assert run.carry_out("").violations == ()
@@ -100,15 +95,14 @@ def test_restart_publishes_the_facts_on_disk() -> None:
 
 
 @pytest.mark.parametrize("fault", ["PutFacts", "RemoveFacts", "Crash", "Restart", "Cut", "Revoke", "Invite", "Jump"])
-def test_facts_draws_all_its_troubles(fault: str) -> None:
-    """Within some seeds the scenario draws each of its troubles."""
+def test_facts_scenario_generates_every_kind_of_fault(fault: str) -> None:
     plans = [SCENARIOS["facts"].plan(seed, 10) for seed in range(1, 30)]
     assert any(type(planned.fault).__name__ == fault for plan in plans for planned in plan.faults)
 
 
 @pytest.mark.long
-def test_facts_hold_when_sealed() -> None:
-    """Through codec, seals and the signed handshake, with real signatures."""
+def test_facts_scenario_passes_with_encryption() -> None:
+    """Uses the real codec, encryption, handshake and signatures."""
     run = carry_out("facts", 3, 5, encode=True)
     assert not run.watch.violations
     assert verdict(run) == ""

@@ -1,4 +1,4 @@
-"""Each judge finds what is wrong: in runs whose account was made false, and in those of an engine that was broken."""
+"""Each judge detects errors, both in tampered runs and in runs of a broken engine."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -49,7 +49,7 @@ def count(name: str) -> Doctor:
 
 
 def converge_late(run: Run) -> None:
-    """Set the time to agree to a minute."""
+    """Set the convergence time to a minute."""
     run.converged_s = 60.0
 
 
@@ -175,10 +175,9 @@ DOCTORED: list[tuple[str, int, int, dict[str, str], Doctor, str]] = [
 
 @pytest.mark.parametrize(("name", "seed", "nodes", "options", "doctor", "wrong"), DOCTORED)
 @pytest.mark.long
-def test_judge_sees_a_false_account(
+def test_judge_accepts_a_run_and_rejects_it_after_tampering(
     name: str, seed: int, nodes: int, options: dict[str, str], doctor: Doctor, wrong: str
 ) -> None:
-    """It finds nothing in the run as it was, and what was falsified in it."""
     run = carry_out(name, seed, nodes, options)
     assert verdict(run) == ""
     doctor(run)
@@ -211,23 +210,20 @@ NAME_CASES: list[tuple[Doctor, str]] = [
 
 
 @pytest.mark.parametrize(("doctor", "wrong"), NAME_CASES)
-def test_name_reuse_sees_a_false_account(doctor: Doctor, wrong: str) -> None:
-    """The judge reports a false event in each of the scenario's cases."""
+def test_name_reuse_judge_reports_a_false_event_in_each_case(doctor: Doctor, wrong: str) -> None:
     run = carry_out("name_reuse", 1, 6)
     assert verdict(run) == ""
     doctor(run)
     assert wrong in verdict(run)
 
 
-def test_name_reuse_sees_the_wrong_holder(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The judge reports an engine that lets the younger id keep a name."""
+def test_name_reuse_judge_reports_the_younger_id_keeping_the_name(monkeypatch: pytest.MonkeyPatch) -> None:
     run = carry_out("name_reuse", 1, 6)
     monkeypatch.setattr(Membership, "shown_name", lambda self, member: member.record.name)
     assert "shows the other" in verdict(run)
 
 
-def test_name_reuse_sees_a_door_that_is_open(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The judge reports an engine that admits a newcomer under a used name."""
+def test_name_reuse_judge_reports_admission_under_a_used_name(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def let_in(self: JoinCheck, now: float, stream: int, candidate: Candidate, *, dialled: bool) -> None:
         self._context.emit(StreamVerdict(stream, None))
@@ -236,15 +232,13 @@ def test_name_reuse_sees_a_door_that_is_open(monkeypatch: pytest.MonkeyPatch) ->
     assert "whose name was in use" in verdict(carry_out("name_reuse", 1, 6))
 
 
-def test_address_reuse_sees_a_dead_member_held_alive() -> None:
-    """The judge reports the member that does not return, where it is listed as alive."""
+def test_address_reuse_judge_reports_a_dead_member_listed_as_alive() -> None:
     run = carry_out("address_reuse", 1, 6)
     revive(run)
     assert "which is dead" in verdict(run)
 
 
-def test_asymmetric_link_sees_a_suspicion_because_of_one_link() -> None:
-    """The judge reports a suspicion: one cut link is no reason for any."""
+def test_asymmetric_link_judge_reports_a_suspicion() -> None:
     seed = next(s for s in range(1, 50) if len(SCENARIOS["asymmetric_link"].plan(s, 6).faults) == 2)
     run = carry_out("asymmetric_link", seed, 6)
     assert verdict(run) == ""
@@ -252,8 +246,7 @@ def test_asymmetric_link_sees_a_suspicion_because_of_one_link() -> None:
     assert "because of one link" in verdict(run)
 
 
-def test_clock_jump_sees_an_accusation() -> None:
-    """The judge reports an engine that accuses the members that it probes."""
+def test_clock_jump_judge_reports_an_accusation() -> None:
     run = carry_out("clock_jump", 1, 6)
     assert verdict(run) == ""
     for observer, subject in pairs(run):
@@ -263,32 +256,28 @@ def test_clock_jump_sees_an_accusation() -> None:
     assert "which ran all the time" in verdict(run)
 
 
-def test_graceful_leave_sees_a_leaver_held_failed() -> None:
-    """The judge reports a leaver that was failed for a moment."""
+def test_graceful_leave_judge_reports_a_leaver_declared_failed() -> None:
     run = carry_out("graceful_leave", 1, 6)
     leaver = next(fault.concerns[0] for _, fault in faults_of(run, Leave))
     add_false_change(run, next(node for node in run.members if node.index != leaver), run.nodes[leaver], FAILED)
     assert "which left" in verdict(run)
 
 
-def test_rolling_restart_sees_a_leave_without_an_event() -> None:
-    """The judge reports a missing event of a leave."""
+def test_rolling_restart_judge_reports_a_missing_leave_event() -> None:
     run = carry_out("rolling_restart", 1, 4)
     assert verdict(run) == ""
     remove_changes(run, LEAVE)
     assert "has no event of the leave" in verdict(run)
 
 
-def test_partition_heal_sees_a_failure_on_ones_own_side() -> None:
-    """The judge reports a failure of a member that no cut separated from the observer."""
+def test_partition_heal_judge_reports_a_failure_on_the_same_side() -> None:
     run = carry_out("partition_heal", 1, 5, CUT_HOUR)
     side = sorted(sides(run)[0])
     add_false_change(run, run.nodes[side[0]], run.nodes[side[1]], FAILED)
     assert "which was on its own side" in verdict(run)
 
 
-def test_partition_heal_sees_a_list_that_is_never_shortened() -> None:
-    """The judge reports a departed member that is still listed after the reap time."""
+def test_partition_heal_judge_reports_an_unreaped_member() -> None:
     run = carry_out("partition_heal", 1, 4, CUT_HOUR)
     run.settings = replace(run.settings, reap_after_s=1_000.0)
     assert "off its list" in verdict(run)
@@ -296,8 +285,7 @@ def test_partition_heal_sees_a_list_that_is_never_shortened() -> None:
 
 @pytest.mark.parametrize("name", ["slow_member", "stalled_process"])
 @pytest.mark.long
-def test_judge_sees_an_engine_that_ignores_its_lateness(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The judge reports an engine that ignores its own lateness: on waking it accuses healthy members."""
+def test_judge_reports_an_engine_that_ignores_its_own_stalls(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     settings = {"final_probe": False, "corroborate": False}
 
     def judge(seed):
@@ -311,8 +299,7 @@ def test_judge_sees_an_engine_that_ignores_its_lateness(name: str, monkeypatch: 
     assert [judge(seed) for seed in range(1, caught + 1)] == [""] * caught
 
 
-def test_slow_member_sees_a_verdict_that_is_never_reached() -> None:
-    """A slow member's verdict follows those of the others at its pace."""
+def test_slow_member_judge_reports_a_missing_verdict() -> None:
     run = carry_out("slow_member", seed_of("slow_member", 8, "Crash", "Stutter"), 8)
     slow = {f"n{fault.concerns[0]}" for _, fault in faults_of(run, Stutter)}
     run.recorder.detections[:] = [
@@ -322,16 +309,16 @@ def test_slow_member_sees_a_verdict_that_is_never_reached() -> None:
     assert "others within" in verdict(run)
 
 
-def test_udp_blocked_sees_an_engine_without_streams() -> None:
-    """The judge reports an engine without stream pings: members whose datagrams are blocked are suspected."""
+def test_udp_blocked_judge_reports_an_engine_without_tcp_pings() -> None:
     run = carry_out("udp_blocked", 1, 6, settings={"stream_fallback": False})
     assert "whose streams answer" in verdict(run)
 
 
 @pytest.mark.parametrize("name", ["lossy_links", "flip_flop", "join_storm"])
 @pytest.mark.long
-def test_spared_members_are_missed_where_nobody_refutes(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An engine that takes accusations for granted, and looks no second time, has healthy members held failed."""
+def test_false_positives_are_reported_without_refutation_and_final_probe(
+    name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(OwnRecord, "_refute", lambda self, now: False)
     settings = {"final_probe": False, "stream_fallback": False, "indirect_probes": 1, "suspicion_beta": 1}
     for seed in range(1, 30):

@@ -1,4 +1,4 @@
-"""Plans of scenarios: drawn from the seed alone, refused in a sentence, stored, and carried out alike everywhere."""
+"""Scenario plans are deterministic, validated, serializable and reproducible."""
 
 import os
 import subprocess
@@ -36,22 +36,20 @@ print(Run(plan, SCENARIOS["name_reuse"]).carry_out("").digest)
 
 
 @pytest.mark.parametrize("name", OWN)
-def test_plan_survives_json(name: str) -> None:
-    """A plan that is written and read again is the same plan."""
+def test_plan_round_trips_through_json(name: str) -> None:
     for seed in range(1, 20):
         plan = SCENARIOS[name].plan(seed, 8)
         assert decode_plan(encode_plan(plan)) == plan
 
 
 @pytest.mark.parametrize("name", OWN)
-def test_plan_follows_from_the_seed(name: str) -> None:
-    """The same seed draws the same plan, another seed another one."""
+def test_plan_is_determined_by_the_seed(name: str) -> None:
     scenario = SCENARIOS[name]
     assert scenario.plan(7, 9) == scenario.plan(7, 9)
     assert len({encode_plan(scenario.plan(seed, 9)) for seed in range(1, 9)}) == 8
 
 
-def test_burst_of_lossy_links_ends_within_any_suspicion() -> None:
+def test_lossy_links_burst_is_shorter_than_any_suspicion() -> None:
     """A member that is silent for a whole suspicion has failed, and a suspicion may begin with the burst."""
     plans = [SCENARIOS["lossy_links"].plan(seed, 5) for seed in range(1, 60)]
     assert {plan.profile for plan in plans} == {"lan", "wan", "local"}
@@ -63,8 +61,7 @@ def test_burst_of_lossy_links_ends_within_any_suspicion() -> None:
 
 
 @pytest.mark.parametrize("name", OWN)
-def test_plan_concerns_nodes_that_there_are(name: str) -> None:
-    """No fault names a node that was neither there at the beginning nor started before."""
+def test_plan_targets_existing_nodes(name: str) -> None:
     for seed in range(1, 60):
         plan = SCENARIOS[name].plan(seed, 7)
         known = plan.nodes
@@ -75,7 +72,6 @@ def test_plan_concerns_nodes_that_there_are(name: str) -> None:
 
 @pytest.mark.parametrize("name", long_except(OWN, "crash", "facts", "key_rotation", "partition_heal"))
 def test_same_plan_has_the_same_digest(name: str) -> None:
-    """A plan that is carried out twice has the same digest."""
     plan = SCENARIOS[name].plan(2, 6 if name in ("user_events", "process_exit") else 5)
     one, other = (Run(plan, SCENARIOS[name]).carry_out("") for _ in range(2))
     assert (one.digest, one.events, one.counts) == (other.digest, other.events, other.counts)
@@ -84,7 +80,7 @@ def test_same_plan_has_the_same_digest(name: str) -> None:
 @pytest.mark.parametrize("encode", [False, True])
 @pytest.mark.long
 def test_digest_does_not_depend_on_the_hash_seed(encode: bool) -> None:
-    """One run with everything in it, in processes that order their sets differently."""
+    """Runs the same plan in processes that order their sets differently."""
     script = EVERYTHING.replace("{encode}", str(encode))
     digests = {
         subprocess.run(
@@ -117,16 +113,16 @@ def test_digest_does_not_depend_on_the_hash_seed(encode: bool) -> None:
         ("key_rotation", 1, {}, "key_rotation needs at least 2 nodes, not 1"),
     ],
 )
-def test_plan_is_refused_in_a_sentence(name: str, nodes: int, options: dict[str, str], sentence: str) -> None:
-    """The refusal of a plan names what was asked for, and what is allowed."""
+def test_invalid_plan_error_names_the_value_and_what_is_allowed(
+    name: str, nodes: int, options: dict[str, str], sentence: str
+) -> None:
     with pytest.raises(InvalidRequest) as refused:
         SCENARIOS[name].plan(1, nodes, options)
     assert str(refused.value) == sentence
 
 
 @pytest.mark.parametrize("name", OWN)
-def test_smallest_cluster_has_a_plan_or_a_reason(name: str) -> None:
-    """Any number of nodes has a plan that can be carried out, or is refused with InvalidRequest."""
+def test_tiny_cluster_gets_a_runnable_plan_or_an_error(name: str) -> None:
     for nodes in range(1, 6):
         try:
             plan = SCENARIOS[name].plan(5, nodes)

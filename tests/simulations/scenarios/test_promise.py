@@ -1,4 +1,4 @@
-"""Each scenario's promises hold, it reaches what it is for, and so do the cases that a few seeds do not draw."""
+"""Every scenario keeps its promises and meets its coverage goals, including cases that few seeds generate."""
 
 from collections import Counter
 from pathlib import Path
@@ -16,15 +16,14 @@ from tests.support.effort import long_cases
 
 EXPENSIVE = ("crowd", "event_flood", "forger", "liar")
 NODES_MAX = 12
-"""Of a run here; a campaign has larger ones."""
+"""The size limit for these tests. Campaigns run larger clusters."""
 CAMPAIGN = [(False, 5), *long_cases((True, 5_000_005))]
-"""A small part of the campaign that each release is held to: sealed or not, and the seed."""
+"""A small sample of the release campaign, as (encrypted, seed)."""
 
 
 @pytest.mark.parametrize(("encode", "seed"), CAMPAIGN)
 @pytest.mark.parametrize("name", [*(name for name in SCENARIOS if name not in EXPENSIVE), *long_cases(*EXPENSIVE)])
-def test_scenario_holds_and_comes_to_its_point(name: str, encode: bool, seed: int) -> None:
-    """No law, bound or promise is broken, and all happens that the scenario is there for, whatever the seed."""
+def test_scenario_passes_and_meets_its_coverage_goals(name: str, encode: bool, seed: int) -> None:
     scenario = SCENARIOS[name]
     nodes = min(scenario.size(seed), max(NODES_MAX, scenario.sizes[0]))
     result = run_trial(Trial(name, seed, nodes, encode))
@@ -33,8 +32,7 @@ def test_scenario_holds_and_comes_to_its_point(name: str, encode: bool, seed: in
     assert result.encode is (encode or scenario.needs_seals)
 
 
-def test_each_file_of_a_scenario_is_listed() -> None:
-    """SCENARIOS has the scenario of each file, in the order of the alphabet."""
+def test_every_scenario_file_is_registered_in_alphabetical_order() -> None:
     files = (Path(scenarios.__file__).parent).glob("*/[a-z]*.py")
     assert list(SCENARIOS) == sorted(file.stem for file in files)
 
@@ -52,7 +50,7 @@ def test_scenario_has_promises(name: str) -> None:
 
 
 def test_partition_longer_than_the_reap_time_heals() -> None:
-    """Both sides take the other off their lists, and find each other all the same."""
+    """Both sides reap each other and still reconnect."""
     plan = SCENARIOS["partition_heal"].plan(1, 4, {"cut_s": "3600"})
     faults = tuple(
         msgspec.structs.replace(p, fault=msgspec.structs.replace(p.fault, for_s=2_500.0)) for p in plan.faults
@@ -66,8 +64,8 @@ def test_partition_longer_than_the_reap_time_heals() -> None:
     assert result.counts["reaps"] >= 8
 
 
-def test_partition_heal_draws_all_its_durations() -> None:
-    """Three in four cuts take a minute (five under wan), one in four an hour, few of them days."""
+def test_partition_heal_generates_every_duration() -> None:
+    """Three in four partitions last a minute (five in wan), one in four an hour, and a few last days."""
     plans = [SCENARIOS["partition_heal"].plan(seed, 12) for seed in range(1, 1001)]
     cuts = Counter(plan.faults[0].fault.lasts_s for plan in plans)
     assert set(cuts) == {60.0, 300.0, 3_600.0, 90_000.0, 691_200.0}
@@ -77,7 +75,7 @@ def test_partition_heal_draws_all_its_durations() -> None:
 
 
 def test_key_rotation_seals_its_messages() -> None:
-    """A newcomer with an old disk apart, all end with one key, which is not the first."""
+    """Except for a newcomer with an old disk, all nodes end up with the same new key."""
     run = carry_out("key_rotation", 4, 4)
     keyrings = [run.world.transport.keyring(node) for node in run.members]
     assert {len(keyring.key_ids) for keyring in keyrings if keyring is not None} == {1}

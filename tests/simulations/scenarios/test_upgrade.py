@@ -1,4 +1,4 @@
-"""Upgrades member by member: what a member of today's version carries, and what happened when it refused it."""
+"""Rolling upgrades: current members must carry data of the next protocol version."""
 
 import pytest
 from msgspec.structs import replace
@@ -17,13 +17,13 @@ SCENARIO = SCENARIOS["rolling_upgrade"]
 
 
 def violations(seed: int) -> tuple[Violation, ...]:
-    """Return what a sealed run of five nodes violates."""
+    """Return the violations of an encrypted five-node run."""
     return Run(replace(SCENARIO.plan(seed, 5), encode=True), SCENARIO).carry_out("").violations
 
 
 @pytest.mark.long
-def test_upgrade_fails_where_members_refuse_an_unknown_field(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Members that drop a packet for a longer record do not get the present record of an upgraded one."""
+def test_upgrade_fails_if_members_reject_unknown_fields(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Members that drop a packet for a longer record never get the current record of an upgraded one."""
     open_statement = Verifier.open_statement
 
     def refuse(self: Verifier, raw: bytes) -> Statement | None:

@@ -6,7 +6,7 @@ from shoal.simulations.world.sealed_transport import SealedTransport
 
 
 def sealed_world(seed: int = 1) -> tuple[World, SealedTransport]:
-    """Return an empty world of the local profile, and what carries its messages."""
+    """Return an empty world of the local profile, and its transport."""
     world = World(seed, Settings.local(), transport=SealedTransport)
     transport = world.transport
     assert isinstance(transport, SealedTransport)
@@ -14,6 +14,6 @@ def sealed_world(seed: int = 1) -> tuple[World, SealedTransport]:
 
 
 def sealed_cluster(size: int = 5, seed: int = 1) -> tuple[World, SealedTransport, list[Node]]:
-    """Return a settled cluster too."""
+    """Like `sealed_world`, with a converged cluster."""
     world, transport = sealed_world(seed)
     return world, transport, world.cluster(size)

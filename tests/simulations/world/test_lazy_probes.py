@@ -1,4 +1,4 @@
-"""Probes that are settled without packets: what a cluster finds out, and when, is as with packets."""
+"""Lazy probes give the same detection results and timing as real packets."""
 
 from statistics import fmean
 
@@ -15,7 +15,7 @@ CALM_S, LONGEST_S = 10.0, 30.0
 
 
 def run(seed: int, *, lazy: bool) -> tuple[float, float, float, float, float]:
-    """Kill one of twenty; return when the first, the mean and the last knew, and probes and packets per node-second."""
+    """Crash one of twenty. Return the first, mean and last detection time, and probes and packets per node-second."""
     world = World(seed, Settings.lan(), transport=ObjectTransport, lazy_probes=LazyProbes if lazy else None)
     nodes = world.settled(NODES)
     world.run(CALM_S + seed % 10 / 10)
@@ -35,8 +35,7 @@ def run(seed: int, *, lazy: bool) -> tuple[float, float, float, float, float]:
 
 
 @pytest.mark.long
-def test_lazy_probes_find_out_the_same() -> None:
-    """Over many seeds verdicts come as early, and as many probes and packets are sent, with lazy probes as without."""
+def test_lazy_probes_match_detection_times_and_traffic() -> None:
     seeds = range(20)
     lazy, eager = (
         [fmean(column) for column in zip(*(run(seed, lazy=how) for seed in seeds), strict=True)]
@@ -47,7 +46,6 @@ def test_lazy_probes_find_out_the_same() -> None:
 
 
 def test_watched_world_sends_every_packet() -> None:
-    """Where somebody watches nothing is settled: as many events as without lazy probes."""
 
     class Watcher:
         def see_step(self, step: object) -> None:

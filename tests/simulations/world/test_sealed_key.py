@@ -15,7 +15,7 @@ ALL = (0, 1, 2, 3, 4)
 
 
 def rotate(world: World, transport: SealedTransport, node: Node) -> bytes:
-    """Add a key, and use it as soon as all have shown it; return the id of the one used before."""
+    """Add a key, activate it once all members have confirmed it, and return the previous key's ID."""
     former = transport.keyring(node).primary
     key_id = transport.add_key(node)
     assert world.run_until(lambda: not transport.keys.not_shown_by(node, key_id), 30.0) is not None
@@ -24,7 +24,7 @@ def rotate(world: World, transport: SealedTransport, node: Node) -> bytes:
 
 
 def test_sealed_key_rotation_reaches_all_under_loss() -> None:
-    """Add, use, retire with one in five datagrams lost: nobody falls out, and the old key is gone everywhere."""
+    """Adds, activates and retires under 20% loss. No member drops out, and the old key is gone everywhere."""
     world, transport, nodes = sealed_cluster()
     world.network.loss = 0.2
     former = rotate(world, transport, nodes[1])
@@ -41,8 +41,7 @@ def test_sealed_key_rotation_reaches_all_under_loss() -> None:
     assert failures(nodes) == []
 
 
-def test_sealed_key_is_not_used_before_all_have_shown_it() -> None:
-    """A key cannot be put in use before all members have shown it, but by force."""
+def test_key_activation_needs_all_confirmations_or_force() -> None:
     world, transport, nodes = sealed_cluster()
     world.pause(nodes[4], 1.0)
     key_id = transport.add_key(nodes[0], bytes(range(32)))
@@ -57,8 +56,8 @@ def test_sealed_key_is_not_used_before_all_have_shown_it() -> None:
     assert all_alive(nodes)
 
 
-def test_sealed_key_survives_a_restart_on_the_disk() -> None:
-    """And a member that was away for a rotation comes back by the key it still holds."""
+def test_keys_survive_a_restart() -> None:
+    """A member that missed a rotation also returns with the key that it still has."""
     world, transport, nodes = sealed_cluster()
     world.crash(nodes[4])
     world.run(0.1)
@@ -77,8 +76,8 @@ def test_sealed_key_survives_a_restart_on_the_disk() -> None:
     assert nodes[4].engine.keys.digest == keyring.digest
 
 
-def test_sealed_key_that_was_added_is_soon_shown_by_all() -> None:
-    """Who added it asks, instead of waiting until a probe of each comes by."""
+def test_added_key_is_confirmed_promptly() -> None:
+    """The adding node asks for confirmations instead of waiting for probes."""
     world = World(1, Settings.lan(), transport=SealedTransport)
     nodes = world.cluster(20)
     world.run(20.0)
@@ -88,8 +87,8 @@ def test_sealed_key_that_was_added_is_soon_shown_by_all() -> None:
     assert world.run_until(lambda: not transport.keys.not_shown_by(nodes[0], key_id), 3.0) is not None
 
 
-def test_sealed_key_retired_while_a_member_was_away_lets_it_in_though_others_restarted() -> None:
-    """Who may still come with the old key is on the disks; the member gets the new one."""
+def test_absent_member_returns_with_a_retired_key_after_the_others_restart() -> None:
+    """The members that may still use the old key are stored on disk. The returning member gets the new key."""
     world, transport, nodes = sealed_cluster()
     world.crash(nodes[4])
     world.run(30.0)
@@ -104,8 +103,8 @@ def test_sealed_key_retired_while_a_member_was_away_lets_it_in_though_others_res
     assert {transport.keyring(node).key_ids for node in nodes} == {(transport.keyring(nodes[0]).primary,)}
 
 
-def test_sealed_key_counts_whatever_its_makers_clock_says() -> None:
-    """A change made with a clock two years ahead is merged by all, and followed by one of a clock in 1970."""
+def test_key_changes_apply_despite_clock_skew() -> None:
+    """A change from a clock two years ahead is merged everywhere, and superseded by one from a clock in 1970."""
     world, transport, nodes = sealed_cluster()
     nodes[3].clock.wall_offset_s = 2 * 365 * 86_400.0
     nodes[1].clock.wall_offset_s = -50 * 365 * 86_400.0
@@ -119,7 +118,6 @@ def test_sealed_key_counts_whatever_its_makers_clock_says() -> None:
 
 
 def test_sealed_rotation_leaves_one_key_and_lets_an_absent_member_return() -> None:
-    """A member that was away during a rotation is admitted by its old key, and gets the new one."""
     world, transport, nodes = sealed_cluster()
     world.run(70.0)
     world.crash(nodes[4])
@@ -135,8 +133,7 @@ def test_sealed_rotation_leaves_one_key_and_lets_an_absent_member_return() -> No
     assert world.run_until(lambda: all_alive(nodes), 60.0) is not None
 
 
-def test_sealed_key_is_changed_only_where_a_process_runs() -> None:
-    """The keys of a process that does not run cannot be changed."""
+def test_keys_of_a_stopped_process_cannot_be_changed() -> None:
     world, transport, nodes = sealed_cluster(2)
     world.crash(nodes[1])
     with pytest.raises(InvalidRequest, match="n1 does not run"):

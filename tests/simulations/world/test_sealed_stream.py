@@ -31,8 +31,7 @@ def stranger(world: World, keyring: Keyring) -> Node:
     return node
 
 
-def test_sealed_streams_all_end() -> None:
-    """What was opened for joins and syncs is closed at both ends, in order."""
+def test_join_and_sync_streams_close_cleanly_at_both_ends() -> None:
     world, transport, nodes = sealed_cluster()
     world.run(600.0)
     assert [transport.open_streams(node) for node in nodes] == [0] * 5
@@ -41,7 +40,6 @@ def test_sealed_streams_all_end() -> None:
 
 
 def test_sealed_name_in_use_is_refused_at_both_ends() -> None:
-    """Both ends of a stream learn that a name is in use."""
     world, transport, nodes = sealed_cluster()
     newcomer = world.add("n3", address=ELSEWHERE)
     assert join(world, newcomer, nodes[0]).refusal is Refusal.NAME_IN_USE
@@ -52,7 +50,7 @@ def test_sealed_name_in_use_is_refused_at_both_ends() -> None:
 
 
 def test_sealed_wrong_cluster_key_never_joins() -> None:
-    """A node with another cluster key never joins: it is refused in clear, and its datagrams do not open."""
+    """It is rejected in plaintext, and its datagrams cannot be decrypted."""
     world, transport, nodes = sealed_cluster()
     own = transport.keyring(nodes[0])
     newcomer = stranger(world, Keyring.from_keys(own.cluster_id, [(EPOCH_MS, bytes(32))], 0, EPOCH_MS))
@@ -65,7 +63,7 @@ def test_sealed_wrong_cluster_key_never_joins() -> None:
 
 
 def test_sealed_other_cluster_with_the_same_key_never_joins() -> None:
-    """A node of another cluster with the same key never joins: the cluster's id is sealed too."""
+    """The cluster ID is authenticated too."""
     world, transport, nodes = sealed_cluster()
     own = transport.keyring(nodes[0])
     key = own.key_for(own.primary)
@@ -76,8 +74,7 @@ def test_sealed_other_cluster_with_the_same_key_never_joins() -> None:
     assert all_see(nodes, newcomer, None)
 
 
-def test_sealed_own_echo_is_reported() -> None:
-    """A node that joins through its own address learns that it met itself."""
+def test_dialing_own_address_is_reported() -> None:
     world, transport, nodes = sealed_cluster(2)
     ended = join(world, nodes[1], nodes[1])
     assert ended.own_echo
@@ -86,7 +83,6 @@ def test_sealed_own_echo_is_reported() -> None:
 
 
 def test_sealed_dial_to_a_dead_process_is_refused_and_to_a_cut_one_times_out() -> None:
-    """A dial to a dead process is refused, one to a node that is cut off times out."""
     world, _, nodes = sealed_cluster(3)
     world.crash(nodes[2])
     assert join(world, nodes[1], nodes[2]).reason == "connection refused"
@@ -99,7 +95,7 @@ def test_sealed_dial_to_a_dead_process_is_refused_and_to_a_cut_one_times_out() -
 
 @pytest.mark.parametrize("after_s", [0.0005, 0.002, 0.004, 0.006, 0.008, 0.010, 0.011])
 def test_sealed_crash_of_a_seed_ends_the_join(after_s: float) -> None:
-    """The crash of a seed ends a join, while connecting, in the handshake, or behind it."""
+    """Covers a crash while connecting, during the handshake and after it."""
     world, transport, nodes = sealed_cluster(2)
     newcomer = world.add()
     world.join(newcomer, nodes[0])
@@ -116,7 +112,7 @@ def test_sealed_crash_of_a_seed_ends_the_join(after_s: float) -> None:
 
 
 def test_sealed_dial_to_a_stopped_process_times_out() -> None:
-    """A dial to a stopped process times out: the kernel accepts, and nobody answers the hello."""
+    """The kernel accepts the connection, but the process never answers the hello."""
     world, transport, nodes = sealed_cluster(2)
     newcomer = world.add()
     timeout_s = newcomer.settings.stream_timeout_s
@@ -129,8 +125,7 @@ def test_sealed_dial_to_a_stopped_process_times_out() -> None:
 
 @pytest.mark.parametrize("after_s", [0.002, 0.004, 0.006, 0.008])
 @pytest.mark.parametrize("is_dialler_deaf", [False, True])
-def test_sealed_stream_cut_midway_ends_at_both_ends(after_s: float, is_dialler_deaf: bool) -> None:
-    """Silence is not waited for without end, on whichever side it is."""
+def test_stream_cut_midway_times_out_at_both_ends(after_s: float, is_dialler_deaf: bool) -> None:
     world, transport, nodes = sealed_cluster(2)
     newcomer = world.add()
     world.join(newcomer, nodes[0])
@@ -144,8 +139,7 @@ def test_sealed_stream_cut_midway_ends_at_both_ends(after_s: float, is_dialler_d
     assert transport.open_streams(newcomer) == transport.open_streams(nodes[0]) == 0
 
 
-def test_sealed_other_member_than_the_one_dialled_is_left() -> None:
-    """The dialler closes the stream where another member answers than the one that it wants."""
+def test_dialer_closes_the_stream_if_the_wrong_member_answers() -> None:
     world, transport, nodes = sealed_cluster(3)
     transport.dial(nodes[0], Dial(999, nodes[1].id, nodes[2].address, Purpose.SYNC))
     world.run(1.0)
@@ -155,7 +149,6 @@ def test_sealed_other_member_than_the_one_dialled_is_left() -> None:
 
 @pytest.mark.parametrize("after_s", [0.001, 0.003, 0.005, 0.006, 0.007])
 def test_sealed_stream_closed_before_it_is_open_ends_at_both_ends(after_s: float) -> None:
-    """A stream that is closed before it is open ends at both ends, within the handshake's time."""
     world, transport, nodes = sealed_cluster(2)
     transport.dial(nodes[0], Dial(999, nodes[1].id, nodes[1].address, Purpose.SYNC))
     world.run(after_s)
@@ -167,8 +160,8 @@ def test_sealed_stream_closed_before_it_is_open_ends_at_both_ends(after_s: float
 
 
 @pytest.mark.long
-def test_sealed_streams_beyond_what_a_node_serves_end_early() -> None:
-    """Of eighty joins in one moment those beyond 64 take the places of the eldest, or are refused as busy."""
+def test_streams_over_the_limit_end_early() -> None:
+    """Of eighty concurrent joins, those beyond 64 displace the oldest or are rejected as busy."""
     world, transport, nodes = sealed_cluster(1)
     crowd = [world.add() for _ in range(80)]
     for newcomer in crowd:
@@ -182,7 +175,7 @@ def test_sealed_streams_beyond_what_a_node_serves_end_early() -> None:
 
 
 def test_sealed_streams_survive_loss() -> None:
-    """TCP sends again what is lost, so all join under a loss of one in five."""
+    """TCP retransmits, so every node joins despite 20% loss."""
     world, _, nodes = sealed_cluster(1)
     world.network.loss = 0.2
     nodes += [world.add() for _ in range(4)]
@@ -191,8 +184,7 @@ def test_sealed_streams_survive_loss() -> None:
     assert world.run_until(lambda: all_alive(nodes), 30.0) is not None
 
 
-def test_sealed_messages_that_are_held_up_arrive_later() -> None:
-    """Messages of a process that are held up arrive later, in order, both ways."""
+def test_blocked_messages_arrive_later_in_order() -> None:
     world, transport, nodes = sealed_cluster(2)
     newcomer = world.add()
     world.join(newcomer, nodes[0])

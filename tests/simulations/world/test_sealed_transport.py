@@ -1,4 +1,4 @@
-"""Sealed datagrams between engines: what every cluster must do, and what becomes of bytes that are not right."""
+"""Sealed datagrams: basic cluster behavior, and the handling of invalid bytes."""
 
 from random import Random
 
@@ -34,7 +34,6 @@ def recorded(transport: SealedTransport) -> list[tuple[Node, Node, bytes]]:
 
 
 def test_sealed_cluster_of_five_joins_and_nothing_is_dropped() -> None:
-    """Five sealed nodes list each other, and every datagram opens."""
     _, transport, nodes = sealed_cluster()
     assert all_alive(nodes)
     assert [node.joins[-1].peer for node in nodes[1:]] == [nodes[0].id] * 4
@@ -42,15 +41,13 @@ def test_sealed_cluster_of_five_joins_and_nothing_is_dropped() -> None:
     assert sum(node.sent for node in nodes) > 50
 
 
-def test_sealed_ids_grow_with_the_number() -> None:
-    """Sealed nodes' ids are in the order in which they were made."""
+def test_ids_sort_in_creation_order() -> None:
     world, _ = sealed_world()
     ids = [world.add().id for _ in range(12)]
     assert ids == sorted(ids)
 
 
 def test_sealed_crash_is_detected_and_a_restart_comes_back() -> None:
-    """A sealed node's crash is detected, and the node returns with its disk."""
     world, _, nodes = sealed_cluster()
     world.crash(nodes[4])
     assert world.run_until(lambda: all_see(nodes[:4], nodes[4], Status.FAILED), 30.0) is not None
@@ -59,7 +56,7 @@ def test_sealed_crash_is_detected_and_a_restart_comes_back() -> None:
 
 
 def test_sealed_quick_restart_is_heard_at_once() -> None:
-    """Peers still hold the former life's keys and counters; the new one introduces itself."""
+    """Peers still have the old process's keys and counters, so the new one introduces itself."""
     world, _, nodes = sealed_cluster()
     world.crash(nodes[4])
     world.run(0.5)
@@ -70,7 +67,7 @@ def test_sealed_quick_restart_is_heard_at_once() -> None:
     assert failures(nodes) == []
 
 
-def test_sealed_restart_behind_its_former_start_counts_anew() -> None:
+def test_restart_below_the_previous_start_resets_the_counter() -> None:
     """A node that restarts without disk, and with a clock set back, is heard again once its start is raised."""
     world, transport, nodes = sealed_cluster()
     world.crash(nodes[4])
@@ -86,7 +83,6 @@ def test_sealed_restart_behind_its_former_start_counts_anew() -> None:
 
 
 def test_sealed_leave_is_shown_as_left() -> None:
-    """A sealed node that leaves is shown as left; its process may stay, and return."""
     world, _, nodes = sealed_cluster()
     world.leave(nodes[4])
     assert world.run_until(lambda: all_see(nodes[:4], nodes[4], Status.LEFT), 5.0) is not None
@@ -95,7 +91,6 @@ def test_sealed_leave_is_shown_as_left() -> None:
 
 
 def test_sealed_partition_heals() -> None:
-    """Both sides of a sealed partition declare the other failed, and list each other again afterwards."""
     world, _, nodes = sealed_cluster(6)
     world.network.cut(nodes[:3], nodes[3:])
     assert world.run_until(lambda: status(nodes[0], nodes[5]) is Status.FAILED, 60.0) is not None
@@ -103,8 +98,7 @@ def test_sealed_partition_heals() -> None:
     assert world.run_until(lambda: all_alive(nodes), 60.0) is not None
 
 
-def test_sealed_pause_is_outlived_and_what_waited_is_opened() -> None:
-    """A sealed process that is stopped for a short time stays a member, and reads the datagrams that waited."""
+def test_paused_node_stays_a_member_and_reads_its_backlog() -> None:
     world, transport, nodes = sealed_cluster()
     world.pause(nodes[2], 1.5)
     world.block(nodes[3], 1.0)
@@ -114,8 +108,7 @@ def test_sealed_pause_is_outlived_and_what_waited_is_opened() -> None:
     assert not transport.drops
 
 
-def test_sealed_loss_duplicates_and_disorder_harm_nobody() -> None:
-    """Loss, duplicates and disorder of sealed datagrams harm nobody: a duplicate is dropped."""
+def test_loss_duplication_and_reordering_are_harmless() -> None:
     world, transport, nodes = sealed_cluster()
     world.network.loss = 0.1
     world.network.duplicate(0.2)
@@ -127,7 +120,7 @@ def test_sealed_loss_duplicates_and_disorder_harm_nobody() -> None:
 
 
 def test_sealed_false_statement_mutes_its_sender_for_a_minute() -> None:
-    """A false statement mutes its sender for a minute; nothing of the packet is merged."""
+    """Nothing from the packet is merged."""
     world, transport, nodes = sealed_cluster()
     evil, target, victim = nodes[4], nodes[0], nodes[2]
     probes = len(target.changes)
@@ -150,7 +143,7 @@ def test_sealed_false_statement_mutes_its_sender_for_a_minute() -> None:
 
 
 def test_sealed_false_record_in_an_introduction_mutes_nobody() -> None:
-    """A false record in an introduction mutes nobody: any holder of a cluster key can write any sender's id there."""
+    """Anyone with a cluster key can put any sender ID in an introduction."""
     world, transport, nodes = sealed_cluster()
     own = nodes[4].engine.local.record
     false = Record(
@@ -163,7 +156,7 @@ def test_sealed_false_record_in_an_introduction_mutes_nobody() -> None:
 
 
 def test_sealed_replayed_datagram_is_dropped() -> None:
-    """Recorded on the wire and sent again from elsewhere: at its address it is old, elsewhere it does not open."""
+    """The original receiver drops it as a replay, and other nodes cannot decrypt it."""
     world, transport, nodes = sealed_cluster()
     seen = recorded(transport)
     world.run(3.0)
@@ -182,7 +175,6 @@ def test_sealed_replayed_datagram_is_dropped() -> None:
 
 
 def test_sealed_noise_is_dropped_and_counted() -> None:
-    """Random bytes are dropped and counted."""
     world, transport, nodes = sealed_cluster()
     rng = Random(5)
     for size in (0, 1, 81, 82, 512, 1_400, 1_401):
@@ -195,7 +187,7 @@ def test_sealed_noise_is_dropped_and_counted() -> None:
 
 
 def test_sealed_datagrams_reach_the_holder_of_the_address() -> None:
-    """Datagrams for a dead member reach the node that has its address now, and do not open there."""
+    """Datagrams for a dead member reach the node that has its address now, which cannot decrypt them."""
     world, transport, nodes = sealed_cluster()
     world.crash(nodes[4])
     world.add("other", address=nodes[4].address)
@@ -207,7 +199,6 @@ def test_sealed_datagrams_reach_the_holder_of_the_address() -> None:
 
 
 def test_sealed_injection_that_is_too_long_is_refused() -> None:
-    """An injected packet that is too long for a datagram is refused."""
     _, transport, nodes = sealed_cluster(2)
     claims = tuple(forged(nodes[1], nodes[0]) for _ in range(20))
     with pytest.raises(InvalidRequest, match="a payload of"):
@@ -223,13 +214,13 @@ def test_sealed_twin_is_detected() -> None:
 
 
 def views(world: World) -> dict[tuple[int, int], Status | None]:
-    """Return what each running node thinks of each, by number."""
+    """Return every running node's view of each member, by index."""
     running = [node for node in world.nodes if node.running]
     return {(one.index, other.index): status(one, other) for one in running for other in world.nodes}
 
 
-def test_sealed_and_objects_end_in_the_same_views() -> None:
-    """One plan ends in the same views as objects and sealed: one of five crashes, one leaves and one restarts."""
+def test_both_transports_converge_on_the_same_views() -> None:
+    """Of five nodes, one crashes, one leaves and one restarts."""
     ends = []
     for transport in (ObjectTransport, SealedTransport):
         world = World(3, Settings.local(), transport=transport)
@@ -243,4 +234,5 @@ def test_sealed_and_objects_end_in_the_same_views() -> None:
         world.run(40.0)
         ends.append(views(world))
     assert ends[0] == ends[1]
-    assert set(ends[1].values()) == {Status.ALIVE, Status.LEFT, Status.FAILED, None}  # who left lists nobody else
+    # A node that left lists only itself.
+    assert set(ends[1].values()) == {Status.ALIVE, Status.LEFT, Status.FAILED, None}

@@ -1,4 +1,4 @@
-"""What a shell promises its engine about streams, kept by either way in which messages travel."""
+"""Both transports keep the stream guarantees that the engine relies on."""
 
 from collections.abc import Callable
 
@@ -16,10 +16,9 @@ from shoal.simulations.world.transport import Transport
 @pytest.mark.parametrize("transport", [ObjectTransport, SealedTransport])
 @pytest.mark.parametrize("paused_s", [0.0, 2.0])
 @pytest.mark.parametrize("given_up_s", [0.0, 0.001, 0.002, 0.004, 0.006, 0.01])
-def test_stream_given_up_is_reported_closed_and_never_open(
+def test_abandoned_stream_is_reported_closed_and_never_open(
     transport: Callable[[World], Transport], given_up_s: float, paused_s: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An engine that drops a stream early learns that it closed, and never that it opened."""
     world = World(1, transport=transport)
     one, other = world.cluster(2)
     events: list[tuple[int, str]] = []
@@ -46,8 +45,7 @@ def test_stream_given_up_is_reported_closed_and_never_open(
     assert len(other.engine.streams) == 0
 
 
-def test_stream_beyond_those_a_node_accepts_is_refused_as_busy(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A stream beyond the bound of a node is refused as busy, with objects as with bytes."""
+def test_stream_over_the_limit_is_rejected_as_busy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("shoal.simulations.world.stream.PROVEN_MAX", 2)
     world = World(1, transport=ObjectTransport)
     nodes = world.cluster(2)
