@@ -135,7 +135,8 @@ def _format_event(entry: ExplainEntry, name: str) -> str:
 
 
 def _format_heading(history: MemberHistory) -> list[str]:
-    lines = [f"{escape(history.name)} ({escape(history.id)}) is {paint_status(history.status)}, as seen by this agent"]
+    verdict = f"{'has' if history.status in ('failed', 'left') else 'is'} {paint_status(history.status)}"
+    lines = [f"{escape(history.name)} ({escape(history.id)}) {verdict}, as seen by this agent"]
     if history.namesakes:
         others = ", ".join(f"{one.name} at {one.address} ({one.status})" for one in history.namesakes[:2])
         lines.append(f"  not to be confused with {escape(others)}{' and others' if history.namesakes[2:] else ''}")

@@ -98,7 +98,7 @@ def read_lifetime_ms(text: str) -> int | None:
     try:
         return None if text.strip().lower() == NEVER else round(parse_duration(text.strip()) * 1000)
     except ValueError as error:
-        raise click.BadParameter(f"{error}, or {NEVER}", param_hint="--expires") from None
+        raise click.BadParameter(f"{error} (for no expiry, use {NEVER!r})", param_hint="--expires") from None
 
 
 operator_option = click.option(

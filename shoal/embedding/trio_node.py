@@ -267,5 +267,5 @@ class Changes(Generic[T]):
 class _StayingCluster(ClusterOperations):
     """Only the program may stop its node, so the node keeps running after a leave that was requested over HTTP."""
 
-    async def leave(self, stay: bool, by: str = "its program asked for it") -> None:
+    async def leave(self, stay: bool, by: str = "requested by the application") -> None:
         await super().leave(True, by)
