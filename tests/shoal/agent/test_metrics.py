@@ -2,12 +2,10 @@
 
 import re
 import shutil
-import subprocess
 from dataclasses import fields
 from pathlib import Path
 
 import pytest
-import trio
 
 from shoal.agent.offering import offer_metrics
 from shoal.api.facade import Facade
@@ -19,6 +17,8 @@ from shoal.protocol.address import Address
 from shoal.protocol.swim.context import Counters
 from shoal.protocol.wire.message import Claim, Packet
 from tests.protocol.wire.sample import author
+from tests.support import programs
+from tests.support.polling import until
 from tools.pages.metrics_page import PAGE, RULES, all_metrics, render
 
 MEMBERS = 20
@@ -74,9 +74,7 @@ async def test_per_member_round_trip_metrics_are_opt_in(tmp_path: Path) -> None:
         key_file = config.data_dir / "cluster.key"
         async with bring_up(config.replace(name="n2", data_dir=tmp_path / "n2", key_file=key_file)) as second:
             await second.join([str(first.address)])
-            with trio.fail_after(MEASURED_WITHIN_S):
-                while first.engine.round_trip_s(second.local.id) is None:
-                    await trio.sleep(0.01)
+            await until(lambda: first.engine.round_trip_s(second.local.id) is not None, MEASURED_WITHIN_S)
             metrics = {metric.name: metric for metric in measure(first)}
     (member,) = metrics["shoal_member_rtt_seconds"].samples
     assert member.labels["member"] == "n2"
@@ -91,7 +89,7 @@ def test_alerts_fire_for_a_dead_node_or_partition_but_not_a_rolling_upgrade() ->
     if promtool is None:
         pytest.skip("promtool is not installed: it comes with Prometheus")
     command = [promtool, "test", "rules", "alerts_test.yml"]
-    tested = subprocess.run(command, cwd=RULES.parent, capture_output=True, text=True, check=False)
+    tested = programs.run(*command, cwd=RULES.parent)
     assert tested.returncode == 0, tested.stdout + tested.stderr
 
 

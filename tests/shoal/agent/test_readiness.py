@@ -126,6 +126,6 @@ async def test_node_with_unreachable_seeds_is_not_ready_until_a_member_joins(
 ) -> None:
     peers = SeedAndMember(node, monkeypatch)
     node.seeds.replace([SEED])
-    assert peers.view.health().reason == f"not joined yet: none of {SEED} has answered"
+    assert peers.view.health().reason == f"not joined yet: no response from {SEED}"
     peers.arrive()
     assert peers.view.health().ok

@@ -47,7 +47,7 @@ async def test_reload_logs_a_line_for_each_change(tmp_path: Path, caplog: pytest
         assert me.node.tags() == {"role": "api", "rack": "a", "new": "1"}
     logged = [record.getMessage() for record in caplog.records]
     assert set(changes) <= set(logged)
-    assert "changed, and in force only after a restart: key_file, region" in logged
+    assert "restart the agent to apply: key_file, region" in logged
     assert "secret" not in caplog.text
 
 
@@ -77,9 +77,7 @@ async def test_reload_keeps_services_registered_over_http(tmp_path: Path) -> Non
 async def test_reload_keeps_and_reports_tags_set_at_runtime(tmp_path: Path) -> None:
     async with reloading(tmp_path, '[tags]\nrole = "web"\n') as me:
         await me.node.set_tags({"role": "db"})
-        assert await me.write('[tags]\nrole = "api"\n') == (
-            "tags.role: web -> api, but it stays db, as `shoal tags` has it",
-        )
+        assert await me.write('[tags]\nrole = "api"\n') == ("tags.role: web -> api (overridden by `shoal tags`: db)",)
 
 
 @pytest.mark.parametrize(
@@ -89,16 +87,16 @@ async def test_reload_keeps_and_reports_tags_set_at_runtime(tmp_path: Path) -> N
         ('[tags]\nrole = "db"\n[[service]]\nname = "x"\nport = 70000', 'service "x": Invalid service port 70000'),
         (
             'enable_script_checks = true\n[[check]]\nname = "df"\nargs = ["df"]\ninterval = "9s"',
-            "take a restart with enable_script_checks",
+            "require a restart with enable_script_checks",
         ),
-        ('license = "/nowhere"', "a node that runs under the open license"),
+        ('license = "/nowhere"', "switching from the open license"),
         ("[tags]\n" + "".join(f'k{number} = "{"v" * 200}"\n' for number in range(30)), "tags"),
     ],
 )
 async def test_rejected_reload_changes_nothing(text: str, sentence: str, tmp_path: Path) -> None:
     async with reloading(tmp_path, '[tags]\nrole = "web"\n' + WEB) as me:
         before = me.node.config, me.node.services.services()
-        with pytest.raises(InvalidRequest, match="the configuration stays as it was") as refused:
+        with pytest.raises(InvalidRequest, match="the configuration is unchanged") as refused:
             await me.write(text + ("" if text.startswith("[") else "\n" + MEM))
         assert sentence in str(refused.value)
         assert (me.node.config, me.node.services.services()) == before
@@ -137,7 +135,7 @@ async def test_reload_over_http_reports_changes_and_pending_restarts(tmp_path: P
         me.file.write_text('region = "eu"')
         report = await Facade(me.node, me.reloader.reload).reload()
         assert (report.changes, report.restart) == (("service web: removed",), ("region",))
-        with pytest.raises(InvalidRequest, match="without a configuration that it could read again"):
+        with pytest.raises(InvalidRequest, match="without a reloadable configuration"):
             await Facade(me.node).reload()
 
 

@@ -17,7 +17,7 @@ from shoal.node.process import parent_death
 from shoal.node.version import VERSION
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_node import is_running, wait_for_end
-from tests.support import ROOT
+from tests.support import ROOT, programs
 
 
 @pytest.fixture
@@ -96,7 +96,7 @@ def test_agent_without_http_imports_no_client_or_tables() -> None:
     )
     environ = {name: value for name, value in os.environ.items() if not name.startswith("SHOAL_")}
 
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True, env=environ)
+    done = programs.run(sys.executable, "-c", program, check=True, env=environ)
 
     assert done.stdout.strip() == "[]"
 
@@ -105,7 +105,7 @@ def test_process_exits_if_its_parent_is_already_gone() -> None:
     program = "from shoal.node.process import parent_death; parent_death.die_with_parent(); print('alive')"
     environ = os.environ | {parent_death.VARIABLE: "1" if os.getpid() != 1 else "2"}
 
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False, env=environ)
+    done = programs.run(sys.executable, "-c", program, env=environ)
 
     assert (done.returncode, done.stdout) == (1, "")
 
@@ -123,7 +123,7 @@ def test_process_exits_when_its_parent_is_killed() -> None:
         "print(process.pid, flush=True)\n"
         "time.sleep(300)\n"
     )
-    with subprocess.Popen([sys.executable, "-c", parent], stdout=subprocess.PIPE, text=True) as process:
+    with programs.running([sys.executable, "-c", parent], stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         pid = int(process.stdout.readline())
         assert is_running(pid)

@@ -30,8 +30,8 @@ def test_backup_and_restore_identify_the_node(run: Run, tmp_path: Path, inner: s
 @pytest.mark.parametrize(
     ("words", "code", "sentence"),
     [
-        (("backup", "{}/file", "--data-dir", "{}/none"), 1, "there is no "),
-        (("restore", "{}/none", "--data-dir", "{}/new"), 1, "there is no "),
+        (("backup", "{}/file", "--data-dir", "{}/none"), 1, "does not exist"),
+        (("restore", "{}/none", "--data-dir", "{}/new"), 1, "does not exist"),
         (("restore", "{}/none"), 2, "--data-dir"),
         (("backup",), 2, "FILE"),
     ],

@@ -2,7 +2,6 @@
 
 import os
 import socket
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -13,6 +12,7 @@ from click.shell_completion import ShellComplete
 
 from shoal.cli.root import COMMANDS, shoal
 from tests.shoal.cli.fake_agent import ID_1, ID_2, FakeAgent, Reply, three_members
+from tests.support import programs
 
 Complete = Callable[[str], list[str]]
 
@@ -119,7 +119,7 @@ def test_bash_completion_imports_no_command(complete: Complete, agent: FakeAgent
         }
         environ = os.environ | asked | {"HOME": str(tmp_path)}
         command = [sys.executable, "-c", program]
-        done = subprocess.run(command, capture_output=True, text=True, check=False, env=environ)
+        done = programs.run(*command, env=environ)
         return done.stdout.splitlines(), done.stderr.strip()
 
     assert press_tab("explain n") == ([f"plain,n{number}" for number in (1, 2, 3)], "True")

@@ -126,7 +126,7 @@ def test_check_and_agent_report_the_same_error_and_exit_code(run: Run, starts: l
         (["--bind", "nowhere"], "--bind: 'nowhere' is not an IP address"),
         (["--http-tls-cert", "/no/c", "--http-tls-key", "/no/k"], "http_tls_cert: /no/c cannot be read"),
         (["--license", "/no/license"], "/no/license"),
-        (["--key-file", "/no/cluster.key"], "there is no key file /no/cluster.key"),
+        (["--key-file", "/no/cluster.key"], "the key file /no/cluster.key does not exist"),
         (["--http", "0.0.0.0:4646"], "HTTP will not listen on 0.0.0.0:4646"),
         (["--config-dir", "/no/conf.d"], "the config directory /no/conf.d cannot be read: No such file"),
     ],
@@ -142,7 +142,7 @@ def test_check_applies_the_service_quota(run: Run, directory: Path) -> None:
     (directory / "many.toml").write_text("\n".join(f"[[service]]\nname = 's{n}'" for n in range(2_049)))
     result = run("config", "check", "--config-dir", str(directory))
     assert result.exit_code == 2
-    assert "at most 2048" in result.stderr
+    assert "the limit is 2048" in result.stderr
 
 
 def test_check_prints_warnings_and_succeeds(run: Run, directory: Path) -> None:

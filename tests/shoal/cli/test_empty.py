@@ -46,14 +46,14 @@ def test_empty_path_is_never_the_current_directory(run: Run, tmp_path: Path, mon
         ["license", "apply", ""],
     ):
         result = run(*arguments)
-        assert (result.exit_code, "it is empty" in result.stderr) == (2, True), arguments
+        assert (result.exit_code, "the path must not be empty" in result.stderr) == (2, True), arguments
     assert list(tmp_path.iterdir()) == []
 
 
 @pytest.mark.parametrize("arguments", [["explain", ""], ["token", "revoke", ""], ["keys", "use", ""]])
 def test_empty_name_is_rejected_without_a_request(agent: FakeAgent, run: Run, arguments: list[str]) -> None:
     result = run(*arguments)
-    assert (result.exit_code, result.stderr) == (1, "shoal: the name or id is empty\n")
+    assert (result.exit_code, result.stderr) == (1, "shoal: the name or ID must not be empty\n")
     assert agent.asked == []
 
 
@@ -68,5 +68,5 @@ def test_empty_expiry_is_rejected_with_a_hint(agent: FakeAgent, run: Run, argume
     """An unset shell variable must not create something that never expires."""
     result = run(*arguments, "--expires", "")
     assert result.exit_code == 2
-    assert "or never" in result.stderr
+    assert "use 'never'" in result.stderr
     assert agent.asked == []

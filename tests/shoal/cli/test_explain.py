@@ -17,7 +17,7 @@ def test_explain_prints_each_change_with_its_evidence(agent: FakeAgent, run: Run
 
     lines = run("explain", "n3", "--all").stdout.splitlines()
 
-    assert lines[0] == f"n3 ({ID_3}) is failed, as seen by this agent"
+    assert lines[0] == f"n3 ({ID_3}) has failed, as seen by this agent"
     assert lines[1] == "4 older events were discarded"
     assert re.match(r"\d\d:\d\d:\d\d\.\d{3}  ", lines[3])
     assert lines[3].endswith("member-suspect, suspect at incarnation 7")

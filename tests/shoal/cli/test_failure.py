@@ -105,7 +105,7 @@ def test_unknown_command_suggests_the_nearest(run: Run, arguments: str, hint: st
     result = run(*arguments.split())
 
     assert result.exit_code == 2
-    assert result.stderr.endswith(f"; did you mean {hint}?\n" if hint else f"there is no command {arguments!r}\n")
+    assert result.stderr.endswith(f"; did you mean {hint}?\n" if hint else f"unknown command {arguments!r}\n")
 
 
 @pytest.mark.parametrize(("option", "hint"), [("--joni", "Did you mean '--join'?"), ("--nodes", ""), ("--port", "")])
@@ -179,8 +179,8 @@ def test_explicit_data_directory_requires_a_token(run: Run, agent: FakeAgent, tm
     result = run("keys", "list", "--data-dir", str(tmp_path))
 
     assert result.exit_code == 1
-    hint = "give the data directory of an agent on this machine, or --token"
-    assert f"there is no {tmp_path}/admin.token: {hint}" in result.stderr
+    hint = "pass the data directory of a local agent, or use --token"
+    assert f"{tmp_path}/admin.token does not exist: {hint}" in result.stderr
     assert agent.asked == []
 
 
@@ -227,16 +227,18 @@ def test_invalid_token_file_is_never_sent(tmp_path: Path, content: bytes) -> Non
     ("status", "reason", "given", "sentence"),
     [
         (401, "this route needs a token: send `Authorization: Bearer TOKEN`", "",
-         "requires a token: pass --token, set SHOAL_TOKEN, or on its machine pass --data-dir DIR"),
+         "requires a token: pass --token, set SHOAL_TOKEN, or pass --data-dir DIR if it is local"),
         (401, "this token is not known here, or has expired", "file",
-         "does not know the token in {path}: pass one that it issued, with --token or --data-dir"),
-        (401, "this token is not known here, or has expired", "flag", "does not know the token given with --token: "),
-        (403, "ACL token not found", "variable", "does not know the token in SHOAL_TOKEN: "),
+         "does not recognize the token in {path}: pass one that it issued, with --token or --data-dir"),
+        (401, "this token is not known here, or has expired", "flag",
+         "does not recognize the token given with --token: "),
+        (403, "ACL token not found", "variable", "does not recognize the token in SHOAL_TOKEN: "),
         (403, "this token does not carry the right peers.read", "file",
-         "the token in {path} does not carry the right peers.read"),
-        (403, "Permission denied", "flag", "the token given with --token does not carry the right to do this"),
+         "the token in {path} does not have the peers.read scope"),
+        (403, "this token does not have the admin scope", "flag", "--token does not have the admin scope"),
+        (403, "Permission denied", "flag", "the token given with --token does not have the required scope"),
         (403, "the Host 'n1.example' is neither an IP address, localhost nor a name that the agent allows", "flag",
-         "answers: the Host 'n1.example' is neither"),
+         "responded: the Host 'n1.example' is neither"),
     ],
 )  # fmt: skip
 def test_rejected_token_error_names_its_source(

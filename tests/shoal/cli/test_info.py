@@ -1,11 +1,11 @@
 """`shoal info`, `health` and `version`."""
 
 import json
-import subprocess
 import sys
 
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, FakeAgent, Reply
+from tests.support import programs
 
 
 def test_info_prints_sections_with_headings(agent: FakeAgent, run: Run) -> None:
@@ -88,6 +88,6 @@ def test_version_and_help_import_no_trio_client_or_tables() -> None:
         "    print(sorted(heavy), file=sys.stderr)\n"
     )
     for arguments in (["version"], ["--version"], ["--help"]):
-        done = subprocess.run([sys.executable, "-c", program, *arguments], capture_output=True, text=True, check=True)
+        done = programs.run(sys.executable, "-c", program, *arguments, check=True)
 
         assert done.stderr.strip() == "[]", arguments

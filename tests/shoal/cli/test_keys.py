@@ -45,7 +45,7 @@ def test_keys_new_never_overwrites(run: Run, tmp_path: Path) -> None:
     result = run("keys", "new", str(file))
 
     assert result.exit_code == 1
-    assert "never overwritten" in result.stderr
+    assert "will not be overwritten" in result.stderr
     assert file.read_text() == "precious"
 
 
@@ -53,7 +53,7 @@ def test_keys_new_reports_a_missing_directory(run: Run, tmp_path: Path) -> None:
     result = run("keys", "new", str(tmp_path / "none" / "cluster.key"))
 
     assert result.exit_code == 1
-    assert "cannot be written: there is no directory" in result.stderr
+    assert f"cannot be written: the directory {tmp_path / 'none'} does not exist" in result.stderr
 
 
 def test_keys_list_counts_confirmations(agent: FakeAgent, run: Run) -> None:

@@ -102,9 +102,9 @@ def test_license_issue_overwrites_nothing(run: Run, tmp_path: Path, file: Path, 
     for path, key in ((file, tmp_path / "new.key"), (tmp_path / "new.license", key_file)):
         result = run("license", "issue", str(path), *arguments, str(key))
         assert result.exit_code == 1
-        assert "never overwritten" in result.stderr
+        assert "will not be overwritten" in result.stderr
     result = run("license", "issue", str(tmp_path / "none" / "x"), *arguments, str(tmp_path / "new.key"))
-    assert "cannot be written: there is no directory" in result.stderr
+    assert f"cannot be written: the directory {tmp_path / 'none'} does not exist" in result.stderr
     result = run("license", "issue", str(tmp_path / "same"), *arguments, str(tmp_path / "same"))
     assert "the same file" in result.stderr
     assert sorted(path.name for path in tmp_path.iterdir()) == ["acme.license", "issuer.key"]
@@ -114,14 +114,14 @@ def test_license_issue_overwrites_nothing(run: Run, tmp_path: Path, file: Path, 
 @pytest.mark.parametrize(
     ("arguments", "code", "sentence"),
     [
-        (["--id", "a b"], 1, "license_id is 'a b'"),
-        (["--max-nodes", "0"], 1, "max_nodes is 0"),
+        (["--id", "a b"], 1, "invalid license_id 'a b'"),
+        (["--max-nodes", "0"], 1, "invalid max_nodes 0"),
         (["--max-nodes", "many"], 2, "not a valid integer"),
         (["--expires", "2020-01-01"], 1, "is not after"),
-        (["--expires", "2027-02-30"], 2, "not a day that exists"),
-        (["--expires", "soon"], 2, "'soon' is not a time"),
-        (["--expires", "999999999d"], 1, "not a time from 1970 to 9999"),
-        (["--issuer", "/nowhere"], 1, "there is no such file"),
+        (["--expires", "2027-02-30"], 2, "not a valid date"),
+        (["--expires", "soon"], 2, "'soon' is not a duration"),
+        (["--expires", "999999999d"], 1, "outside the years 1970 to 9999"),
+        (["--issuer", "/nowhere"], 1, "no such file"),
         (["--issuer", "/"], 1, "Is a directory"),
         (["--new-issuer", "i.key"], 2, "either --issuer"),
     ],
@@ -143,9 +143,9 @@ def test_license_issue_requires_exactly_one_issuer_option(run: Run, tmp_path: Pa
 @pytest.mark.parametrize(
     ("content", "mode", "sentence"),
     [
-        (ISSUER.encode_file(), 0o644, "open to other users"),
+        (ISSUER.encode_file(), 0o644, "accessible to other users"),
         (ISSUER.encode_file().replace("0101", "0102", 1), 0o600, "damaged"),
-        ("\udcff", 0o600, "not text"),
+        ("\udcff", 0o600, "not valid UTF-8"),
         ("x" * 5_000, 0o600, "larger than"),
     ],
 )
@@ -211,7 +211,7 @@ def test_license_verify_rejects_a_damaged_license_or_wrong_issuer(run: Run, tmp_
     damaged = tmp_path / "damaged"
     damaged.write_text(make_license().text.replace("e", "f", 1))
     for arguments, code, sentence in (
-        ([str(file), "--issuer", other], 1, "none of the trusted"),
+        ([str(file), "--issuer", other], 1, "not one of the trusted"),
         ([str(damaged)], 1, "cannot be used"),
         ([str(tmp_path / "none")], 1, "No such file"),
         ([str(file), "--issuer", "x"], 2, "not a public key"),
@@ -228,7 +228,7 @@ def test_license_apply_sends_the_file_unchanged(run: Run, agent: FakeAgent, file
     agent.answer("PUT /v1/cluster/license", {"license": SHOWN})
     result = run("license", "apply", str(file), "--token", "t")
     assert result.exit_code == 0
-    assert result.stdout.startswith("license acme is renewed on http://127.0.0.1:")
+    assert result.stdout.startswith("renewed license acme on http://127.0.0.1:")
     asked = agent.last()
     assert asked.body == json.loads(file.read_text())
     assert int(asked.headers["Content-Length"]) == len(file.read_bytes())
@@ -247,4 +247,4 @@ def test_license_apply_prints_the_agents_reason(run: Run, agent: FakeAgent, file
     agent.answer("PUT /v1/cluster/license", {"error": "another license", "code": "INVALID_REQUEST"}, 400)
     result = run("license", "apply", str(file))
     assert result.exit_code == 1
-    assert "answers: another license" in result.stderr
+    assert "responded: another license" in result.stderr

@@ -1,10 +1,10 @@
 """The pages in docs/man are up to date and render without warnings."""
 
 import shutil
-import subprocess
 
 import pytest
 
+from tests.support import programs
 from tools.pages.man_pages import PAGES, read_pages, render
 
 READERS = {
@@ -15,7 +15,7 @@ READERS = {
 
 def _is_man_db() -> bool:
     """Return whether `man` knows -l and --warnings; that of macOS, and a minimal image's stub, do not."""
-    return subprocess.run(["man", "--version"], capture_output=True, check=False).stdout.startswith(b"man 2.")
+    return programs.run("man", "--version").stdout.startswith("man 2.")
 
 
 def test_man_pages_are_up_to_date() -> None:
@@ -28,6 +28,6 @@ def test_man_pages_render_without_warnings(reader: str) -> None:
     if shutil.which(reader) is None or (reader == "man" and not _is_man_db()):
         pytest.skip(f"{reader} is not here, or is another one")
     for page in PAGES.glob("*.1"):
-        read = subprocess.run([*READERS[reader], page], capture_output=True, text=True, check=False)
+        read = programs.run(*READERS[reader], page)
         warnings = read.stderr if reader == "man" else read.stdout + read.stderr
         assert (read.returncode, warnings) == (0, ""), page.name

@@ -4,7 +4,6 @@ import errno
 import os
 import shutil
 import socket
-import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -19,6 +18,7 @@ from shoal.node.storage.key_file import write_key_file, write_signing_key
 from shoal.protocol.license.license import issue_license
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, ID_2, FakeAgent
+from tests.support import programs
 from tests.support.certificate import make_certificate
 
 NOW_MS = 1_700_000_000_000
@@ -175,7 +175,7 @@ def test_agent_rejects_an_exposed_secret_and_suggests_a_working_fix(
     start: Run, files: Path, tmp_path: Path, setting: str
 ) -> None:
     (files / setting).chmod(0o644)
-    assert f"is open to other users: run chmod 600 {files / setting}" in check_sentence(
+    assert f"is accessible to other users: run chmod 600 {files / setting}" in check_sentence(
         start(), 1 if "key-f" in setting else 2
     )
     assert not (tmp_path / "data").exists()
@@ -193,12 +193,12 @@ def test_agent_rejects_a_mismatched_or_encrypted_tls_key(
 ) -> None:
     key = files / "http-tls-key"
     made = ["openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", str(key)]
-    subprocess.run(made, check=True, capture_output=True)
+    programs.run(*made, check=True)
     assert "the key does not belong to the certificate" in check_sentence(start(), 2)
     locked = ["openssl", "ec", "-in", str(key), "-aes128", "-passout", "pass:xyzzy", "-out", str(key)]
-    subprocess.run(locked, check=True, capture_output=True)
+    programs.run(*locked, check=True)
     key.chmod(0o600)
-    assert "has a passphrase: give one without" in check_sentence(start(), 2)
+    assert "has a passphrase: use an unencrypted key" in check_sentence(start(), 2)
 
 
 @pytest.mark.parametrize("how", [how for how in MANGLED if how != "missing"])
@@ -337,11 +337,9 @@ def test_command_rejects_an_invalid_address(
 def test_argument_that_is_not_utf_8_is_rejected(run: Run, arguments: str) -> None:
     result = run(*arguments.split())
     assert result.exit_code == 1
-    assert result.stderr == (
-        r"shoal: text for an agent is UTF-8, and '\udce4' is not: does this terminal use another encoding?" + "\n"
-    )
+    assert result.stderr == (r"shoal: '\udce4' is not valid UTF-8: check your terminal's encoding" + "\n")
 
 
 def test_invalid_token_error_shows_only_the_offending_character(run: Run) -> None:
     result = run("members", "--token", "secret\u20ac")
-    assert (result.exit_code, result.stderr) == (1, "shoal: '\u20ac' cannot be in a token\n")
+    assert (result.exit_code, result.stderr) == (1, "shoal: invalid character '\u20ac' in token\n")

@@ -86,9 +86,9 @@ def _a_folder(path: Path) -> None:
 @pytest.mark.parametrize(
     ("spoil", "expected"),
     [
-        (_no_file, "cannot be read: there is no such file"),
+        (_no_file, "cannot be read: no such file"),
         (lambda path: path.chmod(0o644), "chmod 600"),
-        (lambda path: path.write_bytes(b"\x80"), "it is not text"),
+        (lambda path: path.write_bytes(b"\x80"), "it is not valid UTF-8"),
         (lambda path: path.write_text("nonsense"), "not a signing key file"),
         (lambda path: path.write_text("x" * 100_000), "is larger than"),
         (lambda path: path.write_text(OPERATOR.encode_file().replace("\nkey: ", "\nkey: 0")), "damaged or was edited"),
@@ -126,7 +126,7 @@ def test_keys_operator_writes_a_private_file_and_prints_the_public_key(
     key = SigningKey.parse_file(file.read_text())
     assert f"--revocation-operator-key {format_public_key(key.public_key)}" in result.stdout
     again = run("keys", "operator", str(file))
-    assert (again.exit_code, "never overwritten" in again.stderr) == (1, True)
+    assert (again.exit_code, "will not be overwritten" in again.stderr) == (1, True)
     assert SigningKey.parse_file(file.read_text()) == key
     nowhere = run("keys", "operator", str(tmp_path / "none" / "operator.key"))
     assert (nowhere.exit_code, "cannot be written" in nowhere.stderr) == (1, True)

@@ -144,7 +144,7 @@ def test_peers_delete_rejects_a_name_reused_within_a_day(agent: FakeAgent, run: 
     """This holds even if the previous owner is no longer listed."""
     hour_ago = time.time() - 3_600
     event = f'id: 1\nevent: member-leave\ndata: {{"id": "{ID_3}", "name": "n2", "time": "{moment(hour_ago)}"}}\n\n'
-    sentence = f"shoal: n2 was {ID_3} until 1 h ago, and is {ID_2} now: pass the ID that you mean\n"
+    sentence = f"shoal: n2 referred to {ID_3} until 1 h ago and now refers to {ID_2}: pass an ID instead\n"
     for former, events in (([member(ID_3, "n2~8X41", "left", changed_at=moment(hour_ago))], ""), ([], event)):
         _listing(agent, member(ID_2, "n2"), *former, events=events)
         result = run("peers", "delete", "n2", "--yes", ID_2)

@@ -5,7 +5,6 @@ import os
 import pty
 import re
 import signal
-import subprocess
 import sys
 from collections.abc import Iterator
 from select import select
@@ -20,7 +19,7 @@ from shoal.cli.services import WAIT_S
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, ID_2, Asked, FakeAgent, Reply
 from tests.shoal.cli.responses import check, instance, service
-from tests.support import ROOT
+from tests.support import ROOT, programs
 
 SERVICES = "GET /v1/cluster/services"
 WEB = "GET /v1/cluster/services/web"
@@ -329,17 +328,14 @@ def test_watch_redraws_in_place_and_restores_the_cursor(agent: FakeAgent, termin
     in_turn(agent, SERVICES, LISTING, {"index": 8, "services": [service("later", 5)]}, Reply(holds=True))
     environ = os.environ | {"SHOAL_HTTP_ADDR": agent.url, "TERM": "xterm", "COLUMNS": "120", "LINES": "40"}
     command = [sys.executable, "-m", "shoal", "services", "--watch", "--token", "t"]
-    process = subprocess.Popen(command, cwd=ROOT, env=environ, stdout=writing, stderr=writing, start_new_session=True)
-    os.close(writing)
-    try:
+    with programs.running(
+        command, cwd=ROOT, env=environ, stdout=writing, stderr=writing, start_new_session=True
+    ) as process:
+        os.close(writing)
         text = _read_until(reading, "", r"later.*Ctrl-C")
         process.send_signal(signal.SIGINT)
         assert process.wait(PATIENCE_S) == 130
         text = _read_rest(reading, text)
-    finally:
-        if process.poll() is None:
-            process.kill()
-            process.wait()
 
     assert "web" in text.partition("later")[0]
     assert text.rindex("\x1b[?25h") > text.rindex("\x1b[?25l")

@@ -38,8 +38,8 @@ def test_private_ca_requires_a_ca_file(run: Run, secure: tuple[str, str], monkey
     refused = run("members", "--http", url)
     assert refused.exit_code == 1
     assert refused.stderr == (
-        f"shoal: the certificate of {url} is signed by an authority that this machine does not trust: name its "
-        "authority's certificate with --ca-file FILE or SHOAL_CA_FILE\n"
+        f"shoal: the certificate of {url} is signed by an untrusted CA: pass the "
+        "CA certificate with --ca-file FILE or SHOAL_CA_FILE\n"
     )
     assert "n2" in run("members", "--http", url, "--ca-file", certificate).stdout
     monkeypatch.setenv("SHOAL_CA_FILE", certificate)
@@ -60,7 +60,7 @@ def test_tls_certificate_for_another_name_is_rejected(run: Run, tmp_path: Path) 
     with _serve_tls(tmp_path, "DNS:n1.example") as (url, certificate):
         result = run("members", "--http", url, "--ca-file", certificate)
     assert result.exit_code == 1
-    assert "is for another name: call the agent by one that the certificate has" in result.stderr
+    assert "does not match the host name: connect with a name that it lists" in result.stderr
 
 
 def test_client_certificate_is_presented(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

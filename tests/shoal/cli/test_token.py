@@ -81,7 +81,7 @@ def test_token_create_may_never_expire(agent: FakeAgent, run: Run, arguments: li
     [
         (["--scope", "admin"], "--name"),
         (["--name", "ci"], "--scope"),
-        (["--name", "ci", "--scope", "admin", "--expires", "soon"], "'soon' is not a time"),
+        (["--name", "ci", "--scope", "admin", "--expires", "soon"], "'soon' is not a duration"),
     ],
 )
 def test_token_create_usage_errors_make_no_request(

@@ -20,7 +20,7 @@ from shoal.up.forked_process import CAN_FORK
 from shoal.up.watch import AgentView, summarize
 from tests.shoal.cli.fake_agent import ID_1, ID_2, member, three_members
 from tests.shoal.cli.fake_node import PATIENCE_S, is_running, wait_for_end
-from tests.support import ROOT
+from tests.support import ROOT, programs
 
 Start = Callable[..., "Up"]
 
@@ -131,17 +131,14 @@ def test_up_tracks_and_stops_a_manually_restarted_node(start: Start, tmp_path: P
     typed = up.read_until(r"to restart it:\n((?: +\S.* \\\n)+ +[^\\\n]+)\n")[1]
     command = typed.replace("\\\n", "").partition("agent ")[2]
 
-    by_hand = subprocess.Popen([sys.executable, "-m", "tests.shoal.cli.fake_node", "agent", *command.split()], cwd=ROOT)
-    try:
+    restart = [sys.executable, "-m", "tests.shoal.cli.fake_node", "agent", *command.split()]
+    with programs.running(restart, cwd=ROOT) as by_hand:
         up.read_until(rf"n2  .*  {by_hand.pid} \(manual\)  alive 2/2")
         (tmp_path / "base" / "n2" / "admin.token").write_text("token")
         up.process.send_signal(signal.SIGTERM)
         up.read_until(r"n2  .*  manual +left")
         up.read_until("all 2 nodes have left")
         assert up.end() == 0
-    finally:
-        by_hand.kill()
-        by_hand.wait()
 
 
 def test_killing_up_ends_all_nodes_even_stopped_ones(start: Start) -> None:
@@ -232,8 +229,8 @@ def test_summary_counts_each_reported_status() -> None:
     assert summarize(ID_1, [three]) == ("alive 1/1", True)
     assert summarize(ID_1, [three, two]) == ("alive 1, suspect 1 of 2", False)
     assert summarize(ID_2, [three, two]) == ("alive 1, unknown 1 of 2", False)
-    assert summarize("", [three]) == ("unknown to all", False)
-    assert summarize(ID_1, []) == ("no node responds", False)
+    assert summarize("", [three]) == ("not listed", False)
+    assert summarize(ID_1, []) == ("no responses", False)
 
 
 def test_up_lists_external_members(start: Start, tmp_path: Path) -> None:

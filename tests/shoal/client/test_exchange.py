@@ -89,7 +89,7 @@ def test_oversized_body_is_rejected_whatever_its_declared_length(
     agent.routes["GET /large"] = Reply(200, b"1" + b" " * 1000)
 
     assert Client(agent.url).get("/fits") == 1
-    with pytest.raises(ClientError, match="over 0 MiB"):
+    with pytest.raises(ClientError, match="exceeds 0 MiB"):
         Client(agent.url).get("/large")
 
 

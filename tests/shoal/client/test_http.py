@@ -58,7 +58,7 @@ def test_malformed_event_error_names_the_field(
     agent: FakeAgent, stream: Callable[..., None], change: dict[str, object]
 ) -> None:
     stream(_event(41, **change))
-    with pytest.raises(ClientError, match=rf"not from an agent of this version: .*{next(iter(change))}"):
+    with pytest.raises(ClientError, match=rf"possibly from another version of Shoal: .*{next(iter(change))}"):
         next(Client(agent.url).member_events())
 
 

@@ -1,7 +1,6 @@
 """Helpers for tests of embedded nodes."""
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable
 
 SOON_S = 20.0
@@ -15,11 +14,3 @@ def run(main: Callable[[], Awaitable[None]]) -> None:
             await main()
 
     asyncio.run(bounded())
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    """Wait until a condition holds."""
-    deadline = time.monotonic() + SOON_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)

@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import subprocess
 import sys
 import tempfile
 import threading
@@ -19,7 +18,9 @@ from shoal.embedding.change import HELD_MAX, Lost, MemberChange, Subscription
 from shoal.embedding.member import Member
 from shoal.node.storage.key_file import write_key_file
 from shoal.ring import Ring
-from tests.shoal.embedding.harness import SOON_S, run, wait_until
+from tests.shoal.embedding.harness import SOON_S, run
+from tests.support import programs
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
@@ -65,13 +66,13 @@ def test_asyncio_interface_end_to_end(seed: blocking.Cluster, make_config: Calla
             await cluster.publish(shoal.Service("web", "web", port=80), [shoal.CheckDefinition(ttl_s=60.0)])
             (instance,) = await cluster.services("web")
             assert (instance.address, instance.status) == ("127.0.0.1:80", shoal.CheckStatus.CRITICAL)
-            wait_until(lambda: seed.services("web"))
+            wait_until("the service is listed", lambda: seed.services("web"), SOON_S)
             assert await cluster.withdraw("web")
             assert await cluster.services("web") == []
             assert await cluster.ask(lambda node: node.set_tags({}, ["role"])) == {}
 
     run(main)
-    wait_until(lambda: [member.name for member in seed.members(shoal.Status.LEFT)] == ["a"])
+    wait_until("a has left", lambda: [member.name for member in seed.members(shoal.Status.LEFT)] == ["a"], SOON_S)
 
 
 def test_blocked_application_loop_causes_no_suspicion(
@@ -101,7 +102,7 @@ def test_workers_get_separate_temporary_directories(
     with blocking.Cluster(config, is_temporary=True) as one, blocking.Cluster(config, is_temporary=True) as other:
         one.joined()
         other.joined()
-        wait_until(lambda: len(seed.members(shoal.Status.ALIVE)) == 3)
+        wait_until("all three are alive", lambda: len(seed.members(shoal.Status.ALIVE)) == 3, SOON_S)
         assert one.local.id != other.local.id
     assert not config.data_dir.exists()
 
@@ -188,7 +189,11 @@ def test_rejoined_node_is_in_its_own_ring(seed: blocking.Cluster, make_config: C
         assert [member.name for member in cluster.members(shoal.Status.LEFT)] == ["a"]
         cluster.join([seed.local.address])
         assert cluster.local.status is shoal.Status.ALIVE
-        wait_until(lambda: len(Ring(seed).members()) == len(Ring(cluster).members()) == 2)
+        wait_until(
+            "both rings have two members",
+            lambda: len(Ring(seed).members()) == len(Ring(cluster).members()) == 2,
+            SOON_S,
+        )
 
 
 def test_ring_of_a_lone_node_reports_its_leave(seed: blocking.Cluster) -> None:
@@ -207,7 +212,7 @@ def test_pruned_member_is_reported_as_left(seed: blocking.Cluster, make_config: 
     gone = blocking.Cluster(make_config("a", seed.local.address)).start()
     gone.joined()
     gone.close()
-    wait_until(lambda: seed.members(shoal.Status.FAILED))
+    wait_until("the member has failed", lambda: seed.members(shoal.Status.FAILED), SOON_S)
     changes = seed.watch(timeout=SOON_S)
     seed.ask(lambda node: node.force_leave("a", prune=True))
     change = next(changes)
@@ -221,7 +226,9 @@ def test_canceled_start_stops_the_node(make_config: Callable[..., shoal.Config])
     async def main() -> None:
         starting = asyncio.create_task(cluster.start())
         await asyncio.sleep(0)
-        wait_until(cluster._engine._started.done)  # the loop is busy while the node comes up
+        wait_until(
+            "the node has started", cluster._engine._started.done, SOON_S
+        )  # the loop is busy while the node comes up
         starting.cancel()
         with pytest.raises(asyncio.CancelledError):
             await starting
@@ -234,9 +241,7 @@ def test_canceled_start_stops_the_node(make_config: Callable[..., shoal.Config])
 def test_exiting_child_keeps_the_parents_temporary_directory(make_config: Callable[..., shoal.Config]) -> None:
     with blocking.Cluster(make_config("a"), is_temporary=True) as cluster:
         directory = cluster.read(lambda node: node.config.data_dir)
-        child = subprocess.run(
-            [sys.executable, "-c", FORKS, str(make_config("b").key_file)], capture_output=True, text=True, check=False
-        )
+        child = programs.run(sys.executable, "-c", FORKS, str(make_config("b").key_file))
         assert child.stdout == "True\n", child.stderr
     assert not directory.exists()
 
@@ -264,7 +269,7 @@ def test_directory_of_a_killed_process_is_removed(tmp_path: Path, monkeypatch: p
         "blocking.Cluster(config, is_temporary=True).start(); os.kill(os.getpid(), 9)"
     )
     environ = os.environ | {"TMPDIR": str(tmp_path)}
-    subprocess.run([sys.executable, "-c", code], env=environ, check=False)
+    programs.run(sys.executable, "-c", code, env=environ)
     (left,) = tmp_path.glob("shoal-*")
     config = shoal.Config.local(bind="127.0.0.1:0")
     with blocking.Cluster(config, is_temporary=True) as running:

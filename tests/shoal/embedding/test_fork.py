@@ -4,7 +4,6 @@ import multiprocessing.util
 import signal
 import socket
 import sqlite3
-import subprocess
 import sys
 import tempfile
 import time
@@ -18,6 +17,8 @@ import shoal
 from shoal import blocking, kinship
 from shoal.node.storage.key_file import write_key_file
 from tests.shoal.embedding.forking import FORK, SOON_S, child, open_files
+from tests.support import programs
+from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")]
 
@@ -30,14 +31,6 @@ def config(tmp_path, monkeypatch):
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     write_key_file(tmp_path / "cluster.key")
     return shoal.Config.local(name="a", bind="127.0.0.1:0", key_file=tmp_path / "cluster.key", data_dir=tmp_path / "a")
-
-
-def wait_until(condition):
-    """Poll until a condition holds."""
-    deadline = time.monotonic() + SOON_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
 
 
 def test_node_restarts_on_its_port_while_a_pool_is_alive(config):
@@ -63,7 +56,7 @@ def test_child_holds_no_descriptor_of_the_node(config):
     """Sockets, streams, the lock, the database and the event loop are all dropped, and the parent's stay usable."""
     before = open_files()
     with blocking.Cluster(config) as cluster, socket.create_connection(cluster.read(lambda node: node.address)) as peer:
-        wait_until(lambda: cluster.read(lambda node: len(node.streams._connections)))
+        wait_until("a stream is open", lambda: cluster.read(lambda node: len(node.streams._connections)), SOON_S)
         of_node = {item for item in open_files().items() if item[0] != peer.fileno()} - before.items()
         assert len(of_node) >= 9
 
@@ -131,9 +124,7 @@ else:
 
 def run_program(directory, *arguments):
     """Run Python in a directory, and return its output and its errors."""
-    done = subprocess.run(
-        [sys.executable, *arguments], cwd=directory, capture_output=True, text=True, timeout=3 * SOON_S, check=False
-    )
+    done = programs.run(sys.executable, *arguments, cwd=directory, timeout_s=3 * SOON_S)
     return done.stdout, done.stderr
 
 
@@ -173,7 +164,7 @@ def test_pool_worker_leaves_and_removes_its_directory(config, tmp_path, library,
             pool.terminate()
             pool.join()
         assert not list(tmp_path.glob("shoal-*"))
-        wait_until(lambda: seed.members(shoal.Status.LEFT))
+        wait_until("a worker has left", lambda: seed.members(shoal.Status.LEFT), SOON_S)
 
 
 @pytest.mark.parametrize(

@@ -6,10 +6,7 @@ import inspect
 import json
 import pickle
 import socket
-import subprocess
 import sys
-from http.client import HTTPConnection
-from urllib.parse import urlsplit
 
 import pytest
 import trio
@@ -19,6 +16,7 @@ from shoal import CheckDefinition, CheckStatus, Service, Status, aio, blocking
 from shoal.embedding.instance import InstanceWatch, list_instances
 from shoal.protocol.catalog.check import Check
 from tests.api.memory_node import MemoryNode
+from tests.support import http, programs
 
 WEB = Service("web", "web", port=8080)
 TTL = CheckDefinition(id="ttl", name="ttl", ttl_s=60)
@@ -36,13 +34,8 @@ def public(value):
 
 
 def request(url, path, method="GET", **headers):
-    connection = HTTPConnection(urlsplit(url).netloc, timeout=20)
-    try:
-        connection.request(method, path, headers=headers)
-        response = connection.getresponse()
-        return response.status, response.read()
-    finally:
-        connection.close()
+    reply = http.request(url, method, path, headers=headers, timeout_s=20)
+    return reply.status, reply.body
 
 
 async def test_the_three_interfaces_have_the_same_names(config):
@@ -219,5 +212,5 @@ def test_http_libraries_are_not_loaded_otherwise():
         "with shoal.blocking.Cluster(config, is_temporary=True):\n"
         "    print({'quart', 'hypercorn', 'werkzeug', 'shoal.api.http'} & sys.modules.keys())\n"
     )
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=120, check=True)
+    done = programs.run(sys.executable, "-c", program, check=True)
     assert done.stdout == "set()\n"

@@ -11,7 +11,8 @@ from shoal import aio, blocking
 from shoal.node.events import bus
 from shoal.node.storage.key_file import write_key_file
 from tests.shoal.embedding.forking import child
-from tests.shoal.embedding.harness import SOON_S, run, wait_until
+from tests.shoal.embedding.harness import SOON_S, run
+from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")]
 
@@ -30,7 +31,7 @@ def make_config(tmp_path_factory):
 def pair(make_config):
     """Run two nodes that know each other."""
     with blocking.Cluster(make_config("a")) as a, blocking.Cluster(make_config("b", a.local.address)) as b:
-        wait_until(lambda: a.member("b") and b.member("a"))
+        wait_until("a and b have met", lambda: a.member("b") and b.member("a"), SOON_S)
         yield a, b
 
 
@@ -125,7 +126,7 @@ def test_asyncio_program_can_cancel_any_read(pair, make_config):
 
     async def main():
         async with aio.Cluster(make_config("c", a.local.address)) as c, c.respond() as queries:
-            wait_until(lambda: a.member("c") and c.member("a"))
+            wait_until("a and c have met", lambda: a.member("c") and c.member("a"), SOON_S)
             events, messages = c.subscribe("ping"), c.messages()
             for stream in (events, messages, queries):
                 with pytest.raises(TimeoutError):

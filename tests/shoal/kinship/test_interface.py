@@ -6,7 +6,6 @@ import logging
 import runpy
 import socket
 import sys
-import time
 from base64 import b64decode
 from contextlib import suppress
 from dataclasses import asdict
@@ -16,6 +15,7 @@ from importlib import import_module
 import pytest
 
 from tests.shoal.kinship.harness import KEY, NEW_KEY, PACKAGE, SOON_S, Cluster, Config, Ring, kinship, local
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
@@ -85,10 +85,7 @@ def test_timing_settings_take_effect():
     assert slow.probe_interval == 86_400_000
     fast = {"probe_interval": 0.05, "probe_timeout": 0.04, "gossip_interval": 0.05}
     with Cluster(slow) as first, Cluster(local("b", seeds=[first.local.addr], **fast)) as second:
-        deadline = time.monotonic() + SOON_S
-        while second.stats().probes_sent < 4:
-            assert time.monotonic() < deadline
-            time.sleep(0.02)
+        wait_until("four probes are sent", lambda: second.stats().probes_sent >= 4, SOON_S)
         assert first.stats().probes_sent <= 1
         assert first.stats().packets_received > 0
 
@@ -198,10 +195,7 @@ def test_log_goes_to_the_kinship_logger(monkeypatch, request):
     kinship.log_to_python()
     with Cluster(local("a")):
         pass
-    deadline = time.monotonic() + SOON_S
-    while not records:
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
+    wait_until("a record is logged", lambda: records, SOON_S)
     assert records[0].name == "kinship"
 
 

@@ -1,21 +1,13 @@
 """`send` and `broadcast`. With KINSHIP_PACKAGE=kinship, these tests run against the original."""
 
 import asyncio
-import time
 
 import pytest
 
 from tests.shoal.kinship.harness import SOON_S, Cluster, kinship, local
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
-
-
-def wait_until(condition):
-    """Poll until a condition holds."""
-    deadline = time.monotonic() + SOON_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 def next_message(events):
@@ -28,7 +20,7 @@ def next_message(events):
 def pair():
     """Run two nodes that know each other."""
     with Cluster(local("a")) as a, Cluster(local("b", seeds=[a.local.addr])) as b:
-        wait_until(lambda: a.member("b") and b.member("a"))
+        wait_until("a and b have met", lambda: a.member("b") and b.member("a"), SOON_S)
         yield a, b
 
 
@@ -71,17 +63,17 @@ def test_member_object_refers_to_one_process(pair):
 
     async def main():
         async with kinship.Cluster(local("c", seeds=[a.local.addr])) as c:
-            wait_until(lambda: a.member("c"))
+            wait_until("c has joined", lambda: a.member("c"), SOON_S)
             old = a.member("c")
             await c.leave()
             for call in (lambda: c.send("a", b""), lambda: c.broadcast(b"")):
                 with pytest.raises(kinship.KinshipClosed):
                     await call()
-        wait_until(lambda: a.member("c").state is kinship.State.LEFT)
+        wait_until("c has left", lambda: a.member("c").state is kinship.State.LEFT, SOON_S)
         with pytest.raises(kinship.NotAMember):
             a.send("c", b"")
         async with kinship.Cluster(local("c", bind=old.addr, seeds=[a.local.addr])) as c:
-            wait_until(lambda: a.member("c").epoch != old.epoch and c.member("a"))
+            wait_until("c has rejoined", lambda: a.member("c").epoch != old.epoch and c.member("a"), SOON_S)
             at_a, at_c = a.events(SOON_S), c.events()
             with pytest.raises(kinship.NotAMember):
                 a.send(old, b"")

@@ -16,6 +16,7 @@ from shoal.node.process import parent_death
 from shoal.node.version import VERSION
 from shoal.up.forked_process import ForkedProcess, ForkServer, fork_server
 from tests.shoal.cli.fake_node import is_running, wait_for_end
+from tests.support import programs
 
 pytestmark = [
     pytest.mark.end_to_end,
@@ -60,7 +61,9 @@ def _start_agent(server: ForkServer, directory: Path) -> ForkedProcess:
     return process
 
 
-@pytest.mark.parametrize(("word", "code", "text"), [("version", 0, VERSION), ("nonsense", 2, "no command 'nonsense'")])
+@pytest.mark.parametrize(
+    ("word", "code", "text"), [("version", 0, VERSION), ("nonsense", 2, "unknown command 'nonsense'")]
+)
 def test_forked_and_executed_commands_have_the_same_output_and_exit_code(
     output: IO[bytes], word: str, code: int, text: str
 ) -> None:
@@ -69,7 +72,7 @@ def test_forked_and_executed_commands_have_the_same_output_and_exit_code(
     output.seek(0)
     printed = output.read().decode()
     assert text in printed
-    executed = subprocess.run([sys.executable, "-m", "shoal", word], capture_output=True, text=True, check=False)
+    executed = programs.run(sys.executable, "-m", "shoal", word)
     assert printed == executed.stdout + executed.stderr
 
 

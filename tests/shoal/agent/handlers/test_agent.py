@@ -1,6 +1,5 @@
 """Handlers in the agent: reloading them, and not loading them when there are none."""
 
-import subprocess
 import sys
 
 import pytest
@@ -10,6 +9,7 @@ from shoal.agent.handler_loader import Handlers
 from shoal.api.facade import Facade
 from shoal.protocol.error import InvalidRequest
 from tests.shoal.agent.reload_harness import reloading
+from tests.support import programs
 
 HANDLER = "[[handler]]\nname='a'\nevents=['user', 'member-join']\nscript='(echo {}; cat) >> out'\n"
 
@@ -55,5 +55,5 @@ Notifier.ready = lambda *_: os.kill(os.getpid(), 15)
 assert trio.run(run_agent, load_config({"config": "a.toml"}, {})) == 0
 print(*(name for name in sys.modules if name.startswith(("shoal.agent.handlers", "shoal.node.config.handler"))))
 """
-    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, timeout=60, check=True)
+    done = programs.run(sys.executable, "-c", program, cwd=tmp_path, timeout_s=60, check=True)
     assert done.stdout.split() == []

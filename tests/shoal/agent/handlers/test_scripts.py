@@ -16,6 +16,7 @@ from shoal.node.events.event import CheckChange
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.status import Status
 from tests.api.memory_node import MemoryNode, member_id, remote_service
+from tests.support.polling import until
 
 WAIT_S = 20
 
@@ -42,14 +43,9 @@ async def running(node, *specs, from_start=False):
             nursery.cancel_scope.cancel()
 
 
-async def until(condition):
-    while not condition():
-        await trio.sleep(0.005)
-
-
 async def ran(node, count, name="h"):
     stats = node.handler_stats[name]
-    await until(lambda: stats.succeeded + stats.failed >= count and not stats.queued)
+    await until(lambda: stats.succeeded + stats.failed >= count and not stats.queued, WAIT_S)
 
 
 async def test_user_event_has_serfs_environment_and_no_secret(tmp_path, monkeypatch):
@@ -123,7 +119,7 @@ async def test_query_finishes_with_the_output_or_is_declined(handlers, response)
     node = MemoryNode()
     async with running(node, *(spec(text, f"h{number}") for number, text in enumerate(handlers))):
         node.ask(2, "q", b"in")
-        await until(lambda: node.responses)
+        await until(lambda: node.responses, WAIT_S)
     assert node.responses == [(2, response)]
 
 
@@ -155,7 +151,7 @@ async def test_timeout_kills_the_process_group(tmp_path):
         node.user_event(2, "e")
         await ran(node, 1)
         assert node.handler_stats["h"].failed == 1
-        await until(lambda: _has_no_writer(reader))
+        await until(lambda: _has_no_writer(reader), WAIT_S)
     os.close(reader)
 
 

@@ -19,6 +19,7 @@ from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 from tests.api.memory_node import MemoryNode, member_id
+from tests.support.polling import until
 
 SECRET = "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 
@@ -77,9 +78,7 @@ async def running(sink):
 
 
 async def emptied(sink):
-    with trio.fail_after(10):
-        while sink.stats.queued:
-            await trio.sleep(0.002)
+    await until(lambda: not sink.stats.queued, 10)
 
 
 def user(name, index=1):
@@ -152,9 +151,7 @@ async def test_a_damaged_queue_file_is_reported_and_replaced_once_it_is_removed(
     with pytest.raises(StoreError):
         await queue.flush()
     path.unlink()
-    with trio.fail_after(10):
-        while queue._failure:
-            await trio.sleep(0.005)
+    await until(lambda: not queue._failure, 10)
     await nursery.start((reopened := webhook_queue.DiskQueue(path, 10)).run)
     assert reopened.entries == {"a": b"1"}
 
