@@ -136,7 +136,7 @@ def _path(node: Node, path: PathTried) -> str:
     result = {
         PathResult.ACK: "responded",
         PathResult.NACK: "the relay responded, but could not reach the member",
-        PathResult.SILENCE: "no response",
+        PathResult.SILENCE: "no answer",
         PathResult.REFUSED: "refused",
     }[path.result]
     if path.kind is PathKind.RELAY and path.result is PathResult.SILENCE:
