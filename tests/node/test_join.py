@@ -47,7 +47,7 @@ async def test_join_limits_concurrent_attempts(node: Node, monkeypatch: pytest.M
 @pytest.mark.parametrize(
     ("reason", "shown"),
     [
-        (Refusal.UNKNOWN_KEY.sentence, "10.0.0.4:7946 does not have this node's cluster key, which is "),
+        (Refusal.UNKNOWN_KEY.sentence, "10.0.0.4:7946 does not have this node's cluster key, which was retired "),
         (Refusal.REVOKED.sentence, "10.0.0.4:7946: this node's identity was revoked in the cluster: "),
         (Refusal.REVOKED.own_sentence, "10.0.0.4:7946's identity was revoked in the cluster: "),
         (Refusal.NAME_IN_USE.sentence, "10.0.0.4:7946: another live member uses this node's name: "),
