@@ -18,7 +18,8 @@ REFUSED_FOR_S = 3.0
 ANSWERED_WITHIN_S = 2.0
 SAYS_BOTH = (
     "does not have this node's cluster key, which was retired or belongs to another cluster: start this node "
-    "with a copy of the peer's `cluster.key` (`shoal agent --key-file FILE`), or check that the address belongs to a member"
+    "with a copy of the peer's `cluster.key` (`shoal agent --key-file FILE`), or check that the address "
+    "belongs to a member"
 )
 
 
