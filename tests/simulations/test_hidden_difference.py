@@ -58,7 +58,7 @@ def make_up_for(world: World, insider: Node, difference: int, bucket: int) -> li
     raise AssertionError("no such facts: try more values")
 
 
-@pytest.mark.parametrize("is_sum", [False, True], ids=["as it is", "with the mend taken out"])
+@pytest.mark.parametrize("is_sum", [False, True], ids=["production hash", "additive hash"])
 def test_crafted_facts_cannot_hide_a_revocation(monkeypatch: pytest.MonkeyPatch, is_sum: bool) -> None:
     """With an additive bucket hash, the absent member would list the revoked one forever."""
     if is_sum:
@@ -76,7 +76,7 @@ def test_crafted_facts_cannot_hide_a_revocation(monkeypatch: pytest.MonkeyPatch,
         effects = insider.engine.put_fact(insider.now(world.now), fact.version, fact.key, fact.value)
         world.perform_request(insider, effects)
     world.run(60.0)
-    assert add_up(marks_in(away, bucket)) == add_up(marks_in(nodes[0], bucket)), "the attack has to come to its point"
+    assert add_up(marks_in(away, bucket)) == add_up(marks_in(nodes[0], bucket)), "the attack must take effect"
     world.network.heal()
     world.run(600.0)
     assert away.engine.membership.revocations.is_revoked(subject.id) is not is_sum

@@ -41,7 +41,7 @@ def plant(
     steps = ((KeyStep.ADD, PLANTED), (KeyStep.USE, PLANTED_ID), (KeyStep.RETIRE, transport.keyring(at).primary))
     sign = own_signer(world, by).change_keys
     send(world, by, at, *(sign(step, version, key, rotates=rotates) for step, key in steps[: STAGES[stage]]))
-    assert PLANTED_ID in transport.keyring(at).key_ids, "the attack has to come to its point"
+    assert PLANTED_ID in transport.keyring(at).key_ids, "the attack must take effect"
 
 
 def rotate(world: World, transport: SealedTransport, node: Node, *revoked: Node) -> bytes:

@@ -49,13 +49,13 @@ def test_rotation_succeeds_while_fake_members_fill_the_keyring() -> None:
     signers = [made_up_signer(world, mallory, serial) for serial in range(40)]
     send_keys(world, signers, honest)
     world.run(1.0)
-    assert all(len(transport.keyring(node).key_ids) == 1 for node in honest), "whom nobody knows brings no key"
+    assert all(len(transport.keyring(node).key_ids) == 1 for node in honest), "strangers cannot add keys"
     for _ in range(20):
         world.run(5.0)
         for signer in signers:  # they answer no probes, so they must refute
             signer.incarnation += 1
         send_keys(world, signers, honest)
-    assert all(len(transport.keyring(node).key_ids) == 8 for node in honest), "the attack has to come to its point"
+    assert all(len(transport.keyring(node).key_ids) == 8 for node in honest), "the attack must take effect"
     old = transport.keyring(nodes[0]).primary
     transport.keys.rotate(nodes[0])
     for _ in range(150):

@@ -422,7 +422,7 @@ def test_flood_of_revocations_costs_a_bounded_number_of_statements() -> None:
 
 
 @pytest.mark.parametrize("transport", [ObjectTransport, SealedTransport])
-@pytest.mark.parametrize("is_kept", [True, False], ids=["kept by those who knew it", "kept by the bound alone"])
+@pytest.mark.parametrize("is_kept", [True, False], ids=["with overflow store", "shared store only"])
 def test_revocation_flood_from_many_issuers_restores_no_member(
     monkeypatch: pytest.MonkeyPatch, transport: Callable[[World], Transport], is_kept: bool
 ) -> None:

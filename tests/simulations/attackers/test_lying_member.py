@@ -21,7 +21,7 @@ def test_liar_causes_failures_without_refutation_and_final_probe(monkeypatch: py
     monkeypatch.setattr(OwnRecord, "_refute", lambda local, now: False)
     harness = AttackHarness("liar", settings=Settings.lan(final_probe=False))
     harness.attack(10.0, 60.0)
-    assert any("though it runs" in harm for harm in harness.impact.harms)
+    assert any("lists running member" in harm for harm in harness.impact.harms)
 
 
 def test_liar_nacks_for_live_members_and_acks_for_dead_ones() -> None:

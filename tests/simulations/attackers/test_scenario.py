@@ -51,5 +51,5 @@ def test_every_seed_covers_all_attacker_kinds() -> None:
 
 
 def test_unknown_attacker_kind_error_lists_the_valid_kinds() -> None:
-    with pytest.raises(InvalidRequest, match="kind is one of boaster, equivocator, flooder, forger"):
+    with pytest.raises(InvalidRequest, match="kind must be one of boaster, equivocator, flooder, forger"):
         FORGER.plan(1, 9, {"kind": "angel"})

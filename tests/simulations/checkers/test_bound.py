@@ -96,7 +96,7 @@ def test_bounds_reports_each_exceeded_limit(monkeypatch: pytest.MonkeyPatch, bou
     fill(harness)
     complainers = harness.complainers()
     assert complainers == {"bounds"}
-    assert any(f"where {name} allows" in violation.text for violation in harness.watch.violations)
+    assert any(violation.text.endswith(f"set by {name}") for violation in harness.watch.violations)
 
 
 @pytest.mark.parametrize("bound", BOUNDS)

@@ -47,7 +47,7 @@ def _keep_dead_bearers(self: NameIndex, name: str, id: MemberId, *, live: bool) 
 
 
 DEFECTS: dict[str, tuple[type, str, Callable[..., object]]] = {
-    "view hash keeps who is pruned": (ViewHash, "replace", _forget_who_goes),
+    "view hash keeps pruned members": (ViewHash, "replace", _forget_who_goes),
     "view hash counts all in one bucket": (ViewHash, "replace", _same_bucket),
     "live list keeps the dead": (LiveSet, "remove", lambda self, id: None),
     "names keep the pruned": (NameIndex, "discard", _keep_dead_bearers),

@@ -14,10 +14,10 @@ GRACE_S = 2.0
 @pytest.mark.parametrize(
     ("down_s", "later_s", "is_former", "is_right"),
     [
-        pytest.param(GRACE_S + 0.4, 0.1, True, True, id="the former process ended, and no news can have come"),
-        pytest.param(GRACE_S - 0.1, 0.1, True, False, id="back as soon as a service is"),
-        pytest.param(GRACE_S + 0.4, 1.1, True, False, id="news should have come"),
-        pytest.param(GRACE_S + 0.4, 0.1, False, False, id="the new process is meant"),
+        pytest.param(GRACE_S + 0.4, 0.1, True, True, id="old process, before news of the restart"),
+        pytest.param(GRACE_S - 0.1, 0.1, True, False, id="back within the grace period"),
+        pytest.param(GRACE_S + 0.4, 1.1, True, False, id="after news of the restart"),
+        pytest.param(GRACE_S + 0.4, 0.1, False, False, id="new process"),
     ],
 )
 def test_verdict_on_the_old_process_is_allowed_shortly_after_an_outage(

@@ -45,7 +45,7 @@ def test_seats_reports_more_excess_members_than_a_race_allows(monkeypatch: pytes
     monkeypatch.setattr(Admission, "admits", lambda self, now, id, license_id: True)
     send_newcomers(harness, *range(RACE_EXCESS_MAX + 2, 0, -1))
     harness.watch.finish()
-    assert any("beyond the seats" in v.text for v in harness.watch.violations if v.checker == "seats")
+    assert any("the seat limit" in v.text for v in harness.watch.violations if v.checker == "seats")
 
 
 def test_seats_reports_reuse_of_a_failed_members_seat(monkeypatch: pytest.MonkeyPatch) -> None:

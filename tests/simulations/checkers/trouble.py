@@ -63,7 +63,7 @@ def draw(draft: Draft) -> None:
 
 TROUBLE = Scenario(
     name="trouble",
-    summary="eight things of many kinds within twenty seconds",
+    summary="eight assorted faults within twenty seconds",
     promises=(),
     draw=draw,
     false_positives=FalsePositivePolicy.NOBODY,

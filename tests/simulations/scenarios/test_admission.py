@@ -37,7 +37,7 @@ def test_revocation_judge_reports_a_listed_revoked_member(monkeypatch: pytest.Mo
     observer.engine.membership.revocations._discard(subject.id)
     assert "does not know that" in verdict(run)
     monkeypatch.setattr(Run, "members", property(lambda self: self.nodes))
-    assert "counts as a member, and is revoked" in verdict(run)
+    assert "counts as a member although it is revoked" in verdict(run)
 
 
 def test_revocation_judge_reports_a_revoked_node_that_stays_active() -> None:
@@ -48,7 +48,7 @@ def test_revocation_judge_reports_a_revoked_node_that_stays_active() -> None:
             if is_out(run, fault) and subject.running and subject.engine.local.has_left:
                 assert verdict(run) == ""
                 subject.engine.local.has_left = False
-                if "goes on as a member" in verdict(run):
+                if "still acts as a member" in verdict(run):
                     return
     raise LookupError("no id is revoked")
 
@@ -59,7 +59,7 @@ def test_revocation_judge_reports_a_missing_invited_member(monkeypatch: pytest.M
     back = {fault.subject for _, fault in faults_of(run, Invite) if isinstance(fault, Invite)}
     inside = [node for node in run.members if node.index not in back]
     monkeypatch.setattr(Run, "members", property(lambda self: inside))
-    assert "is no member" in verdict(run)
+    assert "is not a member" in verdict(run)
 
 
 def end_newcomers(run: Run) -> None:
@@ -101,19 +101,19 @@ def miscount(run: Run) -> None:
 
 
 SEATS: list[tuple[str, Doctor, str]] = [
-    ("last_seat", end_newcomers, "are members, of"),
+    ("last_seat", end_newcomers, "nodes are members, but"),
     ("last_seat", end_first, "was a member before the race"),
-    ("last_seat", forget_refusals, "got no reason"),
-    ("seats_partition", end_newcomers, "were on either side"),
-    ("seats_partition", forget_refusals, "was not refused for want of a seat"),
-    ("seats_partition", let_in_last, "was let in, though there was no seat"),
-    ("seats_partition", miscount, "beyond"),
+    ("last_seat", forget_refusals, "was not told why"),
+    ("seats_partition", end_newcomers, "the two sides had"),
+    ("seats_partition", forget_refusals, "was not rejected for lack of a seat"),
+    ("seats_partition", let_in_last, "was admitted although no seat was free"),
+    ("seats_partition", miscount, "over the limit"),
     (
         "seats_partition",
         remove_one,
-        "after the cut had healed",
+        "after the partition had healed",
     ),
-    ("seats_partition", yield_seat, "gave its seat up"),
+    ("seats_partition", yield_seat, "gave up its seat"),
 ]
 
 
@@ -127,7 +127,7 @@ def test_seat_judges_report_wrong_admissions_and_rejections(name: str, doctor: D
 
 
 @pytest.mark.parametrize(
-    ("expired", "wrong"), [(True, "though the license had expired"), (False, "and there are 8 seats")]
+    ("expired", "wrong"), [(True, "although the license had expired"), (False, "but there are 8 seats")]
 )
 def test_last_seat_judge_reports_an_unenforced_license(expired: bool, wrong: str) -> None:
     run = carry_out("last_seat", 1, 6)

@@ -33,33 +33,33 @@ def forge(run: Run, observer: Node, subject: Node, key: bytes, value: bytes) -> 
 
 def test_judge_reports_removed_altered_and_missing_facts() -> None:
     for key, value, wrong in (
-        (b"old", b"v", "which took it back"),
-        (b"web", b"v", "another value"),
-        (b"web", b"", "n2 does not hold b'web' of n1"),
+        (b"old", b"v", "which n1 removed"),
+        (b"web", b"v", "a different value"),
+        (b"web", b"", "n2 is missing b'web' of n1"),
     ):
         run = finished()
         forge(run, run.nodes[2], run.nodes[1], key, value)
         assert wrong in verdict(run)
-        assert "which published another value" in run.disagreement()
+        assert "which published a different value" in run.disagreement()
 
 
 def test_judge_reports_facts_of_a_revoked_member() -> None:
     run = finished()
     forge(run, run.nodes[2], run.nodes[3], b"web", b"v")
-    assert "n2 holds facts of n3, which is revoked" in verdict(run)
+    assert "n2 stores facts of revoked member n3" in verdict(run)
 
 
 def test_judge_reports_disagreement_on_a_dead_members_facts() -> None:
     run = finished()
     forge(run, run.nodes[2], run.nodes[4], b"web", b"v")
-    assert "different facts of n4, which is gone" in verdict(run)
+    assert "different facts for departed member n4" in verdict(run)
 
 
 def test_comparison_ignores_attackers() -> None:
     run = finished()
     forge(run, run.nodes[2], run.nodes[1], b"old", b"v")
     run.world.equivocators.add(1)
-    assert "which published another value" not in run.disagreement()
+    assert "which published a different value" not in run.disagreement()
 
 
 def test_inapplicable_faults_do_nothing() -> None:

@@ -136,40 +136,40 @@ def forget_use(run: Run) -> None:
 
 CUT_HOUR = {"cut_s": "3600"}
 DOCTORED: list[tuple[str, int, int, dict[str, str], Doctor, str]] = [
-    ("address_reuse", 1, 6, {}, end_newcomers, "did not stay"),
-    ("bootstrap", 1, 6, {}, count("suspicions"), "where nothing was wrong"),
-    ("bootstrap", 1, 6, {}, converge_late, "all saw all only 60.0 s after"),
+    ("address_reuse", 1, 6, {}, end_newcomers, "did not remain a member"),
+    ("bootstrap", 1, 6, {}, count("suspicions"), "in a run without faults"),
+    ("bootstrap", 1, 6, {}, converge_late, "views converged 60.0 s after"),
     ("bootstrap", 1, 6, {}, fail_joins, "did not join: timed out"),
-    ("clock_jump", 5, 6, {}, clone, "took its own past for a copy"),
-    ("clock_jump", 5, 6, {}, age_records, "of an earlier start"),
-    ("crash", 1, 6, {}, revive, "does not hold"),
-    ("crash", 1, 6, {}, detect_late, "was noticed after 3600.0 s"),
-    ("crash", 1, 6, {}, add_change(SUSPECT, 0, 1), "though nothing was wrong with it"),
-    ("graceful_leave", 1, 6, {}, revive, "which left"),
-    ("graceful_leave", 1, 6, {}, lambda run: delay(run, LEAVE, 100.0), "s after it that"),
+    ("clock_jump", 5, 6, {}, clone, "mistook its own old record for a clone"),
+    ("clock_jump", 5, 6, {}, age_records, "from an earlier start"),
+    ("crash", 1, 6, {}, revive, "instead of failed"),
+    ("crash", 1, 6, {}, detect_late, "was detected after 3600.0 s"),
+    ("crash", 1, 6, {}, add_change(SUSPECT, 0, 1), "suspected healthy member"),
+    ("graceful_leave", 1, 6, {}, revive, "although it left"),
+    ("graceful_leave", 1, 6, {}, lambda run: delay(run, LEAVE, 100.0), "s to learn that"),
     ("join_storm", 1, 5, {}, fail_joins, "never joined: timed out"),
-    ("join_storm", 1, 5, {}, lose_newcomer, "joined 5"),
-    ("key_rotation", 1, 4, {}, hold_another_key, "hold different keys"),
+    ("join_storm", 1, 5, {}, lose_newcomer, "joined a cluster of 5"),
+    ("key_rotation", 1, 4, {}, hold_another_key, "have different keys"),
     (
         "key_rotation",
         1,
         4,
         {},
         forget_use,
-        "did not get as far as key-use",
+        "never reached the step key-use",
     ),
     ("mass_crash", 1, 6, {}, revive, "failed"),
-    ("mass_restart", 1, 6, {}, age_records, "of an earlier start"),
+    ("mass_restart", 1, 6, {}, age_records, "from an earlier start"),
     ("mass_restart", 1, 6, {}, fall_back, "below its start"),
-    ("partition_heal", 1, 5, CUT_HOUR, silence(FAILED), "never held"),
-    ("partition_heal", 1, 5, CUT_HOUR, silence(ChangeKind.JOIN), "has no event of the return"),
-    ("rolling_restart", 1, 5, {}, silence(ChangeKind.RESTART, ChangeKind.JOIN), "has no event of the restart"),
-    ("rolling_restart", 1, 5, {}, age_records, "of an earlier start"),
+    ("partition_heal", 1, 5, CUT_HOUR, silence(FAILED), "never declared"),
+    ("partition_heal", 1, 5, CUT_HOUR, silence(ChangeKind.JOIN), "published no event for the return"),
+    ("rolling_restart", 1, 5, {}, silence(ChangeKind.RESTART, ChangeKind.JOIN), "published no event for the restart"),
+    ("rolling_restart", 1, 5, {}, age_records, "from an earlier start"),
     ("steady", 1, 6, {}, count("suspicions"), "1 suspicions"),
-    ("steady", 1, 6, {}, chatter, "datagrams in 60 s, at most"),
-    ("steady", 1, 6, {}, idle, "made 0 probes"),
-    ("steady", 1, 6, {}, sync_more, "syncs in 60 s, at most"),
-    ("steady", 1, 6, {}, stall, "stalls, and had none"),
+    ("steady", 1, 6, {}, chatter, "datagrams in 60 s (the limit is"),
+    ("steady", 1, 6, {}, idle, "sent 0 probes"),
+    ("steady", 1, 6, {}, sync_more, "syncs in 60 s (the limit is"),
+    ("steady", 1, 6, {}, stall, "stalls but was never paused"),
 ]
 
 
@@ -201,11 +201,11 @@ def add_change_of_holder(run: Run, kind: ChangeKind) -> None:
 
 
 NAME_CASES: list[tuple[Doctor, str]] = [
-    (refuse_for_nothing, "not for its name"),
-    (lambda run: add_change_of_holder(run, LEAVE), "whose name somebody wanted"),
-    (revive, "holds the former"),
-    (end_newcomers, "though the holder of its name was dead"),
-    (silence(ChangeKind.CONFLICT), "has no event of two members called"),
+    (refuse_for_nothing, "instead of a name conflict"),
+    (lambda run: add_change_of_holder(run, LEAVE), "when a newcomer claimed its name"),
+    (revive, "lists the former"),
+    (end_newcomers, "although the owner of its name was dead"),
+    (silence(ChangeKind.CONFLICT), "no conflict event for the two members named"),
 ]
 
 
@@ -229,13 +229,13 @@ def test_name_reuse_judge_reports_admission_under_a_used_name(monkeypatch: pytes
         self._context.emit(StreamVerdict(stream, None))
 
     monkeypatch.setattr(JoinCheck, "check", let_in)
-    assert "whose name was in use" in verdict(carry_out("name_reuse", 1, 6))
+    assert "although the name was in use" in verdict(carry_out("name_reuse", 1, 6))
 
 
 def test_address_reuse_judge_reports_a_dead_member_listed_as_alive() -> None:
     run = carry_out("address_reuse", 1, 6)
     revive(run)
-    assert "which is dead" in verdict(run)
+    assert "lists dead member" in verdict(run)
 
 
 def test_asymmetric_link_judge_reports_a_suspicion() -> None:
@@ -243,7 +243,7 @@ def test_asymmetric_link_judge_reports_a_suspicion() -> None:
     run = carry_out("asymmetric_link", seed, 6)
     assert verdict(run) == ""
     run.recorder.counts["suspicions"] = 1
-    assert "because of one link" in verdict(run)
+    assert "caused by one broken link" in verdict(run)
 
 
 def test_clock_jump_judge_reports_an_accusation() -> None:
@@ -253,34 +253,34 @@ def test_clock_jump_judge_reports_an_accusation() -> None:
         member = observer.engine.membership.get(subject.id)
         if member is not None:
             observer.engine.context.record_evidence(observer.now(run.world.now), member, "probe-failed")
-    assert "which ran all the time" in verdict(run)
+    assert "which stayed up" in verdict(run)
 
 
 def test_graceful_leave_judge_reports_a_leaver_declared_failed() -> None:
     run = carry_out("graceful_leave", 1, 6)
     leaver = next(fault.concerns[0] for _, fault in faults_of(run, Leave))
     add_false_change(run, next(node for node in run.members if node.index != leaver), run.nodes[leaver], FAILED)
-    assert "which left" in verdict(run)
+    assert "although it left" in verdict(run)
 
 
 def test_rolling_restart_judge_reports_a_missing_leave_event() -> None:
     run = carry_out("rolling_restart", 1, 4)
     assert verdict(run) == ""
     remove_changes(run, LEAVE)
-    assert "has no event of the leave" in verdict(run)
+    assert "published no leave event" in verdict(run)
 
 
 def test_partition_heal_judge_reports_a_failure_on_the_same_side() -> None:
     run = carry_out("partition_heal", 1, 5, CUT_HOUR)
     side = sorted(sides(run)[0])
     add_false_change(run, run.nodes[side[0]], run.nodes[side[1]], FAILED)
-    assert "which was on its own side" in verdict(run)
+    assert "both were on the same side" in verdict(run)
 
 
 def test_partition_heal_judge_reports_an_unreaped_member() -> None:
     run = carry_out("partition_heal", 1, 4, CUT_HOUR)
     run.settings = replace(run.settings, reap_after_s=1_000.0)
-    assert "off its list" in verdict(run)
+    assert "never reaped" in verdict(run)
 
 
 @pytest.mark.parametrize("name", ["slow_member", "stalled_process"])
@@ -306,12 +306,12 @@ def test_slow_member_judge_reports_a_missing_verdict() -> None:
         Detection(d.subject, d.observer, 100_000.0 if d.observer in slow else d.after_s)
         for d in run.recorder.detections
     ]
-    assert "others within" in verdict(run)
+    assert "others did so within" in verdict(run)
 
 
 def test_udp_blocked_judge_reports_an_engine_without_tcp_pings() -> None:
     run = carry_out("udp_blocked", 1, 6, settings={"stream_fallback": False})
-    assert "whose streams answer" in verdict(run)
+    assert "which is reachable over TCP" in verdict(run)
 
 
 @pytest.mark.parametrize("name", ["lossy_links", "flip_flop", "join_storm"])

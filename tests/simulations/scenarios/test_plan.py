@@ -1,7 +1,6 @@
 """Scenario plans are deterministic, validated, serializable and reproducible."""
 
 import os
-import subprocess
 import sys
 
 import pytest
@@ -12,7 +11,7 @@ from shoal.simulations.faults import Lose
 from shoal.simulations.plan import decode_plan, encode_plan
 from shoal.simulations.run import Run, profile_settings
 from shoal.simulations.scenarios import SCENARIOS
-from tests.support import ROOT
+from tests.support import ROOT, programs
 from tests.support.effort import long_except
 
 OWN = sorted(set(SCENARIOS) - {"liar", "forger"})
@@ -83,13 +82,8 @@ def test_digest_does_not_depend_on_the_hash_seed(encode: bool) -> None:
     """Runs the same plan in processes that order their sets differently."""
     script = EVERYTHING.replace("{encode}", str(encode))
     digests = {
-        subprocess.run(
-            [sys.executable, "-c", script],
-            cwd=ROOT,
-            env={**os.environ, "PYTHONHASHSEED": seed},
-            capture_output=True,
-            text=True,
-            check=True,
+        programs.run(
+            sys.executable, "-c", script, cwd=ROOT, env={**os.environ, "PYTHONHASHSEED": seed}, check=True
         ).stdout
         for seed in ("0", "1", "4242")
     }
@@ -101,15 +95,15 @@ def test_digest_does_not_depend_on_the_hash_seed(encode: bool) -> None:
     ("name", "nodes", "options", "sentence"),
     [
         ("partition_heal", 3, {}, "partition_heal needs at least 4 nodes, not 3"),
-        ("partition_heal", 6, {"cut_s": "0"}, "cut_s is a number above 0, not '0'"),
-        ("partition_heal", 6, {"cut_s": "soon"}, "cut_s is a number, not 'soon'"),
-        ("lossy_links", 6, {"loss": "nan"}, "loss is a number above 0, not 'nan'"),
-        ("lossy_links", 6, {"loss": "1.5"}, "loss is a share of at most 1, not '1.5'"),
-        ("steady", 6, {"lasts_s": "inf"}, "lasts_s is a number above 0, not 'inf'"),
-        ("flip_flop", 6, {"off_s": "-1"}, "off_s is a number above 0, not '-1'"),
-        ("crash", 6, {"speed": "1"}, "crash has no option 'speed'; it has: none"),
+        ("partition_heal", 6, {"cut_s": "0"}, "cut_s must be a number above 0, not '0'"),
+        ("partition_heal", 6, {"cut_s": "soon"}, "cut_s must be a number, not 'soon'"),
+        ("lossy_links", 6, {"loss": "nan"}, "loss must be a number above 0, not 'nan'"),
+        ("lossy_links", 6, {"loss": "1.5"}, "loss must be a fraction of at most 1, not '1.5'"),
+        ("steady", 6, {"lasts_s": "inf"}, "lasts_s must be a number above 0, not 'inf'"),
+        ("flip_flop", 6, {"off_s": "-1"}, "off_s must be a number above 0, not '-1'"),
+        ("crash", 6, {"speed": "1"}, "crash has no option 'speed'; available options: none"),
         ("crash", 1, {}, "crash needs at least 2 nodes, not 1"),
-        ("crash", 0, {}, "a run has at least 1 node, not 0"),
+        ("crash", 0, {}, "a run needs at least 1 node, not 0"),
         ("key_rotation", 1, {}, "key_rotation needs at least 2 nodes, not 1"),
     ],
 )

@@ -1,14 +1,13 @@
 """The same seed gives the same run of a sealed world, to the last event and the last byte."""
 
 import os
-import subprocess
 import sys
 from hashlib import blake2b
 
 import pytest
 
 from tests.simulations.world.sealed_cluster import sealed_world
-from tests.support import ROOT
+from tests.support import ROOT, programs
 from tests.support.effort import long_cases
 
 
@@ -40,13 +39,7 @@ def test_sealed_trace_is_determined_by_the_seed() -> None:
 @pytest.mark.parametrize("hash_seed", ["1", *long_cases("4242")])
 def test_sealed_determinism_does_not_depend_on_the_hash_seed(hash_seed: str) -> None:
     code = "from tests.simulations.world.test_sealed_determinism import trace; print(trace(7))"
-    run = subprocess.run(
-        [sys.executable, "-c", code],
-        cwd=ROOT,
-        env={**os.environ, "PYTHONHASHSEED": hash_seed},
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=True,
+    run = programs.run(
+        sys.executable, "-c", code, cwd=ROOT, env={**os.environ, "PYTHONHASHSEED": hash_seed}, timeout_s=60, check=True
     )
     assert run.stdout.strip() == trace(7)

@@ -47,7 +47,7 @@ def test_key_activation_needs_all_confirmations_or_force() -> None:
     key_id = transport.add_key(nodes[0], bytes(range(32)))
     assert key_id == derive_key_id(bytes(range(32)))
     world.run(0.5)
-    with pytest.raises(InvalidRequest, match="1 of 5 live members have not shown key"):
+    with pytest.raises(InvalidRequest, match="1 of 5 live members have not confirmed key"):
         transport.use_key(nodes[0], key_id)
     assert transport.key_holders()[key_id] == (0, 1, 2, 3)
     transport.use_key(nodes[0], key_id, force=True)
@@ -136,6 +136,6 @@ def test_sealed_rotation_leaves_one_key_and_lets_an_absent_member_return() -> No
 def test_keys_of_a_stopped_process_cannot_be_changed() -> None:
     world, transport, nodes = sealed_cluster(2)
     world.crash(nodes[1])
-    with pytest.raises(InvalidRequest, match="n1 does not run"):
+    with pytest.raises(InvalidRequest, match="n1: it is not running"):
         transport.add_key(nodes[1])
     assert transport.keyring(nodes[1]).digest == transport.keyring(nodes[0]).digest

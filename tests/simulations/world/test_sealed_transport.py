@@ -201,7 +201,7 @@ def test_sealed_datagrams_reach_the_holder_of_the_address() -> None:
 def test_sealed_injection_that_is_too_long_is_refused() -> None:
     _, transport, nodes = sealed_cluster(2)
     claims = tuple(forged(nodes[1], nodes[0]) for _ in range(20))
-    with pytest.raises(InvalidRequest, match="a payload of"):
+    with pytest.raises(InvalidRequest, match="payload is too large"):
         transport.inject(nodes[1], nodes[0], Packet((), claims))
 
 
