@@ -56,7 +56,7 @@ endef
 # $(call install_shoal,PIP_OPTIONS): install the checkout itself, and compile what a node imports.
 define install_shoal
 @$(PIP) install -qq --no-deps $(1) --editable .
-@$(BIN)/python -c "import shoal.agent.http, shoal.cli.members, shoal.cli.up_screen"
+@$(BIN)/python -c "import shoal.agent.http, shoal.api.app, shoal.cli.members, shoal.cli.up_screen"
 endef
 
 $(BIN)/pip:

@@ -1,8 +1,7 @@
-"""Builds the app of each listener from the dialects that it serves."""
+"""Builds the Quart-Trio app of each listener from the blueprints that it serves. Any ASGI server can run them."""
 
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from shoal.api.facade import Facade
 from shoal.api.http.auth import (
@@ -15,18 +14,16 @@ from shoal.api.http.auth import (
     consul_token,
     nomad_token,
 )
-from shoal.api.http.libraries import load_all_libraries
 from shoal.api.http.not_found import ListenerKind, UnknownPaths
-from shoal.api.http.pipeline import Pipeline, RequestCounter
+from shoal.api.http.pipeline import RequestCounter
+from shoal.api.http.quart_app import HttpApp
 from shoal.api.http.validation import PathCleaner, RequestValidator
-from shoal.api.native.routes import add_native_routes
-from shoal.api.nomad.routes import add_nomad_routes
-from shoal.api.openapi.routes import add_documentation_routes
-from shoal.api.peers import add_peer_routes
-from shoal.api.ui.routes import add_root_route, add_ui_routes
-
-if TYPE_CHECKING:
-    from quart_trio import QuartTrio
+from shoal.api.native.probe import probes_blueprint
+from shoal.api.native.routes import native_blueprint
+from shoal.api.nomad.routes import nomad_blueprint
+from shoal.api.openapi.routes import documentation_blueprint
+from shoal.api.peers import peers_blueprint
+from shoal.api.ui.routes import root_blueprint, ui_blueprint
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,71 +40,61 @@ class HttpSettings:
 
 def build_http_app(
     facade: Facade, settings: HttpSettings | None = None, counter: RequestCounter | None = None
-) -> "QuartTrio":
-    """Build the Quart-Trio app for --http, which any ASGI server can run."""
-    return as_quart_app(build_http_pipeline(facade, settings, counter))
-
-
-def build_consul_app(
-    facade: Facade, settings: HttpSettings | None = None, counter: RequestCounter | None = None
-) -> "QuartTrio":
-    """Build the Quart-Trio app for --consul-http, which any ASGI server can run."""
-    return as_quart_app(build_consul_pipeline(facade, settings, counter))
-
-
-def as_quart_app(pipeline: Pipeline) -> "QuartTrio":
-    """Return a pipeline's Quart-Trio app, after importing every library that a request may need."""
-    load_all_libraries()
-    return pipeline.load_router().app
-
-
-def build_http_pipeline(
-    facade: Facade, settings: HttpSettings | None = None, counter: RequestCounter | None = None
-) -> Pipeline:
-    """Build the pipeline for --http: the Nomad dialect, the Peers API and the native routes.
+) -> HttpApp:
+    """Build the app for --http: the Nomad dialect, the Peers API and the native routes.
 
     A node's listeners share one `counter`, which `/metrics` reports.
     """
     counter = counter or RequestCounter()
     settings = settings or HttpSettings()
-    app = Pipeline(counter)
+    app = HttpApp(counter)
     nomad_access = Access(facade, nomad_token, settings.acl, NOMAD_WORDING, protects_join=settings.join_requires_token)
-    add_nomad_routes(app, facade, nomad_access, counter)
-    add_peer_routes(app, facade, Access(facade, bearer_token, settings.acl, NATIVE_WORDING))
-    add_native_routes(app, facade, Access(facade, nomad_token, settings.acl, NATIVE_WORDING), counter)
-    add_ui_routes(app)
-    add_root_route(app)
-    add_documentation_routes(app, "Shoal: Nomad's dialect, the Peers API and the cluster", facade.version)
-    _finish(app, facade, settings, ListenerKind.HTTP)
+    app.register_blueprint(nomad_blueprint(facade, nomad_access, counter))
+    app.register_blueprint(peers_blueprint(facade, Access(facade, bearer_token, settings.acl, NATIVE_WORDING)))
+    native_access = Access(facade, nomad_token, settings.acl, NATIVE_WORDING)
+    app.register_blueprint(native_blueprint(facade, native_access, counter))
+    app.register_blueprint(probes_blueprint(facade, native_access, counter))
+    app.register_blueprint(ui_blueprint())
+    app.register_blueprint(root_blueprint())
+    title = "Shoal: Nomad's dialect, the Peers API and the cluster"
+    app.register_blueprint(documentation_blueprint(app, title, facade.version))
+    app.finish_setup(_make_validator(app, facade, settings), UnknownPaths(_rules(app), ListenerKind.HTTP).respond)
     return app
 
 
-def build_consul_pipeline(
+def build_consul_app(
     facade: Facade, settings: HttpSettings | None = None, counter: RequestCounter | None = None
-) -> Pipeline:
-    """Build the pipeline for --consul-http: the Consul dialect and the native routes."""
-    from shoal.api.consul.routes import ConsulUnmatched, add_consul_routes
+) -> HttpApp:
+    """Build the app for --consul-http: the Consul dialect and the native routes."""
+    from shoal.api.consul.routes import CONVERTERS, ConsulUnmatched, consul_blueprint
 
     counter = counter or RequestCounter()
     settings = settings or HttpSettings()
-    app = Pipeline(counter)
-    add_consul_routes(app, facade, Access(facade, consul_token, settings.acl, CONSUL_WORDING), counter)
-    add_native_routes(app, facade, Access(facade, consul_header_token, settings.acl, NATIVE_WORDING), counter)
-    add_ui_routes(app)
-    add_documentation_routes(app, "Shoal: Consul's dialect and the cluster", facade.version)
-    app.unmatched = ConsulUnmatched(app, facade, _finish(app, facade, settings, ListenerKind.CONSUL)).respond
+    app = HttpApp(counter)
+    app.url_map.converters.update(CONVERTERS)
+    app.register_blueprint(
+        consul_blueprint(facade, Access(facade, consul_token, settings.acl, CONSUL_WORDING), counter)
+    )
+    native_access = Access(facade, consul_header_token, settings.acl, NATIVE_WORDING)
+    app.register_blueprint(native_blueprint(facade, native_access, counter))
+    app.register_blueprint(probes_blueprint(facade, native_access, counter))
+    app.register_blueprint(ui_blueprint())
+    title = "Shoal: Consul's dialect and the cluster"
+    app.register_blueprint(documentation_blueprint(app, title, facade.version))
+    unmatched = ConsulUnmatched(_rules(app), facade, UnknownPaths(_rules(app), ListenerKind.CONSUL))
+    app.finish_setup(_make_validator(app, facade, settings), unmatched.respond)
     return app
 
 
-def _finish(app: Pipeline, facade: Facade, settings: HttpSettings, listener: ListenerKind) -> UnknownPaths:
-    """Set up the validation and the 404 and 405 responses, which depend on the routes. Return the latter."""
-    with_id = [(rule.partition("<")[0], methods) for rule, methods, _ in app.routes if "/<" in rule]
+def _rules(app: HttpApp) -> list[str]:
+    return [rule.rule for rule in app.url_map.iter_rules()]
+
+
+def _make_validator(app: HttpApp, facade: Facade, settings: HttpSettings) -> RequestValidator:
+    with_id = [(rule.rule.partition("<")[0], rule.methods) for rule in app.url_map.iter_rules() if "/<" in rule.rule]
     cleaner = PathCleaner((prefix for prefix, _ in with_id), partial(_is_registered, facade))
-    writes_by_get = (prefix for prefix, methods in with_id if set(methods) == {"GET", "PUT"})
-    app.validator = RequestValidator(settings.allowed_hosts, cleaner, writes_by_get)
-    unknown_paths = UnknownPaths((rule for rule, _, _ in app.routes), listener)
-    app.unmatched = unknown_paths.respond
-    return unknown_paths
+    writes_by_get = (prefix for prefix, methods in with_id if methods == {"GET", "PUT"})
+    return RequestValidator(settings.allowed_hosts, cleaner, writes_by_get)
 
 
 def _is_registered(facade: Facade, name: str) -> bool:

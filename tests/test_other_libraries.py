@@ -9,16 +9,16 @@ from types import SimpleNamespace
 
 import pytest
 import trio
-from quart.routing import QuartRule
 
 import shoal
 from shoal.agent.tls import certificate_expiry
+from shoal.api.http.quart_app import Rule
 from shoal.api.http.responses import Response
 from shoal.api.http.server.transport import Disconnected, TlsTransport
 from shoal.embedding import process_exit
 from shoal.node.process import inherited_loop
 from shoal.node.transport import idle_loop
-from tests.api.http_client import fetch_app, make_app
+from tests.api.http_client import add_routes, fetch_app, make_app
 from tests.api.memory_node import MemoryNode
 from tests.support.certificate import make_certificate
 
@@ -95,11 +95,11 @@ async def test_failed_handshake_sends_no_alert_without_the_internals_of_trio(tmp
         assert client.recv(1) == (b"\x15" if has_buffer else b"")  # the record type of an alert
 
 
-async def test_routes_match_without_the_internals_of_werkzeug():
-    """If werkzeug stops calling the overridden method, `MatchedRule` behaves as its base class does."""
+async def test_routes_match_without_the_internals_of_werkzeug(monkeypatch):
+    """If werkzeug stops calling the overridden method, `Rule` behaves as its base class does."""
     app = make_app(MemoryNode())
-    app.url_rule_class = QuartRule
-    app.extensions["pipeline"].add_routes([("/new/<name>", ("GET",), lambda _, name: Response(name.encode()))])
+    monkeypatch.delattr(Rule, "_compile_builder")
+    add_routes(app, [("/new/<name>", ("GET",), lambda _, name: Response(name.encode()))])
     assert (await fetch_app(app, "GET", "/new/web")).body == b"web"
 
 

@@ -1,8 +1,10 @@
 """The route table of the Consul dialect, and its responses to requests that match no route."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
+from quart import Blueprint
+from werkzeug.exceptions import MethodNotAllowed
 from werkzeug.routing import BaseConverter
 
 from shoal.api.consul.agent.agent import AgentRoutes
@@ -24,7 +26,8 @@ from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.http.auth import Access
 from shoal.api.http.not_found import UnknownPaths
-from shoal.api.http.pipeline import GET, PUT, Pipeline, RequestCounter, Route
+from shoal.api.http.pipeline import GET, PUT, RequestCounter, Route
+from shoal.api.http.quart_app import current_request, make_blueprint
 from shoal.api.http.request import Request
 from shoal.api.http.responses import TEXT_TYPE, Response, is_native
 
@@ -53,8 +56,11 @@ class RestOfIntentions(Rest):
     part_isolating = False  # werkzeug resets it for a regex without a slash
 
 
-def add_consul_routes(app: Pipeline, facade: Facade, access: Access, counter: RequestCounter) -> None:
-    """Add the dialect to an app."""
+CONVERTERS: Final = {"rest": Rest, "rest_of_service": RestOfService, "rest_of_intentions": RestOfIntentions}
+
+
+def consul_blueprint(facade: Facade, access: Access, counter: RequestCounter) -> Blueprint:
+    """Return the dialect's routes, with its validation hook. The app must have the `CONVERTERS`."""
     agent, maintenance = AgentRoutes(facade, access, counter), MaintenanceRoutes(facade, access)
     services, checks = ServiceRoutes(facade, access), CheckRoutes(facade, access)
     catalog, external = CatalogRoutes(facade, access), ExternalRoutes(facade, access)
@@ -111,10 +117,17 @@ def add_consul_routes(app: Pipeline, facade: Facade, access: Access, counter: Re
         ("/v1/status/peers", GET, status.peers),
         *Stubs(facade, access).routes(),
     )
-    app.converters.update(rest=Rest, rest_of_service=RestOfService, rest_of_intentions=RestOfIntentions)
-    app.add_routes(routes)
-    app.check_request = check_request
-    app.override_route = services.find_shadowed
+    blueprint = make_blueprint("consul", routes)
+
+    @blueprint.before_app_request
+    async def check_options() -> None:
+        """Apply Consul's validation to any path that has a route, whatever the method."""
+        request = current_request()
+        request.override = services.find_shadowed(request.parsed)
+        if request.override or request.url_rule or isinstance(request.routing_exception, MethodNotAllowed):
+            check_request(request.parsed)
+
+    return blueprint
 
 
 class ConsulUnmatched:
@@ -123,11 +136,11 @@ class ConsulUnmatched:
     Consul's 404 has no body. This one points to the right route, because the `consul` CLI prints the body.
     """
 
-    def __init__(self, app: Pipeline, facade: Facade, unknown_paths: UnknownPaths) -> None:
-        """`app` must already have all its routes."""
+    def __init__(self, rules: Iterable[str], facade: Facade, unknown_paths: UnknownPaths) -> None:
+        """`rules` are the Werkzeug patterns of the listener's routes."""
         self._facade = facade
         self._unknown_paths = unknown_paths
-        self._prefixes = frozenset(rule.partition("<")[0] for rule, _, _ in app.routes if "/<rest" in rule)
+        self._prefixes = frozenset(rule.partition("<")[0] for rule in rules if "/<rest" in rule)
 
     def respond(self, request: Request, allowed: Sequence[str]) -> Response:
         """Respond to a request without a route; `allowed` are the methods that its path has."""

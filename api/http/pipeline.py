@@ -1,29 +1,26 @@
-"""The request pipeline: validate, match, limit, call the handler, map errors, send.
+"""Runs a route's handler within the node's limits, once Quart has dispatched a request to it (see `quart_app`).
 
-`Pipeline` replaces Quart's request handling, which costs more than all the rest of a request. It finds a route without
-path parameters in a table, and any other in the URL map of its Quart-Trio app (`quart_app`). A handler takes a
-`Request` and the path parameters, and is one of two kinds:
+The servers use this module before Quart is loaded, so it must not import Quart.
+
+A handler takes a `Request` and the path parameters, and is one of two kinds:
 
 * A **read** is a plain function that returns a `Response`, or the `Steps` that build one. It runs as a job of
   `shoal.node.runtime.scheduler`, except for the health probes, which never queue.
 * An **async** handler writes or opens a stream. At most `CONCURRENCY_MAX` run at once.
 
-A blocking query raises `MustWait`. The pipeline waits, holding neither a slot nor a place in the scheduler's queue, and
+A blocking query raises `MustWait`. The runner waits, holding neither a slot nor a place in the scheduler's queue, and
 then evaluates the request afresh, because its token may have expired in the meantime.
 
 A client's disconnect ends a wait or a stream and drops a queued read, but never interrupts a handler: a write
 completes, and a large response reaches the cache in time for the client's retry.
 
 Any ASGI server can run the app. Two features of Shoal's own server are optional: `CLOSING` ends waits and streams at
-shutdown, and `REPLAY` lets the server skip parsing for a repeated request.
+shutdown, and `REPLAY` lets the server skip parsing and Quart for a repeated read.
 """
 
 import logging
 from collections import Counter
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
-from functools import partial
-from http import HTTPStatus
-from inspect import iscoroutinefunction
+from collections.abc import Awaitable, Callable, Sequence
 from math import inf
 from time import perf_counter
 from typing import Any, Final
@@ -31,11 +28,8 @@ from typing import Any, Final
 import trio
 
 from shoal.api.http.errors import as_problem
-from shoal.api.http.libraries import QUART, is_loaded, load_library
-from shoal.api.http.quart_app import Match, Miss, Router
-from shoal.api.http.request import Receive, Request, Send
-from shoal.api.http.responses import INTERNAL_ERROR, TEXT_TYPE, Problem, Response, StreamingResponse, quote_input
-from shoal.api.http.validation import RequestValidator, discard_body, read_body
+from shoal.api.http.request import Request
+from shoal.api.http.responses import INTERNAL_ERROR, Problem, Response, quote_input
 from shoal.node.runtime.scheduler import Abandoned, Steps, Trigger, cancel_when, run_job, yield_if_busy
 from shoal.protocol.distribution import Distribution
 
@@ -64,7 +58,7 @@ Read = Callable[..., Response | Steps[Response]]
 Route = tuple[str, Sequence[str], Handler]
 """A werkzeug rule, its methods (HEAD is not implied), and the handler."""
 Replay = Callable[[Trigger], Awaitable[Response | None]]
-"""Runs an already validated and matched request through the rest of the pipeline. It takes a function that waits for
+"""Runs the handler again for a request that Quart has validated and routed. It takes a function that waits for
 the client to disconnect, and returns None if that happens first."""
 
 _log: Final = logging.getLogger("shoal.http")
@@ -78,12 +72,6 @@ class MustWait(Exception):
         super().__init__()
         self.wait = wait
         self.timeout_s = timeout_s
-
-
-def require_library(name: str) -> None:
-    """Raise `MustWait` until a library is imported. A read calls this before it uses one of `libraries`."""
-    if not is_loaded(name):
-        raise MustWait(partial(load_library, name), inf)
 
 
 class RequestCounter:
@@ -104,108 +92,28 @@ class RequestCounter:
             counts[status] += sum(times.counts)
         return counts
 
-    def record(self, rule: str, status: int, duration_s: float) -> None:
-        """Count a response."""
-        found = self.times.get((rule, status))
+    def record(self, request: Request, status: int) -> None:
+        """Count a response, with the time since its handler was called."""
+        found = self.times.get((request.rule, status))
         if found is None:
-            found = self.times[rule, status] = Distribution(DURATION_BUCKETS_S)
-        found.add(duration_s)
+            found = self.times[request.rule, status] = Distribution(DURATION_BUCKETS_S)
+        found.add(perf_counter() - request.called_at if request.called_at else 0.0)
 
 
-class Pipeline:
-    """The routes of one listener, and the ASGI app that serves them."""
-
-    validator: RequestValidator
-    unmatched: Callable[[Request, Sequence[str]], Response]
-    """Responds if no route matches. It is given the methods that the path allows, if any."""
+class HandlerRunner:
+    """Runs the handlers of one listener."""
 
     def __init__(self, counter: RequestCounter) -> None:
-        self.routes: list[Route] = []
-        self.converters: dict[str, type] = {}
-        """A dialect's own werkzeug converters, by the name that its rules use."""
-        self.check_request: Callable[[Request], None] = lambda _: None
-        """A dialect's own validation. It runs if the path has a route, whatever the method."""
-        self.override_route: Callable[[Request], Read | None] = lambda _: None
-        """Returns a handler that overrides the routes, for paths whose meaning depends on the node's state."""
         self._counter = counter
-        self._static: dict[tuple[str, str], Match] = {}
-        """The routes without parameters, by path and method."""
-        self._router: Router | None = None
         self._slots = trio.Semaphore(CONCURRENCY_MAX)
         self._remote_slots = trio.Semaphore(REMOTE_MAX)
 
-    def add_routes(self, routes: Iterable[Route]) -> None:
-        """Add routes."""
-        for rule, methods, handler in routes:
-            self.routes.append((rule, methods, handler))
-            if self._router is not None:
-                self._router.add(rule, methods, handler)
-            if "<" not in rule:
-                self._static |= {(rule, method): Match(rule, (), handler) for method in methods}
+    async def run(self, request: Request, handler: Handler, is_async: bool, disconnect: Trigger) -> Response:
+        """Run a handler within its limit.
 
-    def load_router(self) -> Router:
-        """Return the Quart-Trio app and its URL map. The first call builds them, and imports Quart if necessary."""
-        if self._router is None:
-            self._router = Router(self.routes, self.converters, self)
-        return self._router
-
-    async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
-        """Serve an HTTP request, or reject a WebSocket. Lifespan events are for the Quart-Trio app."""
-        if scope["type"] == "http":
-            await self._serve(Request(scope), receive, send)
-        else:
-            await receive()
-            await send({"type": "websocket.close", "code": 1008})
-
-    async def _serve(self, request: Request, receive: Receive, send: Send) -> None:
-        disconnect = partial(_wait_for_disconnect, receive)
-        try:
-            request.body = await read_body(request.scope, receive)
-            if self._router is None and (request.path, request.method) not in self._static:
-                await load_library(QUART)
-            handler = self._match(request)
-        except EOFError:
-            return
-        except Exception as error:
-            handler = error_response(request, error)
-        if isinstance(handler, Response):
-            response: Response | None = handler
-            self._counter.record("", handler.status, 0.0)
-        else:
-            response = await self._respond(request, handler, iscoroutinefunction(handler), disconnect)
-        if isinstance(response, StreamingResponse):
-            await _stream(response, disconnect, send)
-        elif response is not None and response.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and not request.rule:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(discard_body, receive)  # starts after the response, so no 100 Continue is sent
-                await _send(response, send)
-        elif response is not None:
-            await _send(response, send)
-
-    def _match(self, request: Request) -> Handler | Response:
-        """Validate a request and return its handler, or the response if it has none."""
-        is_repeatable = self.validator.validate(request.scope)
-        if (override := self.override_route(request)) is not None:
-            self.check_request(request)
-            return override
-        found = self._static.get((request.path, request.method)) or self.load_router().match(request)
-        if isinstance(found, Miss):
-            if found.needs_slash:
-                return Response(b"", 308, TEXT_TYPE, (("Location", request.with_query(f"{request.path}/")),))
-            if found.allowed:
-                self.check_request(request)
-            return self.unmatched(request, found.allowed)
-        self.check_request(request)
-        request.rule, request.parameters, handler = found
-        offer = request.scope.get("extensions", {}).get(REPLAY)
-        if offer is not None and is_repeatable and not iscoroutinefunction(handler):
-            offer(lambda disconnect: self._respond(request.repeat(), handler, False, disconnect))
-        return handler
-
-    async def _respond(
-        self, request: Request, handler: Handler, is_async: bool, disconnect: Trigger
-    ) -> Response | None:
-        """Run the handler within its limit. Return None if the client disconnects while the request is waiting."""
+        Raises:
+            Abandoned: the client disconnected while the request was waiting.
+        """
         while True:
             try:
                 if is_async:
@@ -214,19 +122,22 @@ class Pipeline:
                     response = request.call(handler)
                 else:
                     response = await run_job(request.call, handler, disconnect)
+                return response
             except MustWait as pending:
-                try:
-                    if await self._wait(request, pending, disconnect):
-                        continue
-                    return None
-                except Exception as error:
-                    response = error_response(request, error)
-            except Abandoned:
-                return None
-            except Exception as error:
-                response = error_response(request, error)
-            self._counter.record(request.rule, response.status, perf_counter() - request.called_at)
-            return response
+                if not await self._wait(request, pending, disconnect):
+                    raise Abandoned from None
+
+    async def replay(self, original: Request, handler: Read, disconnect: Trigger) -> Response | None:
+        """Repeat a read without Quart; see `Replay`."""
+        request = original.repeat()
+        try:
+            response = await self.run(request, handler, False, disconnect)
+        except Abandoned:
+            return None
+        except Exception as error:
+            response = error_response(request, error)
+        self._counter.record(request, response.status)
+        return response
 
     async def _call_async(self, request: Request, handler: Handler) -> Response:
         async with self._slots:
@@ -257,32 +168,6 @@ def error_response(request: Request, error: BaseException) -> Response:
         return problem.response(request.path)
     _log.error("HTTP failed to answer %s %s", request.method, quote_input(request.path), exc_info=error)
     return Problem(500, "INTERNAL", INTERNAL_ERROR).response(request.path)
-
-
-async def _send(response: Response, send: Send) -> None:
-    await send({"type": "http.response.start", "status": response.status, "headers": response.header_list()})
-    await send({"type": "http.response.body", "body": response.body, "more_body": False})
-
-
-async def _stream(response: StreamingResponse, disconnect: Trigger, send: Send) -> None:
-    is_complete = False
-    try:
-        await send({"type": "http.response.start", "status": response.status, "headers": response.header_list()})
-        async with cancel_when(disconnect):
-            async for chunk in response.chunks:
-                await send({"type": "http.response.body", "body": chunk, "more_body": True})
-            is_complete = True
-    finally:
-        response.on_end()
-        if isinstance(response.chunks, AsyncGenerator):
-            await response.chunks.aclose()
-    if is_complete:
-        await send({"type": "http.response.body", "body": b"", "more_body": False})
-
-
-async def _wait_for_disconnect(receive: Receive) -> None:
-    while (await receive())["type"] != "http.disconnect":
-        pass
 
 
 async def wait_unless_closing(wait: Callable[[], Awaitable[None]], closing: trio.Event, timeout_s: float) -> bool:

@@ -1,120 +1,206 @@
-"""A listener's Quart-Trio app, whose URL map matches the routes that have path parameters.
+"""A listener's Quart-Trio app: its hooks, its error handlers, and the adapter that turns a handler into a view.
 
-Quart is imported inside the functions, because an agent may never need it; see `libraries`.
+Each API declares a table of routes, which `make_blueprint` converts to a blueprint. Ordinary Quart views, hooks and
+error handlers work alongside them; register them before the app is served.
 """
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from functools import cache
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial, wraps
+from inspect import iscoroutinefunction
+from time import perf_counter
+from typing import Any, Final, cast
 
-from shoal.api.http.request import Receive, Request, Scope, Send
+from quart import Blueprint
+from quart.ctx import RequestContext
+from quart.globals import request_ctx
+from quart.routing import QuartRule
+from quart.typing import ResponseTypes
+from quart.wrappers import BaseRequestWebsocket
+from quart.wrappers.response import DataBody, IterableBody
+from quart_trio import QuartTrio
+from werkzeug.datastructures import Headers
+from werkzeug.exceptions import HTTPException, MethodNotAllowed
+from werkzeug.routing import MapAdapter, PathConverter, RequestRedirect
 
-if TYPE_CHECKING:
-    from quart_trio import QuartTrio
+from shoal.api.http.asgi import HttpExchange, QuartRequest
+from shoal.api.http.pipeline import REPLAY, Handler, HandlerRunner, RequestCounter, Route, error_response
+from shoal.api.http.request import Request
+from shoal.api.http.responses import TEXT_TYPE, Response, StreamingResponse
+from shoal.api.http.validation import RequestValidator
+from shoal.node.runtime.scheduler import Abandoned
 
-
-class Match(NamedTuple):
-    """A request's route."""
-
-    rule: str
-    parameters: tuple[str, ...]
-    handler: Callable[..., Any]
-
-
-class Miss(NamedTuple):
-    """Why a request has no route."""
-
-    allowed: Sequence[str] = ()
-    """The methods that the path allows, if any."""
-    needs_slash: bool = False
-    """Whether the path has a route once a slash is appended."""
-
-
-class Router:
-    """Matches requests with the URL map of a Quart-Trio app."""
-
-    def __init__(
-        self,
-        routes: Iterable[tuple[str, Sequence[str], Callable[..., Any]]],
-        converters: Mapping[str, type],
-        pipeline: Callable[[Scope, Receive, Send], Awaitable[None]],
-    ) -> None:
-        self.app = app = app_class()("shoal")
-        app.url_map.converters.update(converters)
-        app.extensions["pipeline"] = pipeline
-        self._urls = app.url_map.bind("")
-        for route in routes:
-            self.add(*route)
-
-    def add(self, path: str, methods: Sequence[str], handler: Callable[..., Any]) -> None:
-        """Add a route to the URL map."""
-        rule = self.app.url_rule_class(path, methods=methods, endpoint=f"{','.join(methods)} {path}")
-        rule.methods = set(methods)  # werkzeug adds HEAD to GET, but Consul and Nomad reject it
-        self.app.url_map.add(rule)
-        self.app.view_functions[rule.endpoint] = handler
-
-    def match(self, request: Request) -> Match | Miss:
-        """Look up a request's method and path."""
-        method = request.method if request.method.isupper() else "UNKNOWN"  # werkzeug would ignore the case
-        try:
-            rule, parameters = self._urls.match(request.path, method, return_rule=True)
-        except Exception as error:
-            if (miss := _as_miss(error)) is None:
-                raise
-            return miss
-        return Match(rule.rule, tuple(parameters.values()), self.app.view_functions[rule.endpoint])
+CLIENT_CLOSED: Final = Response(b"", 499, TEXT_TYPE)
+"""What `after_request` hooks see for an abandoned request. The status is nginx's."""
 
 
-def _as_miss(error: Exception) -> Miss | None:
-    from werkzeug.exceptions import MethodNotAllowed, NotFound
-    from werkzeug.routing import RequestRedirect
-
-    if isinstance(error, MethodNotAllowed):
-        return Miss(sorted(error.valid_methods or ()))
-    if isinstance(error, NotFound | RequestRedirect):
-        return Miss(needs_slash=isinstance(error, RequestRedirect))
-    return None
+def current_request() -> QuartRequest:
+    """Return the object behind `quart.request`."""
+    return cast(QuartRequest, request_ctx.request)
 
 
-@cache
-def app_class() -> type["QuartTrio"]:
-    """Return the class of the apps."""
-    from quart.routing import QuartRule
-    from quart_trio import QuartTrio
-    from werkzeug.routing import PathConverter
+def make_blueprint(name: str, routes: Iterable[Route]) -> Blueprint:
+    """Return a blueprint with a view for each route."""
+    blueprint = Blueprint(name, __name__)
+    for rule, methods, handler in routes:
+        endpoint = f"{','.join(methods)} {rule}".replace(".", "_")  # a dot would separate blueprint names
+        blueprint.add_url_rule(
+            rule, endpoint, _as_view(handler), methods=methods, provide_automatic_options=False, implies_head=False
+        )
+    return blueprint
 
-    class MatchedRule(QuartRule):
-        """A route that is only matched, never used to build a URL.
 
-        Compiling werkzeug's URL builders would take nine tenths of the time needed to create an app. If werkzeug
-        renames the method, that is merely slower.
+def _as_view(handler: Handler) -> Callable[..., Any]:
+    is_async = iscoroutinefunction(handler)
+
+    @wraps(handler)
+    async def view(**parameters: str) -> Response:
+        app, request = cast(HttpApp, request_ctx.app), current_request()
+        request.body.clear()  # the handler has its own copy
+        request.parsed.parameters = tuple(parameters.values())
+        offer = request.parsed.scope.get("extensions", {}).get(REPLAY)
+        if offer is not None and request.is_repeatable and not is_async and app.allows_replay():
+            offer(partial(app.runner.replay, request.parsed, handler))
+        response = await app.runner.run(request.parsed, handler, is_async, request.wait_for_disconnect)
+        if isinstance(response, StreamingResponse):
+            request.cleanup.callback(response.on_end)
+        return response
+
+    return view
+
+
+class Rule(QuartRule):
+    """A URL rule. In a route table, GET does not imply HEAD, because Consul and Nomad reject it."""
+
+    def __init__(self, string: str, *, methods: Iterable[str], implies_head: bool = True, **options: Any) -> None:
+        super().__init__(string, methods=methods, **options)
+        if not implies_head:
+            self.methods = set(methods)
+
+    def _compile_builder(self, append_unknown: bool = True) -> Callable[..., tuple[str, str]]:
+        """Defer this until `url_for` needs it, because it takes nine tenths of the time needed to create an app.
+
+        If Werkzeug renames the method, creating an app is merely slower.
         """
+        compile_builder = super()._compile_builder
 
-        def _compile_builder(self, append_unknown: bool = True) -> Callable[..., tuple[str, str]]:
-            return _refuse_to_build
+        def build(*args: Any, **values: Any) -> tuple[str, str]:
+            return compile_builder(append_unknown)(*args, **values)
 
-    class AnyPath(PathConverter):
-        """Matches any characters. werkzeug's own converter rejects line breaks and a leading slash."""
-
-        regex = "(?s:.+)"
-        part_isolating = False
-
-    class HttpApp(QuartTrio):
-        """Handles lifespan events itself, and passes everything else to its pipeline."""
-
-        url_rule_class: Any = MatchedRule
-
-        def __init__(self, name: str) -> None:
-            super().__init__(name, static_folder=None, template_folder=None)
-            self.url_map.merge_slashes = False  # an unknown path is a 404, not a redirect
-            self.url_map.converters["path"] = AnyPath
-
-        async def asgi_app(self, scope: Any, receive: Any, send: Any) -> None:
-            serve = super().asgi_app if scope["type"] == "lifespan" else self.extensions["pipeline"]
-            await serve(scope, receive, send)
-
-    return HttpApp
+        return build
 
 
-def _refuse_to_build(*_: object, **__: object) -> tuple[str, str]:
-    raise NotImplementedError("these routes cannot build URLs")
+class AnyPath(PathConverter):
+    """Matches any characters. Werkzeug's own converter rejects line breaks and a leading slash."""
+
+    regex = "(?s:.+)"
+    part_isolating = False
+
+
+class HttpApp(QuartTrio):
+    """The app of one listener. Register its blueprints, then call `finish_setup`."""
+
+    asgi_http_class: Any = HttpExchange
+    url_rule_class: Any = Rule
+
+    def __init__(self, counter: RequestCounter) -> None:
+        super().__init__("shoal", static_folder=None, template_folder=None)
+        self.config["DEBUG"] = False  # QUART_DEBUG may be set for a program that embeds the node
+        self.url_map.merge_slashes = False  # an unknown path is a 404, not a redirect
+        self.url_map.converters["path"] = AnyPath
+        self.runner = HandlerRunner(counter)
+        self._counter = counter
+        self.before_request(self._validate)
+        self.after_request(self._record)
+        self.register_error_handler(HTTPException, self._on_http_error)
+        self.register_error_handler(Abandoned, self._on_disconnect)
+        self.register_error_handler(Exception, self._on_error)
+
+    def finish_setup(
+        self, validator: RequestValidator, unmatched: Callable[[Request, Sequence[str]], Response]
+    ) -> None:
+        """Set what depends on the routes. `unmatched` builds a 404 or 405, given the methods that the path allows.
+
+        A repeated read may skip the hooks registered so far, so they must depend only on the request's head.
+        """
+        self._validator = validator
+        self._unmatched = unmatched
+        self._skippable_hooks = self._count_hooks()
+
+    def allows_replay(self) -> bool:
+        """Return whether a repeated read may skip Quart: no hook or error handler was added after `finish_setup`."""
+        return self._count_hooks() == self._skippable_hooks
+
+    def _count_hooks(self) -> int:
+        tables = (
+            self.url_value_preprocessors,
+            self.before_request_funcs,
+            self.after_request_funcs,
+            self.teardown_request_funcs,
+            *self.error_handler_spec.values(),
+        )
+        return sum(sum(map(len, table.values())) for table in tables)
+
+    # --- hooks and error handlers ---------------------------------------------------------------
+
+    async def _validate(self) -> None:
+        request = current_request()
+        if request.body_error is not None:
+            raise request.body_error
+        request.is_repeatable = self._validator.validate(request.parsed.scope)
+
+    async def _record(self, response: ResponseTypes) -> ResponseTypes:
+        request = current_request()
+        if not request.is_abandoned:
+            self._counter.record(request.parsed, response.status_code)
+        return response
+
+    async def _on_http_error(self, error: HTTPException) -> Any:
+        request = current_request()
+        if error is not request.routing_exception:  # a view called `abort`
+            return error
+        allowed = error.valid_methods if isinstance(error, MethodNotAllowed) else None
+        return self._unmatched(request.parsed, sorted(allowed or ()))
+
+    async def _on_disconnect(self, _: Abandoned) -> Any:
+        current_request().is_abandoned = True
+        return CLIENT_CLOSED
+
+    async def _on_error(self, error: Exception) -> Any:
+        return error_response(current_request().parsed, error)
+
+    # --- Quart's extension points ---------------------------------------------------------------
+
+    async def asgi_app(self, scope: Any, receive: Any, send: Any) -> None:
+        """Reject WebSockets, which would bypass validation."""
+        if scope["type"] == "websocket":
+            await receive()
+            await send({"type": "websocket.close", "code": 1008})
+        else:
+            await super().asgi_app(scope, receive, send)
+
+    def create_url_adapter(self, request: BaseRequestWebsocket | None) -> MapAdapter | None:
+        """Route by method and path only. Quart would raise on a malformed host or query before any hook runs."""
+        if request is None:
+            return None
+        adapter = self.url_map.bind("", None, None, request.scheme, request.method, request.path)
+        adapter.server_name = request.headers.get("Host", "")
+        return adapter
+
+    async def dispatch_request(self, request_context: RequestContext | None = None) -> Any:
+        """Call the view of a request that the hooks have accepted."""
+        request = current_request()
+        parsed = request.parsed
+        if request.override is not None:
+            return await self.runner.run(parsed, request.override, False, request.wait_for_disconnect)
+        if isinstance(request.routing_exception, RequestRedirect):  # Quart does not pass this to error handlers
+            return Response(b"", 308, TEXT_TYPE, (("Location", parsed.with_query(f"{parsed.path}/")),))
+        if request.url_rule is not None:
+            parsed.rule, parsed.called_at = request.url_rule.rule, perf_counter()
+        return await super().dispatch_request(request_context)
+
+    async def make_response(self, result: Any) -> ResponseTypes:
+        """Also accept Shoal's `Response`. It may be cached, so hooks get a copy that shares its body."""
+        if not isinstance(result, Response):
+            return await super().make_response(result)
+        body = IterableBody(result.chunks) if isinstance(result, StreamingResponse) else DataBody(result.body)
+        return self.response_class(body, result.status, Headers(result.headers()))

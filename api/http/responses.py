@@ -1,6 +1,6 @@
 """What a handler returns or raises: complete responses, streams and errors."""
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from typing import Final
 
 from shoal.api.http.encoding import encode_json, write_json
@@ -31,12 +31,15 @@ class Response:
         self.extra = extra
         self._header_list: list[tuple[bytes, bytes]] | None = None
 
+    def headers(self) -> tuple[tuple[str, str], ...]:
+        """Return all headers."""
+        length = () if isinstance(self, StreamingResponse) else (("content-length", str(len(self.body))),)
+        return (("content-type", self.content_type), *self.extra, *length, ("x-content-type-options", "nosniff"))
+
     def header_list(self) -> list[tuple[bytes, bytes]]:
         """Return all headers in ASGI's format."""
         if self._header_list is None:
-            length = () if isinstance(self, StreamingResponse) else (("content-length", str(len(self.body))),)
-            headers = (("content-type", self.content_type), *self.extra, *length, ("x-content-type-options", "nosniff"))
-            self._header_list = [(name.lower().encode("latin-1"), value.encode("latin-1")) for name, value in headers]
+            self._header_list = encode_headers(self.headers())
         return self._header_list
 
 
@@ -67,6 +70,11 @@ class Problem(Exception):
         if is_native(path):
             return Response(encode_json({"error": self.message, "code": self.code}), self.status, JSON_TYPE, headers)
         return Response(self.message.encode(errors="replace"), self.status, TEXT_TYPE, headers)
+
+
+def encode_headers(headers: Iterable[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
+    """Convert headers to ASGI's format."""
+    return [(name.lower().encode("latin-1"), value.encode("latin-1")) for name, value in headers]
 
 
 def quote_input(text: str) -> str:

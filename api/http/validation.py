@@ -1,4 +1,4 @@
-"""Checks that every request passes before it is routed. A rejected request raises `Problem`.
+"""Checks that every request passes before its view runs. A rejected request raises `Problem`.
 
 **The body** is read in full, up to `BODY_SIZE_MAX` and within `BODY_TIMEOUT_S`.
 
@@ -12,6 +12,7 @@ or at least Referer and its User-Agent.
 """
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from ipaddress import ip_address
 from typing import Final
 from urllib.parse import unquote
@@ -180,6 +181,14 @@ def _check_sender(headers: dict[bytes, bytes], is_write: bool) -> str | None:
     if agent.startswith(_BROWSER) and _NOT_A_BROWSER not in agent:
         return "a browser changes nothing here: use the command line, or a program that does not call itself Mozilla"
     return None
+
+
+def routed_path(scope: Scope) -> str:
+    """Return the decoded path by which to route a request that has not been validated yet."""
+    if not scope["raw_path"].startswith(b"/"):
+        with suppress(InvalidRequest):  # validation rejects it
+            return unquote(_read_path(scope["raw_path"]).decode("ascii", "replace"))
+    return str(scope["path"])
 
 
 def _read_path(target: bytes) -> bytes:

@@ -1,22 +1,21 @@
-"""The metrics of the node, the HTTP API and the process, in Prometheus text format or OpenMetrics.
-
-prometheus-client is imported inside the functions, at the first scrape; see `api.http.libraries`.
-"""
+"""The metrics of the node, the HTTP API and the process, in Prometheus text format or OpenMetrics."""
 
 from collections.abc import Iterator
 from functools import cache
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+from prometheus_client import Metric as Family
+from prometheus_client import PlatformCollector, ProcessCollector
+from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
+from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
+from prometheus_client.openmetrics import exposition as openmetrics
+from prometheus_client.registry import Collector
 
 from shoal.api.facade import Facade
 from shoal.api.facade.metrics import Histogram, Metric, Sample
-from shoal.api.http.libraries import PROMETHEUS_CLIENT
-from shoal.api.http.pipeline import RequestCounter, require_library
+from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
-
-if TYPE_CHECKING:
-    from prometheus_client import Metric as Family
-    from prometheus_client.registry import Collector
 
 VARY: Final = (("Vary", "Accept"),)
 
@@ -52,10 +51,6 @@ def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
 
 def exposition_answer(facade: Facade, counter: RequestCounter, *, is_open: bool = False) -> Response:
     """Return the current metrics; with `is_open`, as OpenMetrics."""
-    require_library(PROMETHEUS_CLIENT)
-    from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
-    from prometheus_client.openmetrics import exposition as openmetrics
-
     registry = _Snapshot((*facade.metrics(), *http_metrics(counter)))
     if is_open:
         text = openmetrics.generate_latest(registry)  # type: ignore[no-untyped-call]
@@ -74,7 +69,7 @@ class _Snapshot:
     def __init__(self, metrics: tuple[Metric, ...]) -> None:
         self._metrics = metrics
 
-    def collect(self) -> Iterator["Family"]:
+    def collect(self) -> Iterator[Family]:
         """Yield each family with its samples, followed by those of the process."""
         yield from map(_family, self._metrics)
         for collector in _process_collectors():
@@ -82,15 +77,11 @@ class _Snapshot:
 
 
 @cache
-def _process_collectors() -> tuple["Collector", ...]:
-    from prometheus_client import PlatformCollector, ProcessCollector
-
+def _process_collectors() -> tuple[Collector, ...]:
     return ProcessCollector(registry=None), PlatformCollector(registry=None)
 
 
-def _family(metric: Metric) -> "Family":
-    from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
-
+def _family(metric: Metric) -> Family:
     names = sorted({name for sample in metric.samples for name in sample.labels})
     if metric.kind != "histogram":
         family = (CounterMetricFamily if metric.kind == "counter" else GaugeMetricFamily)(

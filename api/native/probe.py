@@ -2,6 +2,8 @@
 
 from functools import partial
 
+from quart import Blueprint
+
 from shoal.api.facade import Facade
 from shoal.api.facade.facade import Health
 from shoal.api.facade.tokens import Scope
@@ -9,7 +11,8 @@ from shoal.api.http.auth import Access
 from shoal.api.http.cache import RecentResponse
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.operation import operation
-from shoal.api.http.pipeline import GET_HEAD, Pipeline, RequestCounter
+from shoal.api.http.pipeline import GET_HEAD, RequestCounter
+from shoal.api.http.quart_app import make_blueprint
 from shoal.api.http.request import Request
 from shoal.api.http.responses import TEXT_TYPE, Response
 from shoal.api.metrics.prometheus import exposition_answer, wants_openmetrics
@@ -18,8 +21,8 @@ from shoal.api.native.answers import HealthAnswer
 from shoal.api.openapi.parameters import PRETTY
 
 
-def add_probe_routes(app: Pipeline, facade: Facade, access: Access, counter: RequestCounter) -> None:
-    """Add /livez, /readyz and /metrics."""
+def probes_blueprint(facade: Facade, access: Access, counter: RequestCounter) -> Blueprint:
+    """Return /livez, /readyz and /metrics."""
 
     @operation(None, PRETTY, answer=HealthAnswer, also=(503,))
     def livez(request: Request) -> Response:
@@ -42,7 +45,9 @@ def add_probe_routes(app: Pipeline, facade: Facade, access: Access, counter: Req
         access.require(Scope.NODE_READ, request)
         return (openmetrics if wants_openmetrics(request) else plain).response()
 
-    app.add_routes((("/livez", GET_HEAD, livez), ("/readyz", GET_HEAD, readyz), ("/metrics", GET_HEAD, metrics)))
+    return make_blueprint(
+        "probes", (("/livez", GET_HEAD, livez), ("/readyz", GET_HEAD, readyz), ("/metrics", GET_HEAD, metrics))
+    )
 
 
 def _health_answer(health: Health, code: str, request: Request) -> Response:

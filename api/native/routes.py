@@ -1,8 +1,11 @@
 """The route table of the native API."""
 
+from quart import Blueprint
+
 from shoal.api.facade import Facade
 from shoal.api.http.auth import Access
-from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, Pipeline, RequestCounter
+from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, RequestCounter
+from shoal.api.http.quart_app import make_blueprint
 from shoal.api.native.cluster import ClusterRoutes
 from shoal.api.native.diagnostics import DiagnosticRoutes
 from shoal.api.native.event import EventRoutes
@@ -10,7 +13,6 @@ from shoal.api.native.key import KeyRoutes
 from shoal.api.native.license import LicenseRoutes
 from shoal.api.native.lookup import LookupRoutes
 from shoal.api.native.messaging import MessagingRoutes
-from shoal.api.native.probe import add_probe_routes
 from shoal.api.native.registration import RegistrationRoutes
 from shoal.api.native.revocation import RevocationRoutes
 from shoal.api.native.service import ServiceListRoutes
@@ -18,8 +20,8 @@ from shoal.api.native.sign_in import SignInRoutes
 from shoal.api.native.token import TokenRoutes
 
 
-def add_native_routes(app: Pipeline, facade: Facade, access: Access, counter: RequestCounter) -> None:
-    """Add the native routes to an app. `access` reads tokens in the way of that app's dialect."""
+def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) -> Blueprint:
+    """Return the native routes. `access` reads tokens as the listener's dialect does."""
     cluster, events, keys = (
         ClusterRoutes(facade, access),
         EventRoutes(facade, access, counter),
@@ -83,5 +85,4 @@ def add_native_routes(app: Pipeline, facade: Facade, access: Access, counter: Re
         ("/v1/cluster/maintenance/<path:service_id>", PUT, registrations.set_maintenance),
         ("/v1/cluster/heartbeats/<path:service_id>", PUT, registrations.heartbeat),
     )
-    app.add_routes(routes)
-    add_probe_routes(app, facade, access, counter)
+    return make_blueprint("native", routes)

@@ -2,9 +2,12 @@
 
 from typing import Final
 
+from quart import Blueprint
+
 from shoal.api.facade import Facade
 from shoal.api.http.auth import Access
-from shoal.api.http.pipeline import GET, Pipeline, RequestCounter
+from shoal.api.http.pipeline import GET, RequestCounter
+from shoal.api.http.quart_app import make_blueprint
 from shoal.api.nomad.agent import AgentRoutes
 from shoal.api.nomad.event import NomadEventStreams
 from shoal.api.nomad.monitor import NomadMonitor
@@ -13,8 +16,8 @@ from shoal.api.nomad.service import ServiceRoutes
 PUT_POST: Final = ("PUT", "POST")
 
 
-def add_nomad_routes(app: Pipeline, facade: Facade, access: Access, counter: RequestCounter) -> None:
-    """Add the dialect to an app."""
+def nomad_blueprint(facade: Facade, access: Access, counter: RequestCounter) -> Blueprint:
+    """Return the dialect's routes."""
     agent, services = AgentRoutes(facade, access, counter), ServiceRoutes(facade, access)
     routes = (
         ("/v1/agent/self", GET, agent.self),
@@ -34,4 +37,4 @@ def add_nomad_routes(app: Pipeline, facade: Facade, access: Access, counter: Req
         ("/v1/service/", GET, services.reject_unnamed),
         ("/v1/event/stream", GET, NomadEventStreams(facade, access, counter).open),
     )
-    app.add_routes(routes)
+    return make_blueprint("nomad", routes)

@@ -3,16 +3,15 @@
 import inspect
 import re
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypedDict
+from typing import Any, Final, NamedTuple, TypedDict
+
+from quart_trio import QuartTrio
 
 from shoal.api.facade.tokens import ALWAYS_ENFORCED, Scope
 from shoal.api.http.operation import ATTRIBUTE, Operation, Parameter
 from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, is_native
 from shoal.api.openapi.parameters import PATH_PARAMETERS
 from shoal.api.openapi.schema import Schema, build_schemas
-
-if TYPE_CHECKING:
-    from quart_trio import QuartTrio
 
 OPENAPI_VERSION: Final = "3.1.0"
 
@@ -50,24 +49,26 @@ class Route(NamedTuple):
     operation: Operation
 
 
-def read_routes(app: "QuartTrio") -> Iterator[Route]:
+def read_routes(app: QuartTrio, *, skips_undocumented: bool = False) -> Iterator[Route]:
     """Yield an app's routes in path order, one per method except HEAD and OPTIONS.
 
     Raises:
-        LookupError: a handler is not documented.
+        LookupError: a handler is not documented, and `skips_undocumented` is off.
     """
     for rule in sorted(app.url_map.iter_rules(), key=lambda rule: rule.rule):
         handler = app.view_functions[rule.endpoint]
         declared = getattr(handler, ATTRIBUTE, None)
         if not isinstance(declared, Operation):
+            if skips_undocumented:
+                continue
             raise LookupError(f"{rule.rule} has no @operation")
         for method in sorted((rule.methods or set()) - _UNLISTED):
             yield Route(rule.rule, method, handler, declared)
 
 
-def build_document(app: "QuartTrio", title: str, version: str) -> dict[str, Any]:
-    """Return the document of an app that has all its routes."""
-    routes = list(read_routes(app))
+def build_document(app: QuartTrio, title: str, version: str) -> dict[str, Any]:
+    """Return the document of an app that has all its routes. Views without an `@operation` are left out."""
+    routes = list(read_routes(app, skips_undocumented=True))
     types = [RefusalAnswer, *(type_ for route in routes for type_ in _types(route.operation))]
     schemas, components = build_schemas(types)
     error, *rest = schemas

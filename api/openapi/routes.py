@@ -4,10 +4,14 @@ from functools import cached_property
 from importlib.resources import files
 from typing import Any
 
+from jinja2 import Environment
+from quart import Blueprint
+from quart_trio import QuartTrio
+
 from shoal.api.http.encoding import encode_json, prettify
-from shoal.api.http.libraries import QUART
 from shoal.api.http.operation import operation
-from shoal.api.http.pipeline import GET_HEAD, Pipeline, require_library
+from shoal.api.http.pipeline import GET_HEAD
+from shoal.api.http.quart_app import make_blueprint
 from shoal.api.http.request import Request
 from shoal.api.http.responses import HTML_TYPE, Response
 from shoal.api.openapi.document import build_document
@@ -17,18 +21,19 @@ from shoal.api.ui.bundle import load_bundle
 from shoal.api.ui.routes import PAGE_HEADERS
 
 
-def add_documentation_routes(app: Pipeline, title: str, version: str) -> None:
-    """Add /openapi.json and /docs, which describe all routes that the app has once it is served."""
+def documentation_blueprint(app: QuartTrio, title: str, version: str) -> Blueprint:
+    """Return /openapi.json and /docs, which describe all routes that the app has once it is served."""
     documentation = Documentation(app, title, version)
-    app.add_routes(
-        (("/openapi.json", GET_HEAD, documentation.show_document), ("/docs", GET_HEAD, documentation.show_page))
+    return make_blueprint(
+        "documentation",
+        (("/openapi.json", GET_HEAD, documentation.show_document), ("/docs", GET_HEAD, documentation.show_page)),
     )
 
 
 class Documentation:
     """The documentation of one app."""
 
-    def __init__(self, app: Pipeline, title: str, version: str) -> None:
+    def __init__(self, app: QuartTrio, title: str, version: str) -> None:
         self._app = app
         self._title = title
         self._version = version
@@ -50,14 +55,10 @@ class Documentation:
 
     @cached_property
     def _document(self) -> dict[str, Any]:
-        require_library(QUART)
-        return build_document(self._app.load_router().app, self._title, self._version)
+        return build_document(self._app, self._title, self._version)
 
     @cached_property
     def _page(self) -> Response:
-        require_library(QUART)
-        from jinja2 import Environment
-
         template = files(__package__).joinpath("docs.html").read_text()
         page = Environment(autoescape=True, trim_blocks=True, lstrip_blocks=True).from_string(template)
         shown = page.render(

@@ -3,6 +3,6 @@
 Every route needs a token in `Authorization: Bearer`. Errors are JSON: {"error": message, "code": CODE}.
 """
 
-from shoal.api.peers.peer import add_peer_routes
+from shoal.api.peers.peer import peers_blueprint
 
-__all__ = ["add_peer_routes"]
+__all__ = ["peers_blueprint"]

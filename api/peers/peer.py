@@ -8,6 +8,7 @@ from typing import TypedDict
 
 import msgspec
 import trio
+from quart import Blueprint
 
 from shoal.api.facade import Facade
 from shoal.api.facade.peers import PeerView
@@ -17,7 +18,8 @@ from shoal.api.http.body import json_response, read_body
 from shoal.api.http.cache import CachedListing
 from shoal.api.http.encoding import JsonList, Keep, Moment, encode_json, format_second
 from shoal.api.http.operation import operation
-from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, Pipeline
+from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT
+from shoal.api.http.quart_app import make_blueprint
 from shoal.api.http.request import Request, parse_bool
 from shoal.api.http.responses import Problem, Response
 from shoal.api.openapi.parameters import IS_LOCAL, PRETTY
@@ -25,8 +27,8 @@ from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.error import InvalidRequest
 
 
-def add_peer_routes(app: Pipeline, facade: Facade, access: Access) -> None:
-    """Add the routes; `access` reads the token from the bearer header alone."""
+def peers_blueprint(facade: Facade, access: Access) -> Blueprint:
+    """Return the routes of the Peers API. `access` accepts only a bearer token."""
     peers = PeerRoutes(facade, access)
     routes = (
         ("/v1/peers", GET_HEAD, peers.list),
@@ -36,7 +38,7 @@ def add_peer_routes(app: Pipeline, facade: Facade, access: Access) -> None:
         ("/v1/peers/<path:peer_id>", PUT, peers.rename),
         ("/v1/peers/<path:peer_id>", DELETE, peers.delete),
     )
-    app.add_routes(routes)
+    return make_blueprint("peers", routes)
 
 
 class PeerAnswer(TypedDict):

@@ -9,6 +9,8 @@ from hashlib import blake2b
 from importlib.resources import files
 from typing import Final, NamedTuple
 
+from jinja2 import Environment
+
 PAGE: Final = "index.html"
 TYPES: Final = {
     "css": "text/css; charset=utf-8",
@@ -37,9 +39,7 @@ class Bundle(NamedTuple):
 
 @cache
 def load_bundle() -> Bundle:
-    """Read, hash and compress the files: some 60 kB of memory once somebody has looked."""
-    from jinja2 import Environment
-
+    """Read, hash and compress the files, which then take about 60 kB of memory."""
     sources = {
         entry.name: entry.read_bytes() for entry in files(__package__).joinpath("files").iterdir() if entry.is_file()
     }

@@ -2,9 +2,11 @@
 
 from typing import Final
 
-from shoal.api.http.libraries import QUART
+from quart import Blueprint
+
 from shoal.api.http.operation import operation
-from shoal.api.http.pipeline import GET_HEAD, Pipeline, require_library
+from shoal.api.http.pipeline import GET_HEAD
+from shoal.api.http.quart_app import make_blueprint
 from shoal.api.http.request import Request
 from shoal.api.http.responses import HTML_TYPE, TEXT_TYPE, Problem, Response
 from shoal.api.ui.bundle import PAGE, File, load_bundle
@@ -26,9 +28,11 @@ TO_PAGE: Final = Response(b"", 302, TEXT_TYPE, (("Location", "/ui/"), ("Vary", "
 ONE_YEAR: Final = "public, max-age=31536000, immutable"
 
 
-def add_ui_routes(app: Pipeline) -> None:
-    """Add /ui/ and the files behind it."""
-    app.add_routes((("/ui", GET_HEAD, lead_to_page), ("/ui/", GET_HEAD, show_page), (ASSET_RULE, GET_HEAD, show_file)))
+def ui_blueprint() -> Blueprint:
+    """Return /ui/ and its assets."""
+    return make_blueprint(
+        "ui", (("/ui", GET_HEAD, lead_to_page), ("/ui/", GET_HEAD, show_page), (ASSET_RULE, GET_HEAD, show_file))
+    )
 
 
 @operation(status=302)
@@ -41,7 +45,6 @@ def lead_to_page(request: Request) -> Response:
 @operation(answer=str, content_type=HTML_TYPE)
 def show_page(request: Request) -> Response:
     """Serve the dashboard's HTML. Browsers must refetch it, because it links to the current assets."""
-    require_library(QUART)
     return _answer(request, load_bundle().files[PAGE], "no-cache")
 
 
@@ -55,9 +58,9 @@ def show_file(request: Request, name: str) -> Response:
     return _answer(request, bundle.files[name], ONE_YEAR)
 
 
-def add_root_route(app: Pipeline) -> None:
-    """Redirect / to the dashboard, as Nomad does."""
-    app.add_routes([("/", GET_HEAD, lead_to_page)])
+def root_blueprint() -> Blueprint:
+    """Return a route that redirects / to the dashboard, as Nomad does."""
+    return make_blueprint("root", [("/", GET_HEAD, lead_to_page)])
 
 
 def is_browser(request: Request) -> bool:

@@ -1,23 +1,28 @@
-"""Starts the agent's HTTP listeners. Imported only if one is enabled, to keep other agents small."""
+"""Starts the agent's HTTP listeners. Imported only if one is enabled, to keep other agents small.
+
+Importing Quart takes about as long as the rest of a node's startup, so a listener starts in two steps. `open_listeners`
+binds its port, which reports a bad setting before the node joins a cluster. `load_apps` then imports Quart in a worker
+thread while the node gossips. A request that arrives in between waits.
+"""
 
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
 from importlib import import_module
 from ipaddress import ip_address
+from typing import Any
 
 import trio
 
 from shoal.agent.offering import offer_metrics
 from shoal.agent.reload import PrepareTls
 from shoal.agent.tls import certificate_expiry, open_tls
-from shoal.api.app import HttpSettings, as_quart_app, build_consul_pipeline, build_http_pipeline
 from shoal.api.facade import Facade
-from shoal.api.http.libraries import load_all_libraries
-from shoal.api.http.pipeline import Pipeline, RequestCounter
+from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, ListenFailed, TlsSlot, serve
 from shoal.node.config.config import Config
+from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 
@@ -31,17 +36,68 @@ class Listening:
     http: Address | None
     consul_http: Address | None
     prepare_tls: PrepareTls
+    load_apps: Callable[[], Awaitable[None]]
+    """Returns once requests are being served. Raises `InvalidRequest` if a library is missing."""
 
 
-def load_libraries(config: Config) -> None:
-    """Import what the listeners need from the start. Call this before the node runs, which it would stall."""
-    if config.consul_http is not None:
-        import_module("shoal.api.consul.routes")
-    if config.consul_http is not None or config.http_server == "hypercorn":  # both need Quart for most requests
-        load_all_libraries()
+class _PendingApp:
+    """An ASGI app that holds requests until the listener's app has been built."""
+
+    def __init__(self) -> None:
+        self._is_built = trio.Event()
+
+    def resolve(self, app: App) -> None:
+        self._app = app
+        self._is_built.set()
+
+    async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
+        if not self._is_built.is_set():
+            await self._is_built.wait()
+            await yield_if_busy()
+        await self._app(scope, receive, send)
+
+
+def import_server(config: Config) -> None:
+    """Import what `open_listeners` needs. Call this before the node runs, which the import would stall."""
+    if config.http_server == "hypercorn":
+        import_module("shoal.api.http.server.hypercorn_connection")
+
+
+async def _load_apps(facade: Facade, config: Config, http: _PendingApp, consul: _PendingApp) -> None:
+    try:
+        # Cancellation waits for the thread, so the process never exits or returns to its caller in mid-import.
+        await trio.to_thread.run_sync(import_module, "shoal.api.app")
+        if config.consul_http is not None:
+            await trio.to_thread.run_sync(import_module, "shoal.api.consul.routes")
+    except ImportError as error:
+        raise InvalidRequest(f"cannot load the HTTP API: {error}") from None
+    from shoal.api.app import HttpSettings, build_consul_app, build_http_app
+
+    settings = HttpSettings(frozenset(config.http_allowed_hosts), config.acl, config.join_requires_token)
+    counter = RequestCounter()
+    for address, pending, build in (
+        (config.http, http, build_http_app),
+        (config.consul_http, consul, build_consul_app),
+    ):
+        if address is not None:
+            await trio.lowlevel.checkpoint()
+            pending.resolve(build(facade, settings, counter))
 
 
 async def start_http(
+    nursery: trio.Nursery,
+    facade: Facade,
+    config: Config,
+    shutdown: trio.Event,
+    connections_max: int = WAITING_CONNECTIONS_MAX,
+) -> Listening:
+    """Open the listeners and load their apps. Raises `InvalidRequest` if either step fails."""
+    listening = await open_listeners(nursery, facade, config, shutdown, connections_max)
+    await listening.load_apps()
+    return listening
+
+
+async def open_listeners(
     nursery: trio.Nursery,
     facade: Facade,
     config: Config,
@@ -53,32 +109,29 @@ async def start_http(
     Raises:
         InvalidRequest: a port is in use, an address is exposed without protection, or the TLS files are unusable.
     """
-    settings = HttpSettings(frozenset(config.http_allowed_hosts), config.acl, config.join_requires_token)
-    counter = RequestCounter()
+    http_app, consul_app = _PendingApp(), _PendingApp()
     try:
         context = open_tls(config)
         tls = None if context is None else TlsSlot(context)
         facade.certificate_expires_at = certificate_expiry(config)
 
-        async def listen(address: Address | None, build: Callable[..., Pipeline]) -> Address | None:
+        async def listen(address: Address | None, app: App) -> Address | None:
             if address is None:
                 return None
-            pipeline, uses_hypercorn = build(facade, settings, counter), config.http_server == "hypercorn"
-            app: App = as_quart_app(pipeline) if uses_hypercorn else pipeline  # Hypercorn sends lifespan events
             wanted = ListenConfig(
                 address,
                 tls,
                 beyond_loopback=config.acl or config.http_allow_open,
                 connections_max=connections_max,
-                uses_hypercorn=uses_hypercorn,
+                uses_hypercorn=config.http_server == "hypercorn",
             )
             bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))
             if tls is None and config.acl and not ip_address(bound.host).is_loopback:
                 _log.warning("HTTP listens on %s without TLS: tokens can be read on their way (http_tls_cert)", bound)
             return bound
 
-        facade.http = await listen(config.http, build_http_pipeline)
-        consul_http = await listen(config.consul_http, build_consul_pipeline)
+        facade.http = await listen(config.http, http_app)
+        consul_http = await listen(config.consul_http, consul_app)
     except ListenFailed as error:
         raise InvalidRequest(str(error)) from None
 
@@ -93,4 +146,4 @@ async def start_http(
 
         return apply
 
-    return Listening(facade.http, consul_http, prepare_tls)
+    return Listening(facade.http, consul_http, prepare_tls, partial(_load_apps, facade, config, http_app, consul_app))

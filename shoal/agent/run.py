@@ -5,7 +5,7 @@ import os
 import shlex
 import signal
 import sys
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import ExitStack, suppress
 from functools import partial
 from importlib import import_module
@@ -49,7 +49,7 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
     log.configure(config.log_level, as_json=config.log_json)
     if config.serves_http:
         http = import_module("shoal.agent.http")  # imports would stall a running node
-        http.load_libraries(config)
+        http.import_server(config)
         http.open_tls(config)
     if config.rpc is not None:
         import_module("shoal.agent.rpc")
@@ -81,6 +81,7 @@ class _Agent:
         self._reloader = Reloader(node, config, reload, self._notifier)
         self._facade = Facade(node, self._reloader.reload)
         self._shutdown = trio.Event()
+        self._load_apps: Callable[[], Awaitable[None]] | None = None
 
     async def run(self) -> None:
         node = self._node
@@ -102,6 +103,7 @@ class _Agent:
                 self._announce(urls)
                 handlers.is_listening.set()
                 self._start_seeds(nursery)
+                nursery.start_soon(self._become_ready)
                 nursery.start_soon(self._ping_watchdog)
                 await node.ending.wait()
                 self._notifier.stopping()
@@ -122,10 +124,11 @@ class _Agent:
         """
         urls: dict[str, str] = {}
         if self._config.serves_http:
-            from shoal.agent.http import start_http
+            from shoal.agent.http import open_listeners
 
-            listening = await start_http(nursery, self._facade, self._config, self._shutdown)
+            listening = await open_listeners(nursery, self._facade, self._config, self._shutdown)
             self._reloader.prepare_tls = listening.prepare_tls
+            self._load_apps = listening.load_apps
             scheme = "https" if self._config.http_tls_cert else "http"
             bound = {"http": listening.http, "consul_http": listening.consul_http}
             urls |= {name: f"{scheme}://{address}" for name, address in bound.items() if address is not None}
@@ -154,7 +157,14 @@ class _Agent:
             cluster=self._facade.cluster_id,
             data_dir=str(node.config.data_dir),
         )
-        self._notifier.ready(f"{node.config.name} at {node.address}")
+
+    async def _become_ready(self) -> None:
+        """Load the HTTP apps while the node joins its cluster, then notify the service manager."""
+        node = self._node
+        if self._load_apps is not None:
+            await self._load_apps()
+        if not node.ending.is_set():
+            self._notifier.ready(f"{node.config.name} at {node.address}")
 
     def _start_seeds(self, nursery: trio.Nursery) -> None:
         node = self._node

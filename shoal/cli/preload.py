@@ -5,18 +5,14 @@ import socket
 import sys
 from importlib import import_module
 
-from shoal.node.process.lazy_ssl import load_ssl_lazily
-
 if __name__ == "__main__":
-    load_ssl_lazily()
-    from shoal.api.http.libraries import load_all_libraries
     from shoal.cli.root import COMMANDS, run
     from shoal.up.fork_server import serve, show_command_line
 
     import_module("shoal.agent.http")
     import_module("shoal.agent.dns")
     import_module("shoal.api.consul.routes")
-    load_all_libraries()
+    import_module("shoal.api.app")
     for location, _ in COMMANDS.values():
         import_module(location.partition(":")[0])
     show_command_line([sys.executable, "-m", "shoal.cli.preload"])

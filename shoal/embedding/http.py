@@ -2,7 +2,7 @@
 
 import trio
 
-from shoal.agent.http import load_libraries, start_http
+from shoal.agent.http import start_http
 from shoal.api.facade import Facade
 from shoal.api.http.server.connection_limit import CONNECTIONS_MAX
 from shoal.node.config.config import Config
@@ -22,14 +22,11 @@ def check_settings(config: Config) -> None:
         )
 
 
-def prepare(config: Config) -> None:
-    """Check the settings and import what they need. Call this before the node runs, which the imports would stall."""
-    check_settings(config)
-    load_libraries(config)
-
-
 async def start(nursery: trio.Nursery, facade: Facade, config: Config) -> str:
-    """Serve until the nursery is canceled. Return the URL of `http`, or of `consul_http` if that is the only one."""
+    """Serve until the nursery is canceled. Return the URL of `http`, or of `consul_http` if that is the only one.
+
+    This returns only once Quart has been imported, so the program can safely fork afterward.
+    """
     try:
         # An agent accepts more connections by raising the limit of open files, which here belongs to the program.
         listening = await start_http(nursery, facade, config, trio.Event(), CONNECTIONS_MAX)

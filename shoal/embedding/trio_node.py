@@ -63,7 +63,7 @@ async def open_node(config: Config, *, serve_http: bool = False) -> AsyncIterato
     if serve_http:
         from shoal.embedding import http  # an import would stall a running node
 
-        http.prepare(config)
+        http.check_settings(config)
 
     async def prepare(node: Node, nursery: trio.Nursery) -> None:
         node._nursery = nursery

@@ -12,7 +12,7 @@ from quart_trio import QuartTrio
 
 from shoal.api.app import HttpSettings, build_consul_app, build_http_app
 from shoal.api.facade import Facade
-from shoal.api.http.quart_app import app_class
+from shoal.api.http.quart_app import HttpApp, Rule, make_blueprint
 from shoal.api.http.server import CONNECTIONS_MAX, ListenConfig, serve
 from shoal.protocol.address import Address
 from tests.api.memory_node import ADMIN_TOKEN
@@ -23,7 +23,7 @@ server = "asgi"
 """What `fetch` goes through: "asgi" calls the app directly; "h11" and "hypercorn" serve it on a socket."""
 
 
-class KnownRule(app_class().url_rule_class):
+class KnownRule(Rule):
     """A route whose pattern is parsed once for all apps: the tests make thousands, and parsing is most of the cost."""
 
     READ = ("_parts", "_trace", "_converters", "arguments", "_build", "_build_unknown")
@@ -39,7 +39,7 @@ class KnownRule(app_class().url_rule_class):
         vars(self).update(self.read[key])
 
 
-app_class().url_rule_class = KnownRule
+HttpApp.url_rule_class = KnownRule
 
 
 @dataclass(frozen=True)
@@ -65,6 +65,11 @@ class HttpResponse:
 def make_app(view: Facade, allowed_hosts: frozenset[str] = frozenset(), acl: bool = False) -> QuartTrio:
     """Build the app of the main listener."""
     return build_http_app(view, HttpSettings(allowed_hosts, acl))
+
+
+def add_routes(app, routes):
+    """Register a route table as a new blueprint."""
+    app.register_blueprint(make_blueprint(f"test{len(app.blueprints)}", routes))
 
 
 async def fetch(

@@ -5,8 +5,8 @@ needs no extra task. Upgrade offers are ignored, as HTTP allows.
 
 **The head cache.** A client that polls sends the same request line and headers every time, byte for byte. Parsing,
 validating and routing them costs more than answering from memory, and always gives the same result. The app therefore
-offers a `Replay` for such a request, which the server stores under the head's bytes. A replay runs the rest of the
-pipeline, including the handler and its token check, so the cache never changes a response.
+offers a `Replay` for such a request, which the server stores under the head's bytes. A replay skips Quart but
+still runs the handler and its token check, so the cache never changes a response.
 """
 
 import logging

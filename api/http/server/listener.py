@@ -18,7 +18,7 @@ class ListenFailed(Exception):
 class TlsSlot:
     """The TLS context for new connections. A reload replaces it; open connections keep theirs."""
 
-    context: "ssl.SSLContext"
+    context: ssl.SSLContext
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,10 +39,10 @@ def load_tls(
     certificate_file: str,
     key_file: str,
     client_ca_file: str | None = None,
-    version_min: "ssl.TLSVersion | None" = None,
+    version_min: ssl.TLSVersion | None = None,
     *,
     offers_http2: bool = False,
-) -> "ssl.SSLContext":
+) -> ssl.SSLContext:
     """Read a certificate chain and its key.
 
     `version_min` defaults to TLS 1.2.

@@ -119,7 +119,7 @@ class PlainTransport:
 class TlsTransport:
     """TLS over TCP."""
 
-    def __init__(self, connection: socket, context: "ssl.SSLContext") -> None:
+    def __init__(self, connection: socket, context: ssl.SSLContext) -> None:
         connection.setblocking(False)
         self._socket = trio.socket.from_stdlib_socket(connection)
         below = ScheduledStream(trio.SocketStream(self._socket))

@@ -4,7 +4,7 @@ import trio
 
 from shoal.api.http.pipeline import POST
 from shoal.api.http.responses import Response
-from tests.api.http_client import make_app
+from tests.api.http_client import add_routes, make_app
 from tests.api.memory_node import MemoryNode
 
 
@@ -15,7 +15,7 @@ class SlowWrites:
         self.started, self.release, self.ended = trio.Event(), trio.Event(), trio.Event()
         self.running = self.finished = 0
         self.app = make_app(MemoryNode())
-        self.app.extensions["pipeline"].add_routes([("/slow", POST, self._write)])
+        add_routes(self.app, [("/slow", POST, self._write)])
 
     async def _write(self, _request) -> Response:
         self.running += 1

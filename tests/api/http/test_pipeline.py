@@ -10,7 +10,7 @@ from shoal.api.http.pipeline import CONCURRENCY_MAX, GET, REMOTE_MAX
 from shoal.api.http.responses import Problem, Response, StreamingResponse
 from shoal.node.runtime.scheduler import run_job
 from tests.api.http.slow_writes import SlowWrites
-from tests.api.http_client import RawClient, fetch_app, make_app, make_consul_app, serving
+from tests.api.http_client import RawClient, add_routes, fetch_app, make_app, make_consul_app, serving
 from tests.api.memory_node import MemoryNode
 
 TIMEOUT_S = 15.0
@@ -21,7 +21,7 @@ both_servers = pytest.mark.parametrize("http_server", ["h11", "hypercorn"], indi
 
 def app_with(handler):
     app = make_app(MemoryNode())
-    app.extensions["pipeline"].add_routes([("/v1/cluster/test", GET, handler)])
+    add_routes(app, [("/v1/cluster/test", GET, handler)])
     return app
 
 
@@ -150,13 +150,11 @@ async def test_missing_trailing_slash_redirects() -> None:
 
 
 @pytest.mark.parametrize("make", [make_app, make_consul_app])
-def test_no_url_builders_are_compiled(make) -> None:
+def test_no_url_builders_are_compiled(make, monkeypatch) -> None:
     """Compiling them would take nine tenths of the time needed to create an app."""
-    rules = list(make(MemoryNode()).url_map.iter_rules())
-    assert len(rules) > 40
-    for rule in rules:
-        with pytest.raises(NotImplementedError):
-            rule.build(dict.fromkeys(rule.arguments, "x"))
+    monkeypatch.setattr("tests.api.http_client.KnownRule.read", {})
+    monkeypatch.setattr("werkzeug.routing.Rule._compile_builder", lambda *_: pytest.fail("compiled"))
+    assert len(list(make(MemoryNode()).url_map.iter_rules())) > 40
 
 
 @pytest.mark.parametrize("is_replayed", [False, True])

@@ -278,7 +278,7 @@ async def test_streams_do_not_hold_request_slots() -> None:
             await _open_stream(client)
             await client.read_until(b"\n\n")
             clients.append(client)
-        turns = app.extensions["pipeline"]._slots
+        turns = app.runner._slots
         assert turns.value == 64
         for client in clients:
             await client.stream.aclose()

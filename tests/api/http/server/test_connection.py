@@ -9,7 +9,7 @@ import trio.testing
 from shoal.api.facade.cluster import JoinReport
 from shoal.api.http.pipeline import GET, MustWait
 from shoal.api.http.server import connection, connection_limit, malformed
-from tests.api.http_client import RawClient, fetch_app, make_app, serving
+from tests.api.http_client import RawClient, add_routes, fetch_app, make_app, serving
 from tests.api.memory_node import MemoryNode
 
 
@@ -125,7 +125,7 @@ async def test_connection_client_gone_ends_its_blocking_query(monkeypatch: pytes
         raise MustWait(wait, 600)
 
     app = make_app(MemoryNode())
-    app.extensions["pipeline"].add_routes([("/blocking", GET, blocking)])
+    add_routes(app, [("/blocking", GET, blocking)])
     async with serving(app) as address:
         client = await RawClient.connect(address)
         with trio.move_on_after(0.5):  # the server may not read all of it

@@ -18,7 +18,7 @@ from shoal.api.http.responses import Response
 from shoal.api.http.server import connection
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
-from tests.api.http_client import RawClient, fetch_app, make_app, make_consul_app, serving
+from tests.api.http_client import RawClient, add_routes, fetch_app, make_app, make_consul_app, serving
 from tests.api.memory_node import ADMIN_TOKEN, WEAK_TOKEN, MemoryNode, token_of
 from tests.api.read_routes import APPS, READS, make_view, target_of
 
@@ -172,7 +172,7 @@ async def test_cache_is_bounded(monkeypatch, replays) -> None:
 async def test_large_body_is_replayed_without_a_copy(replays) -> None:
     app, large = make_app(MemoryNode()), Response(b"x" * (connection.CACHED_BODY_SIZE_MAX + 1))
     assert connection._CachedHead(None).encode(large)[-1] is large.body
-    app.extensions["pipeline"].add_routes([("/large", GET, lambda _request: large)])
+    add_routes(app, [("/large", GET, lambda _request: large)])
     async with serving(app) as address:
         client = await RawClient.connect(address)
         assert [(await client.fetch("GET", "/large")).body for _ in range(3)] == [large.body] * 3

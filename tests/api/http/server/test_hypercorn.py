@@ -18,7 +18,7 @@ from shoal.api.http.server.transport import SEND_S
 from shoal.api.http.validation import BODY_SIZE_MAX
 from shoal.protocol.address import Address
 from tests.api.http.slow_writes import SlowWrites
-from tests.api.http_client import HttpResponse, make_app, make_consul_app, serving
+from tests.api.http_client import HttpResponse, add_routes, make_app, make_consul_app, serving
 from tests.api.memory_node import ADMIN_TOKEN, MemoryNode
 from tests.support.certificate import Authority
 
@@ -152,7 +152,7 @@ async def test_streams_count_against_the_limit_but_health_probes_do_not():
 
 async def test_large_responses_arrive_whole():
     app, body = make_app(MemoryNode()), bytes(range(256)) * 1_000
-    app.extensions["pipeline"].add_routes([("/large", GET, lambda _: Response(body))])
+    add_routes(app, [("/large", GET, lambda _: Response(body))])
     async with serving(app) as address, connect(address) as client:
         numbers = [await client.send("GET", "/large") for _ in range(3)]
         assert [(await client.response(number)).body == body for number in numbers] == [True] * 3
@@ -160,7 +160,7 @@ async def test_large_responses_arrive_whole():
 
 async def test_canceled_download_does_not_delay_the_next_one():
     app, body = make_app(MemoryNode()), bytes(300_000)
-    app.extensions["pipeline"].add_routes([("/large", GET, lambda _: Response(body))])
+    add_routes(app, [("/large", GET, lambda _: Response(body))])
     async with serving(app) as address, connect(address) as client:
         number = await client.send("GET", "/large")
         await wait_all_tasks_blocked(0.05)
@@ -174,7 +174,7 @@ async def test_canceled_download_does_not_delay_the_next_one():
 async def test_disconnect_releases_the_connection(activity):
     """A write still completes, but nothing waits to send a response that nobody will read."""
     writes = SlowWrites()
-    writes.app.extensions["pipeline"].add_routes([("/large", GET, lambda _: Response(bytes(1 << 20)))])
+    add_routes(writes.app, [("/large", GET, lambda _: Response(bytes(1 << 20)))])
     async with serving(writes.app) as address:
         before = os.listdir("/dev/fd")  # noqa: PTH208
         async with connect(address) as client:

@@ -12,7 +12,7 @@ from shoal.api.http.pipeline import CONCURRENCY_MAX, GET, POST
 from shoal.api.http.responses import Response
 from shoal.api.http.server import ListenConfig, ListenFailed, TlsSlot, connection_limit, load_tls, serve, transport
 from shoal.protocol.address import Address
-from tests.api.http_client import RawClient, make_app, serving
+from tests.api.http_client import RawClient, add_routes, make_app, serving
 from tests.api.memory_node import MemoryNode
 
 both_servers = pytest.mark.parametrize("http_server", ["h11", "hypercorn"], indirect=True)
@@ -24,7 +24,7 @@ both_servers_slowly = pytest.mark.parametrize(
 def large_app():
     """Return an app that serves a megabyte at /large."""
     app, response = make_app(MemoryNode()), Response(bytes(1_000_000))
-    app.extensions["pipeline"].add_routes([("/large", GET, lambda _request: response)])
+    add_routes(app, [("/large", GET, lambda _request: response)])
     return app
 
 
@@ -68,7 +68,7 @@ async def test_serve_beyond_loopback(host: str) -> None:
 
 async def test_serve_address_of_another_machine() -> None:
     """An address that no interface has is one plain sentence."""
-    with pytest.raises(ListenFailed, match="no interface of this machine has that address"):
+    with pytest.raises(ListenFailed, match="no interface on this machine has that address"):
         await serve(make_app(MemoryNode()), ListenConfig(Address("192.0.2.1", 0), beyond_loopback=True))
 
 
@@ -83,7 +83,7 @@ async def test_serve_finishes_what_is_in_service() -> None:
         return Response(b"done")
 
     app = make_app(MemoryNode())
-    app.extensions["pipeline"].add_routes([("/slow", POST, slow)])
+    add_routes(app, [("/slow", POST, slow)])
     async with trio.open_nursery() as nursery:
         address: Address = await nursery.start(serve, app, ListenConfig(Address("127.0.0.1", 0)), shutdown)
         client = await RawClient.connect(address)
@@ -204,7 +204,7 @@ async def test_serve_reserves_connections_for_supervisors() -> None:
         return Response(b"")
 
     app = make_app(MemoryNode())
-    app.extensions["pipeline"].add_routes([("/slow/<number>", POST, slow)])
+    add_routes(app, [("/slow/<number>", POST, slow)])
     async with serving(app, connections_max=2) as address:
         busy = [await RawClient.connect(address) for _ in range(2)]
         for number, client in enumerate(busy):
