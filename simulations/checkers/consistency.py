@@ -183,7 +183,7 @@ def _ring(node: Node) -> str:
     ring, own = node.engine.prober._ring, node.engine.context.own_id
     for id in node.engine.membership.live_ids():
         if id not in ring and id != own:
-            return f"{id} is live but missing from the probe ring, so this node will never probe it"
+            return f"{_name(node, {id})} is live but missing from the probe ring, so this node will never probe it"
     return ""
 
 
@@ -195,12 +195,12 @@ def _facts(node: Node) -> str:
         if membership.get(owner) is None and owned.facts:
             return f"stores facts of {owner.hex()}, which is not on the member list"
         if owned.size != sum(len(fact.raw) for fact in owned.facts.values()):
-            return f"{owner}'s facts are counted as {owned.size} bytes, which is not their actual size"
+            return f"{_name(node, {owner})}'s facts are counted as {owned.size} bytes, which is not their actual size"
         for key, fact in owned.facts.items():
             if facts.find(fact_id(owner, key)) is not fact:
-                return f"{owner}'s fact {key!r} cannot be found by its ID"
+                return f"{_name(node, {owner})}'s fact {key!r} cannot be found by its ID"
             if key and fact.version <= owned.watermark:
-                return f"{owner}'s fact {key!r} is stored although it is below the watermark"
+                return f"{_name(node, {owner})}'s fact {key!r} is stored although it is below the watermark"
         count += len(owned.facts)
     if count != len(facts) or count != sum(map(len, facts._by_id)):
         return f"{len(facts)} facts are counted, but {count} are stored"
