@@ -9,7 +9,7 @@
     python -m benchmarks micro     individual components
     python -m benchmarks check     regressions against baseline.json
 
-Reading order: `command` (the subcommands), `figure` (one printed result), then the package of a subcommand.
-`simulations.processes` starts real agents and `server_process` starts other programs. `process_cost` reads the kernel's
+Reading order: `command` (the subcommands), `figure` (results and text tables), then the package of a subcommand.
+`simulations.processes` starts real agents and `process` starts other programs. `process_cost` reads the kernel's
 counters, `http_load` generates HTTP load, and `lateness` records how late timers fire.
 """

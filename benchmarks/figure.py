@@ -1,6 +1,6 @@
-"""A benchmark result: a median with its spread, unit and target."""
+"""A benchmark result: a median with its spread, unit and target. Also the layout of text tables."""
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass
 from statistics import median, quantiles
 from typing import Any
@@ -57,6 +57,13 @@ def figure(
     else:
         low, _, high = quantiles(samples, n=4)
     return Figure(name, unit, median(samples), low, high, len(samples), at_most, at_least, note)
+
+
+def format_columns(rows: Sequence[Sequence[str]], right: Container[int] = ()) -> str:
+    """Format rows as a text table. Columns whose index is in `right` are right-aligned."""
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    formats = [f"{'>' if index in right else '<'}{width}" for index, width in enumerate(widths)]
+    return "\n".join("  ".join(map(format, row, formats)).rstrip() for row in rows)
 
 
 def format_figures(figures: Sequence[Figure]) -> str:

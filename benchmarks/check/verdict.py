@@ -3,6 +3,8 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from shoal.benchmarks.figure import format_columns
+
 LOSS_MAX = 0.25
 """An increase of at least this fraction over the baseline is a regression."""
 
@@ -54,12 +56,11 @@ def compare(before: Mapping[str, float], now: Mapping[str, float]) -> list[Ratio
 
 def format_rows(rows: Sequence[RatioRow]) -> str:
     """Format the rows as a table."""
-    width = max(len(row.label) for row in rows)
-    lines = [f"{'':<{width}}  {'baseline':>9}  {'now':>9}  {'change':>8}"]
+    lines = [("", "baseline", "now", "change", "")]
     for row in rows:
         change = "" if row.change is None else f"{100 * row.change:+.1f} %"
-        lines.append(f"{row.label:<{width}}  {_ratio(row.before):>9}  {_ratio(row.now):>9}  {change:>8}  {row.verdict}")
-    return "\n".join(lines)
+        lines.append((row.label, _ratio(row.before), _ratio(row.now), change, row.verdict))
+    return format_columns(lines, right=(1, 2, 3))
 
 
 def _ratio(value: float | None) -> str:

@@ -2,14 +2,13 @@
 
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack
 
 from shoal.benchmarks.compare.cluster import open_cluster
 from shoal.benchmarks.compare.events import ObservedStatus
 from shoal.benchmarks.compare.lifecycle import ComparisonScale, Lifecycle, LifecycleResult, Report
-from shoal.benchmarks.compare.products.node_process import NodeProcess
 from shoal.benchmarks.compare.products.product import Product
+from shoal.benchmarks.process import Process
 from shoal.simulations.machine import core_count
 
 SPIN = (sys.executable, "-I", "-S", "-c", "while True: pass")
@@ -29,7 +28,9 @@ def run_under_load(
         lifecycle.settle(scale.settle_s)
         report(f"{core_count()} spinning processes for {duration_s:g} s")
         began_at = time.monotonic()
-        with _spin(core_count()):
+        with ExitStack() as stack:
+            for _ in range(core_count()):
+                stack.enter_context(Process(SPIN, is_foreign=True))
             cluster.log_reader.read_for(duration_s)
         alarms = [alarm for alarm in cluster.events.false_alarms if alarm.at >= began_at]
         return LifecycleResult(
@@ -42,15 +43,3 @@ def run_under_load(
             },
             lifecycle.result.notes,
         )
-
-
-@contextmanager
-def _spin(count: int) -> Iterator[None]:
-    spinning: list[NodeProcess] = []
-    try:
-        for number in range(count):
-            spinning.append(NodeProcess(f"load {number + 1}", SPIN, {}))
-        yield
-    finally:
-        for process in spinning:
-            process.close()

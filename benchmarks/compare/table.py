@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from shoal.benchmarks.compare.summary import OURS, AimResult, Line
-from shoal.benchmarks.figure import Figure
+from shoal.benchmarks.figure import Figure, format_columns
 
 BRIEF = (
     ("start", "start {:.2f} s"), ("starts", "start {:.2f} s"), ("cpu", "CPU {:.2f} ms/s"), ("rss", "RSS {:.1f} MiB"),
@@ -33,11 +33,7 @@ def format_table(node_count: int, lines: Sequence[Line], products: Sequence[str]
     head = [f"N = {node_count}", ""]
     for product in products:
         head += [product] if product == OURS else [product, "ratio, target"]
-    rows = [head, *(_cells(line, products) for line in lines)]
-    widths = [max(len(row[column]) for row in rows) for column in range(len(head))]
-    return "\n".join(
-        "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows
-    )
+    return format_columns([head, *(_cells(line, products) for line in lines)])
 
 
 def _cells(line: Line, products: Sequence[str]) -> list[str]:

@@ -13,12 +13,13 @@ import dns.message
 import dns.query
 
 from shoal.benchmarks.dns.dnsperf import EDNS_PAYLOAD
+from shoal.benchmarks.process import Process
 from shoal.client.error import ClientError
 from shoal.client.http import Client
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.machine import ROOT
 from shoal.simulations.processes.agent_process import wait_until
-from shoal.simulations.processes.child import child_environ, start_child
+from shoal.simulations.processes.child import child_environ
 from shoal.simulations.processes.cluster import Cluster
 from shoal.simulations.processes.port_block import free_port
 
@@ -106,9 +107,6 @@ def running_consul(directory: Path) -> Iterator[Server]:
             return False
 
     command = (find_consul(), "agent", "-config-file", str(file))
-    with start_child(command, subprocess.DEVNULL, environ=child_environ() | {"CHECKPOINT_DISABLE": "1"}) as process:
-        try:
-            wait_until("Consul has a leader", has_leader, START_MAX_S)
-            yield Server(process.pid, ports["dns"], api)
-        finally:
-            process.kill()
+    with Process(command, subprocess.DEVNULL, environ={"CHECKPOINT_DISABLE": "1"}) as process:
+        wait_until("Consul has a leader", has_leader, START_MAX_S)
+        yield Server(process.pid, ports["dns"], api)

@@ -5,19 +5,18 @@
 
 import json
 import signal
-import subprocess
 import sys
 from dataclasses import asdict
 from math import sqrt
 from typing import Any
 
 from shoal.benchmarks.figure import Figure
+from shoal.benchmarks.process import Process
 from shoal.benchmarks.progress import Progress
 from shoal.benchmarks.scale.quantities import SETTINGS, Extent, Founds
 from shoal.benchmarks.scale.simulated import QUIET_S, measure
 from shoal.node.process import parent_death
 from shoal.protocol.swim.sync.streams import sync_period_s
-from shoal.simulations.processes.child import start_child
 
 IDLE_S = 60e-6
 """The time to simulate one second of an idle node, including measuring its datagrams."""
@@ -43,21 +42,13 @@ def measure_apart(nodes: int, extent: Extent) -> Founds:
         RuntimeError: the simulation did not complete.
     """
     command = [sys.executable, "-m", "shoal.benchmarks.scale.subprocess", json.dumps([nodes, asdict(extent)])]
-    with start_child(command, subprocess.PIPE) as process:
-        try:
-            for line in process.stdout or ():
-                key, found = json.loads(line)
-                yield key, decode_figure(found)
-        except BaseException:  # the reader stops here
-            process.kill()
-            raise
+    with Process(command) as process:
+        for line in process.stdout or ():
+            key, found = json.loads(line)
+            yield key, Figure(**found)
+        process.wait()
     if process.returncode:
         raise RuntimeError(f"the simulation of {nodes:,} nodes exited with {process.returncode}")
-
-
-def decode_figure(found: dict[str, Any]) -> Figure:
-    """Rebuild a figure from the output of `asdict`."""
-    return Figure(**found)
 
 
 def main(arguments: list[str]) -> int:

@@ -1,7 +1,8 @@
 """Format the curves as text: one line per size, with the measured value, the expected value and their ratio."""
 
-from collections.abc import Sequence
+from textwrap import indent
 
+from shoal.benchmarks.figure import format_columns
 from shoal.benchmarks.scale.quantities import CURVES, Growth, QuantityRow
 from shoal.simulations.report.wording import figure
 
@@ -13,7 +14,8 @@ def format_growth(growth: Growth) -> str:
     parts = []
     for curve in CURVES:
         if rows := growth.rows(curve):
-            parts.append(f"{curve.title}, {curve.unit}\n  formula: {curve.formula_text}\n{_lay_out(rows)}")
+            table = indent(format_columns([HEADINGS, *map(cells, rows)], right=(1, 2, 4, 5)), "  ")
+            parts.append(f"{curve.title}, {curve.unit}\n  formula: {curve.formula_text}\n{table}")
     return "\n\n".join(parts)
 
 
@@ -34,17 +36,3 @@ def cells(row: QuantityRow) -> tuple[str, ...]:
 def ratio_text(row: QuantityRow) -> str:
     """Format the ratio of the measured value to the expected value."""
     return "-" if row.ratio != row.ratio else f"{row.ratio:.2f}"
-
-
-def _lay_out(rows: Sequence[QuantityRow]) -> str:
-    lines = [HEADINGS, *(cells(row) for row in rows)]
-    widths = [max(len(line[column]) for line in lines) for column in range(len(HEADINGS))]
-    return "\n".join("  " + _line(line, widths) for line in lines)
-
-
-def _line(line: Sequence[str], widths: Sequence[int]) -> str:
-    """Align words to the left, numbers to the right."""
-    return "  ".join(
-        text.ljust(width) if column in (0, 3) else text.rjust(width)
-        for column, (text, width) in enumerate(zip(line, widths, strict=True))
-    ).rstrip()
