@@ -33,7 +33,7 @@ def play(environment: Environment) -> None:
 
     disk.free()
     environment.run_log.add_step(f"freed space on the disk of {agent.name}")
-    environment.run_log.expect(f"{agent.name} logs that writes resumed", lambda: _not_logged(agent, "stored again"),
+    environment.run_log.expect(f"{agent.name} logs that writes resumed", lambda: _not_logged(agent, "saved again"),
                        STORED_AGAIN_WITHIN_S)  # fmt: skip
     kept["after"] = "2"
     _expect_taken(environment, agent, {"after": "2"})

@@ -1,4 +1,4 @@
-"""The check against a baseline: its comparison, its file, and a tiny run of the real thing."""
+"""The regression check: comparing ratios, baseline files, and a smoke test."""
 
 import json
 from functools import cache
@@ -23,15 +23,13 @@ needs_valgrind = pytest.mark.skipif(not is_countable(), reason="valgrind is not 
 
 
 @pytest.mark.parametrize(("now", "word"), [(1.249, "ok"), (1.25, "LOSS"), (3.0, "LOSS"), (1.0, "ok"), (0.1, "ok")])
-def test_compare_calls_a_quarter_more_a_loss(now: float, word: str) -> None:
-    """The limit itself is a loss; less than it, and any gain, is none."""
+def test_increase_of_25_percent_is_a_regression(now: float, word: str) -> None:
     (row,) = compare({"a": 1.0}, {"a": now})
     assert row.verdict == word
     assert row.change == pytest.approx(now - 1)
 
 
-def test_compare_keeps_what_came_and_what_went() -> None:
-    """A kernel on one side alone is neither good nor bad, and it shows."""
+def test_compare_lists_added_and_removed_kernels() -> None:
     rows = compare({"a": 1.0, "old": 2.0}, {"young": 3.0, "a": 1.0})
     assert [(row.label, row.verdict) for row in rows] == [("young", "new"), ("a", "ok"), ("old", "gone")]
     assert not any(row.is_loss for row in rows)
@@ -39,7 +37,6 @@ def test_compare_keeps_what_came_and_what_went() -> None:
 
 
 def test_baseline_is_read_as_it_was_written(tmp_path: Path) -> None:
-    """A baseline that is written and read is the same, with ratios of five digits."""
     file = tmp_path / "baseline.json"
     write_baseline(file, Baseline({"python": "CPython 3.11.7"}, {Unit.CPU: {"a: b": 0.123456789}}))
     read = read_baseline(file)
@@ -62,8 +59,7 @@ def test_baseline_is_read_as_it_was_written(tmp_path: Path) -> None:
         "[" * 100_000,
     ],
 )
-def test_baseline_refuses_a_damaged_file(tmp_path: Path, text: str) -> None:
-    """A damaged baseline is refused in one sentence, whatever is wrong with it."""
+def test_damaged_baseline_is_rejected(tmp_path: Path, text: str) -> None:
     file = tmp_path / "baseline.json"
     file.write_text(text)
     with pytest.raises(BadBaseline, match=r"damaged: .*--write"):
@@ -85,15 +81,14 @@ def test_check_without_a_usable_baseline_exits_2(
     assert str(file) in err
 
 
-def test_check_of_a_file_it_cannot_write_exits_2(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """A baseline in a folder that does not exist is refused in one sentence, with exit code 2."""
+def test_unwritable_baseline_exits_2(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["check", "--tiny", "--write", "--by", "cpu", "--baseline", str(tmp_path / "none" / "b.json")]) == 2
     assert "cannot be written" in capsys.readouterr().err
 
 
 @pytest.fixture
 def counted_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Count the instructions of the same kernels once: two counts agree, and each takes valgrind some seconds."""
+    """Cache the instruction counts, which are repeatable and take valgrind several seconds."""
 
     @cache
     def count(labels: tuple[str, ...], calls_max: int) -> dict[str, float]:
@@ -113,10 +108,10 @@ def _doctor(file: Path, unit: Unit, factor: float) -> None:
 
 @pytest.mark.usefixtures("counted_once")
 @pytest.mark.parametrize("unit", [Unit.CPU, pytest.param(Unit.INSTRUCTIONS, marks=[needs_valgrind, pytest.mark.long])])
-def test_check_finds_a_loss_in_a_doctored_baseline(
+def test_check_detects_a_regression_against_an_edited_baseline(
     tmp_path: Path, unit: Unit, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """What is written is compared: a baseline ten times cheaper makes it fail, one a hundred times dearer does not."""
+    """A baseline 10 times lower fails the check, and one 100 times higher passes."""
     file = tmp_path / "baseline.json"
     arguments = ["check", "--tiny", "--by", unit.value, "--baseline", str(file)]
     assert main([*arguments, "--write"]) == 0
@@ -132,10 +127,10 @@ def test_check_finds_a_loss_in_a_doctored_baseline(
         assert [row["verdict"] for row in report["rows"]] == ["ok", "ok"]
 
 
-def test_check_finds_a_loss_in_the_start_of_up(
+def test_check_detects_a_startup_regression(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """A node that takes twice the CPU to start fails the check, though each kernel costs what it did."""
+    """Doubling the startup CPU time fails the check even if no kernel has changed."""
     monkeypatch.setattr(command, "measure_ratios", lambda unit, kernels, *, tiny: {"codec": 1.0})
     monkeypatch.setattr(command, "measure_start", lambda: {CPU: 2.0, TIME: 3.0})
     file = tmp_path / "baseline.json"
@@ -157,7 +152,7 @@ def test_start_of_up_is_measured() -> None:
 
 
 def _write_comparison(file: Path, cpu: float, *peers: str) -> str:
-    """Write what a comparison of 20 nodes prints, in which Shoal takes so much CPU, and each peer 1 ms/s."""
+    """Write the output of a 20-node comparison with the given CPU usage for Shoal, and 1 ms/s for each peer."""
     summary = ComparisonSummary(["shoal", *peers])
     summary.add("shoal", 20, {"cpu": cpu, "start": 9.0, "pss_off": 20.0, "kill_agree": 2.0})
     for peer in peers:
@@ -167,8 +162,8 @@ def _write_comparison(file: Path, cpu: float, *peers: str) -> str:
     return str(file)
 
 
-def test_check_of_a_comparison_finds_a_loss_in_idle_cpu(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Ratios to peers are compared with those that were kept; how long a start took is not among them."""
+def test_check_detects_an_idle_cpu_regression(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Ratios to peers are checked, except for the startup time."""
     base = ["check", "--baseline", str(tmp_path / "clusters.json"), "--comparison"]
     assert main([*base, _write_comparison(tmp_path / "run.json", 1.0, "serf", "kinship"), "--write"]) == 0
     assert main([*base, _write_comparison(tmp_path / "run.json", 1.2, "serf", "kinship")]) == 0
@@ -183,7 +178,7 @@ def test_check_of_a_comparison_finds_a_loss_in_idle_cpu(tmp_path: Path, capsys: 
 
 
 def _write_growth(file: Path, cpu: float, *, sizes: tuple[int, ...] = (5, 200)) -> str:
-    """Write what `scale` prints of processes at rest: 1 ms/s at the smallest size, and so much at the others."""
+    """Write `scale` output with an idle CPU usage of 1 ms/s at the smallest size, and the given usage at the others."""
     growth = Growth()
     for nodes in sizes:
         growth.add(Point(BY_KEY["cpu"], "real", nodes, figure("cpu", "ms/s", [1.0 if nodes == sizes[0] else cpu])))
@@ -192,8 +187,8 @@ def _write_growth(file: Path, cpu: float, *, sizes: tuple[int, ...] = (5, 200)) 
     return str(file)
 
 
-def test_check_of_growth_finds_a_loss_in_large_clusters(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """What large clusters cost beside small ones is compared; how long a change took varies too much."""
+def test_check_detects_a_regression_in_large_clusters(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Cost is checked relative to small clusters. Propagation time is too noisy to check."""
     base = ["check", "--baseline", str(tmp_path / "growth.json"), "--comparison"]
     assert main([*base, _write_growth(tmp_path / "run.json", 1.5), "--write"]) == 0
     assert main([*base, _write_growth(tmp_path / "run.json", 1.8)]) == 0
@@ -205,10 +200,9 @@ def test_check_of_growth_finds_a_loss_in_large_clusters(tmp_path: Path, capsys: 
 
 
 @pytest.mark.parametrize("content", [None, "", "{}", "[]", '{"machine": {}, "lines": [3]}', "alone", "kernels"])
-def test_check_refuses_what_is_no_comparison(
+def test_check_rejects_an_unusable_comparison_file(
     tmp_path: Path, content: str | None, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """A file that is missing, damaged, without a peer, or without a baseline is refused in one line."""
     file = tmp_path / "run.json"
     baseline = tmp_path / "clusters.json"
     if content == "alone":
@@ -225,17 +219,16 @@ def test_check_refuses_what_is_no_comparison(
 
 
 def test_check_by_a_unit_that_the_baseline_lacks_exits_2(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """A check by CPU time is refused where the baseline has only instructions."""
     file = tmp_path / "baseline.json"
     write_baseline(file, Baseline({}, {Unit.INSTRUCTIONS: {TINY_LABELS[0]: 1.0}}))
     assert main(["check", "--tiny", "--by", "cpu", "--baseline", str(file)]) == 2
     assert "has no ratios of cpu" in capsys.readouterr().err
 
 
-def test_check_without_the_tool_counts_cpu_time(
+def test_check_without_valgrind_falls_back_to_cpu_time(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Without valgrind a count is refused with how to get it, and a check falls back to CPU time."""
+    """Explicitly requesting instructions fails with installation advice."""
     monkeypatch.setenv("PATH", str(tmp_path))
     assert main(["micro", "--instructions", "--only", "codec"]) == 0
     assert "apt-get install valgrind" in capsys.readouterr().err
@@ -248,7 +241,7 @@ def test_check_without_the_tool_counts_cpu_time(
 @needs_valgrind
 @pytest.mark.long
 def test_micro_counts_instructions(capsys: pytest.CaptureFixture[str]) -> None:
-    """A count is of the call alone: the start and the preparation, a thousand times more, are not in it."""
+    """The count excludes startup and setup, which cost a thousand times more than the call."""
     assert main(["micro", "--instructions", "--only", "broadcast", "--only", "udp", "--tiny", "--json"]) == 0
     out, err = capsys.readouterr()
     assert "cannot count instructions for: udp" in err
@@ -258,20 +251,17 @@ def test_micro_counts_instructions(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 def test_the_baseline_of_the_repository_holds_every_kernel() -> None:
-    """`benchmarks/baseline.json` has a ratio for every kernel."""
     baseline = read_baseline(DEFAULT_FILE)
     for unit in KERNEL_UNITS:
         assert set(baseline.ratios[unit]) == {kernel.label for kernel in KERNELS if kernel is not REFERENCE}
 
 
-def test_kernels_have_labels_of_their_own() -> None:
-    """A baseline could not distinguish two kernels of one label."""
+def test_kernel_labels_are_unique() -> None:
     assert len(BY_LABEL) == len(KERNELS)
 
 
 @pytest.mark.parametrize("kernel", KERNELS, ids=lambda kernel: kernel.label)
 def test_kernel_can_be_repeated(kernel: Kernel) -> None:
-    """`prepare` returns as many calls as are asked for, again and again, and none fails."""
     calls = kernel.prepare()
     for count in (2, 3):
         fresh = calls(count)

@@ -1,4 +1,4 @@
-"""Every subject runs in its smallest form and returns figures, whatever they are."""
+"""Smoke tests of every microbenchmark subject."""
 
 import json
 
@@ -30,7 +30,7 @@ IN_MEMORY = (
 )
 WITH_PROCESSES = ("flood", "idle", "up", "http")
 MAY_BE_ZERO = ("dropped", "failed", "accused", "refuted", "stalls", "lateness", "probes begun")
-"""Counts of what should not happen or need not happen in so short a run, and a lateness below a clock's step."""
+"""Figures that may be 0: events that are rare in a short run, and lateness below the clock's resolution."""
 
 
 def _run(capsys: pytest.CaptureFixture[str], name: str) -> list[dict[str, object]]:
@@ -54,36 +54,31 @@ def _check(figures: list[dict[str, object]]) -> None:
 
 
 @pytest.mark.parametrize("name", [*(name for name in IN_MEMORY if name != "turn"), *long_cases("turn")])
-def test_micro_gives_figures(capsys: pytest.CaptureFixture[str], name: str) -> None:
-    """A subject in this process returns positive figures."""
+def test_in_process_subjects_return_positive_figures(capsys: pytest.CaptureFixture[str], name: str) -> None:
     _check(_run(capsys, name))
 
 
 def test_member_takes_little_memory() -> None:
-    """A member of a full view took 4,035 bytes at commit 81f05c6; a quarter more would be a loss, as in `check`."""
+    """The baseline is 4,035 bytes per member (commit 81f05c6). As in `check`, 25% more is a regression."""
     assert measure_memory(make_authors(make_keyring(), 1_000)).median < 1.25 * 4_035
 
 
 @pytest.mark.end_to_end
 @pytest.mark.parametrize("name", long_except(WITH_PROCESSES, "up"))
-def test_micro_gives_figures_of_real_processes(capsys: pytest.CaptureFixture[str], name: str) -> None:
-    """A subject that starts processes returns figures, none of them negative."""
+def test_multiprocess_subjects_return_nonnegative_figures(capsys: pytest.CaptureFixture[str], name: str) -> None:
     _check(_run(capsys, name))
 
 
 def test_micro_every_subject_is_tested() -> None:
-    """Every subject is either in memory or with processes, and has a test of its kind."""
     assert {subject.name for subject in SUBJECTS} == {*IN_MEMORY, *WITH_PROCESSES}
 
 
-def test_micro_a_sync_of_equal_views_moves_only_its_root(capsys: pytest.CaptureFixture[str]) -> None:
-    """Bytes do not depend on the machine: equal views cost the same, however many members there are."""
+def test_sync_of_equal_views_has_constant_size(capsys: pytest.CaptureFixture[str]) -> None:
     sizes = {one["median"] for one in _run(capsys, "sync") if "equal views: bytes" in str(one["name"])}
     assert len(sizes) == 1
 
 
 def test_micro_prints_machine_and_targets(capsys: pytest.CaptureFixture[str]) -> None:
-    """The report for people names machine, Python and commit above the figures."""
     assert main(["micro", "--only", "handshake", "--tiny"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert lines[0] == this_machine().as_line()
@@ -91,14 +86,12 @@ def test_micro_prints_machine_and_targets(capsys: pytest.CaptureFixture[str]) ->
     assert any(line.startswith("handshake, both sides") for line in lines)
 
 
-def test_micro_refuses_an_unknown_subject(capsys: pytest.CaptureFixture[str]) -> None:
-    """A subject that does not exist is a usage error that lists those which do."""
+def test_unknown_subject_error_lists_the_valid_ones(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["micro", "--only", "nothing"]) == 2
     assert "view-hash" in capsys.readouterr().err
 
 
 def test_figure_median_and_quartiles() -> None:
-    """A figure is the median of its samples, with the quartiles as its spread."""
     one = figure("x", "us", [1.0, 2.0, 3.0, 4.0, 100.0])
     assert (one.median, one.sample_count) == (3.0, 5)
     assert one.low < one.median < one.high < 100.0
@@ -114,8 +107,7 @@ def test_figure_median_and_quartiles() -> None:
         (figure("x", "us", [1.0]), None),
     ],
 )
-def test_figure_is_held_against_its_target(one: Figure, is_met: bool | None) -> None:
-    """A target is met up to its very value; a figure without one is neither met nor missed."""
+def test_figure_target_is_inclusive_and_optional(one: Figure, is_met: bool | None) -> None:
     assert one.is_met is is_met
     line = format_figures([one])
     assert ("MISSED" in line, "met" in line) == (is_met is False, is_met is True)

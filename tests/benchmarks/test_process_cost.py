@@ -13,8 +13,7 @@ UDP = """   sl  local_address rem_address   st tx_queue rx_queue tr tm->when ret
 """
 
 
-def test_carried_is_loopbacks_received_side() -> None:
-    """A packet is received as often as it is sent: one side is read."""
+def test_loopback_traffic_counts_only_received_packets() -> None:
     assert parse_carried(DEV) == Carried(packet_count=301, byte_count=51234)
     assert parse_carried("") == Carried(0, 0)
 

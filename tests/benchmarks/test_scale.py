@@ -1,4 +1,4 @@
-"""The scale benchmark: formulas, points, pages, and one tiny run of all of it."""
+"""The scale benchmark: formulas, points, reports and a smoke test."""
 
 import json
 import math
@@ -50,7 +50,7 @@ def _growth() -> Growth:
 # --- formulas -----------------------------------------------------------------------------------
 
 
-def test_first_suspicion_falls_to_swims_limit() -> None:
+def test_first_suspicion_approaches_swims_limit() -> None:
     """With two members it is one interval, with very many e/(e-1), and it grows in between."""
     times = [formula.first_suspicion_s(nodes, SETTINGS) for nodes in (2, 3, 5, 20, 100_000)]
     assert times[0] == 1.0
@@ -59,7 +59,7 @@ def test_first_suspicion_falls_to_swims_limit() -> None:
 
 
 @pytest.mark.parametrize(("nodes", "suspicion_s"), [(3, 4.0), (10, 4.0), (100, 8.0), (10_000, 16.0)])
-def test_verdict_comes_a_shortest_suspicion_later(nodes: int, suspicion_s: float) -> None:
+def test_verdict_follows_after_the_minimum_suspicion_timeout(nodes: int, suspicion_s: float) -> None:
     """Alpha times the decimal logarithm, at least 1, in probe intervals."""
     waited_s = formula.first_verdict_s(nodes, SETTINGS) - formula.first_suspicion_s(nodes, SETTINGS)
     assert waited_s == pytest.approx(suspicion_s)
@@ -72,8 +72,8 @@ def test_last_verdict_is_a_dissemination_later() -> None:
     assert formula.dissemination_s(1_000, SETTINGS) == pytest.approx(spread_s)
 
 
-def test_idle_bytes_do_not_grow_but_for_rarer_syncs() -> None:
-    """A ping and an ack a second whatever n; syncs come the more rarely the more members there are."""
+def test_idle_bytes_do_not_grow_with_cluster_size() -> None:
+    """Probe traffic is constant, and syncs become less frequent as the cluster grows."""
     per_s = [formula.idle_bytes_per_s(nodes, SETTINGS) for nodes in (5, 50, 1_000, 10_000)]
     assert per_s == sorted(per_s, reverse=True)
     assert per_s[-1] == pytest.approx(213 + formula.SYNC_SIZE / 3_000)
@@ -81,13 +81,13 @@ def test_idle_bytes_do_not_grow_but_for_rarer_syncs() -> None:
     assert formula.idle_packets_per_s(5, Settings.wan()) == pytest.approx(0.4 + 18 / 600)
 
 
-def test_datagram_size_holds_all_headers() -> None:
+def test_datagram_size_includes_all_headers() -> None:
     """A ping's datagram has 28 bytes of IP and UDP, 66 of the seal, and 8 of the ping."""
     assert formula.datagram_size(Packet((Ping(2**32 - 1),))) == 102
 
 
-def test_wire_counter_agrees_with_the_formula_on_what_a_sync_takes() -> None:
-    """Over some sync periods of two members nothing is sent but pings, acks and syncs of equal views."""
+def test_wire_counter_matches_the_idle_traffic_formula() -> None:
+    """Two idle members send only pings, acks and syncs of identical views."""
     world, wire, lasts_s = World(1, SETTINGS, transport=ObjectTransport), simulated.WireCounter(), 1_800.0
     world.watch(wire, routine=True)
     nodes = world.settled(2)
@@ -101,8 +101,7 @@ def test_wire_counter_agrees_with_the_formula_on_what_a_sync_takes() -> None:
 # --- curves -------------------------------------------------------------------------------------
 
 
-def test_a_curve_without_formula_is_held_against_its_smallest_size() -> None:
-    """Without a formula, the smallest size of each source sets a level that stays, or falls as 1/n."""
+def test_curve_without_formula_is_calibrated_to_its_smallest_size() -> None:
     growth = _growth()
     assert [row.expected for row in growth.rows(BY_KEY["cpu"])] == [1.0, 1.0]
     assert [row.ratio for row in growth.rows(BY_KEY["cpu"])] == [1.0, 1.5]
@@ -110,7 +109,6 @@ def test_a_curve_without_formula_is_held_against_its_smallest_size() -> None:
 
 
 def test_real_points_come_before_simulated_ones() -> None:
-    """Each source in growing order, whatever order they were measured in."""
     growth = Growth()
     for source, nodes in (("simulated", 1_000), ("real", 20), ("simulated", 100), ("real", 5)):
         growth.add(_point("change", source, nodes, 0.5))  # type: ignore[arg-type]
@@ -119,7 +117,6 @@ def test_real_points_come_before_simulated_ones() -> None:
 
 
 def test_table_has_formula_and_ratio() -> None:
-    """Each curve has its formula in words; each line the formula's value, and the ratio to it."""
     text = format_growth(_growth())
     assert "formula: probe interval / (1 - (1 - 1/(n-1))^(n-1))" in text
     assert "kill -9 to the first verdict" not in text
@@ -130,7 +127,6 @@ def test_table_has_formula_and_ratio() -> None:
 
 
 def test_row_is_formatted_in_one_line() -> None:
-    """As it comes, a point is a line with all that the table will have."""
     said = format_row(Growth().add(_point("bytes", "real", 5, 218.7)))
     assert "\n" not in said
     assert said.startswith("real      N = 5")
@@ -141,7 +137,7 @@ def test_row_is_formatted_in_one_line() -> None:
 
 
 def test_page_draws_each_measured_curve(tmp_path: Path) -> None:
-    """A plot and a table for each, with what was measured on; nothing is fetched."""
+    """Each curve has a plot and a table. The page names the machine and fetches nothing."""
     path = tmp_path / "growth.html"
     assert write_page(path, _growth(), {"Machine": "two <cores>"}) == ""
     page = path.read_text()
@@ -164,14 +160,13 @@ def test_page_without_matplotlib_has_tables(tmp_path: Path, monkeypatch: pytest.
 
 
 def test_available_memory_is_read_in_mib() -> None:
-    """Available memory is returned in MiB, though Linux writes kB."""
     assert decode_available_mib("MemTotal: 9 kB\nMemAvailable:    2048 kB\n") == 2.0
     with pytest.raises(LookupError):
         decode_available_mib("MemTotal: 9 kB\n")
 
 
-def test_refusal_is_one_sentence_about_what_is_missing() -> None:
-    """200 processes take 6,000 MiB; a tenth of what is free is left to others."""
+def test_insufficient_memory_is_explained() -> None:
+    """200 processes need 6,000 MiB, and 10% of the free memory is reserved."""
     assert explain_refusal("they", real_need_mib(200), 6_700.0) == ""
     assert explain_refusal("they", real_need_mib(200), None) == ""
     assert "need about 6,000 MiB and 6,600 MiB are free" in explain_refusal("they", real_need_mib(200), 6_600.0)
@@ -182,26 +177,24 @@ def test_refusal_is_one_sentence_about_what_is_missing() -> None:
 
 
 def test_node_counts_are_sorted() -> None:
-    """Numbers of nodes come in growing order, each once; `none` is an empty list."""
+    """Duplicates are dropped, and `none` is an empty list."""
     assert SIZES.convert("50,5,5", None, None) == (5, 50)
     assert SIZES.convert("none", None, None) == ()
 
 
 @pytest.mark.parametrize("text", ["", "5,", "2", "501", "-5", "5.0", "five", "\u0665"])
-def test_node_counts_refuse_the_rest(text: str) -> None:
-    """Texts that are no numbers, and numbers out of bounds, are refused."""
+def test_invalid_node_counts_are_rejected(text: str) -> None:
     with pytest.raises(click.BadParameter):
         SIZES.convert(text, None, None)
 
 
 @pytest.mark.parametrize("text", ["0", "-1", "3601", "nan", "long"])
-def test_settling_time_that_is_none_is_refused(text: str) -> None:
-    """A settling time that is no positive number is a usage error, before anything is started."""
+def test_invalid_settling_time_is_rejected(text: str) -> None:
     assert main(["scale", "--tiny", "--settle-s", text]) == 2
 
 
-def test_false_suspicions_are_counted_before_and_after_the_cluster_was_complete() -> None:
-    """Suspicions of a member that was killed later are left out; where there are none, nothing is reported."""
+def test_false_suspicions_are_split_at_convergence() -> None:
+    """Suspicions of a member that was later killed are excluded."""
     cluster = Mock(real.RealCluster)
     times: dict[str, list[float]] = {"member-suspect": [], "member-failed": []}
     cluster.false_times = times.__getitem__
@@ -212,10 +205,9 @@ def test_false_suspicions_are_counted_before_and_after_the_cluster_was_complete(
     )
 
 
-def test_sizes_that_do_not_fit_are_left_out(
+def test_sizes_that_exceed_memory_are_skipped_with_exit_code_1(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Nothing is started, one sentence has the reason, and the exit code is 1."""
     monkeypatch.setattr(command, "free_memory_mib", lambda: 90.0)
     assert main(["scale", "--nodes", "3", "--simulated", "1000"]) == 1
     said = capsys.readouterr().err
@@ -223,11 +215,10 @@ def test_sizes_that_do_not_fit_are_left_out(
     assert "1,000 simulated nodes: they need about 160 MiB" in said
 
 
-def test_simulated_cluster_gives_every_curve_it_has() -> None:
-    """In this process: each curve that the simulator has a figure for, with one above 0."""
+def test_simulated_cluster_measures_all_its_curves() -> None:
     found = dict(simulated.measure(8, Extent.tiny(), Progress("8 simulated nodes")))
     assert set(found) == {curve.key for curve in CURVES} - REAL_ONLY
-    del found["simulator-memory"]  # eight nodes may fit into pages that were there before
+    del found["simulator-memory"]  # eight nodes may fit in pages that are already allocated
     assert all(one.median > 0 for one in found.values())
     assert found["suspicion"].median < found["first"].median <= found["last"].median
     assert found["last-no-grace"].median < found["first"].median
@@ -236,7 +227,7 @@ def test_simulated_cluster_gives_every_curve_it_has() -> None:
 @pytest.mark.end_to_end
 @pytest.mark.parametrize("real", ["3", *long_cases("3,4")])
 def test_tiny_run_gives_every_curve(real: str, capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
-    """Real processes, and 20 and 40 simulated members: a point of each on each curve, and a page."""
+    """Runs real processes and simulated clusters of 20 and 40, and writes the report."""
     path = tmp_path / "growth.html"
     assert main(["scale", "--tiny", "--nodes", real, "--json", "--html", str(path)]) == 0
     answer = capsys.readouterr()

@@ -1,6 +1,6 @@
-"""The work of one turn, whatever comes in: lines of Python, signatures and frames, among few members and among many.
+"""The work per input is bounded in small and large clusters, measured in lines of Python, signatures and frames.
 
-`python -m benchmarks micro --only turn` gives the time of the same turns.
+`python -m benchmarks micro --only turn` times the same inputs.
 """
 
 from collections.abc import Callable
@@ -22,28 +22,28 @@ from tests.support.work import count_lines
 
 FEW, MANY = 60, 1_500
 SORTS_MEMBERS = ("a sync that lacks all members", "a sync's next frame")
-"""Compare a listing with the list: each member in it costs some lines."""
+"""These compare a listing with the member list, at a few lines per member."""
 SERVES_TIMERS = ("a timer that reaps all members", "a timer that ends all suspicions")
-"""Serve a timer for each member, as many as one turn may; each may send a ping."""
+"""These fire one timer per member, up to the limit per iteration. Each may send a ping."""
 ENDS_FACTS = {
     "a sync that ends all facts by watermarks": FACTS_MAX,
     "a sync that revokes the owner of all facts": FACTS_TOTAL_MAX,
     "a sync that ends the facts of many by watermarks": FACTS_TOTAL_MAX,
     "a sync that revokes many owners of facts": FACTS_TOTAL_MAX,
 }
-"""How many at the most."""
+"""The maximum number of facts that each input deletes."""
 EXPENSIVE = (*ENDS_FACTS, "a sync that lacks the last of all facts")
 """These fill the fact store first, which takes seconds."""
 LINES_MAX = 100_000
-"""Some 5 ms, without signatures."""
+"""About 5 ms, excluding signatures."""
 LINES_EACH_MAX = 20
-"""For a fact that is ended, or a member that is looked at."""
+"""Per deleted fact or examined member."""
 SENDS_MAX = 40
 
 
 @dataclass(frozen=True, slots=True)
 class Work:
-    """What one turn did."""
+    """The work done for one input."""
 
     line_count: int
     signature_count: int
@@ -53,7 +53,7 @@ class Work:
 
 @pytest.fixture(scope="module")
 def cluster() -> tuple[Keyring, list[Author]]:
-    """Make a cluster of many."""
+    """Create a large cluster."""
     keyring = make_keyring()
     return keyring, make_authors(keyring, MANY)
 
@@ -69,8 +69,8 @@ def _work(keyring: Keyring, authors: list[Author], prepare: Callable[[Insider], 
 
 
 @pytest.mark.parametrize("name", [*(name for name in TURNS if name not in EXPENSIVE), *long_cases(*EXPENSIVE)])
-def test_turn_is_bounded(cluster: tuple[Keyring, list[Author]], name: str) -> None:
-    """It does no more among many than among few, but where it reads the whole list; and no more than a turn may."""
+def test_work_per_input_is_bounded(cluster: tuple[Keyring, list[Author]], name: str) -> None:
+    """The work is independent of cluster size, except for inputs that scan the whole list."""
     keyring, authors = cluster
     few, many = (_work(keyring, authors[:size], TURNS[name]) for size in (FEW, MANY))
     grows = LINES_EACH_MAX * (MANY - FEW) if name in SORTS_MEMBERS else 0

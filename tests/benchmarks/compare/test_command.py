@@ -29,7 +29,7 @@ LINUX = pytest.mark.skipif(sys.platform != "linux", reason="what a process costs
         (("--hog-s", "-1"), "seconds above 0"),
     ],
 )
-def test_compare_refuses_what_cannot_be(
+def test_compare_rejects_invalid_options(
     words: tuple[str, ...], reason: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """A usage error names the allowed values."""
@@ -38,7 +38,7 @@ def test_compare_refuses_what_cannot_be(
 
 
 def _compare(capsys: pytest.CaptureFixture[str], *words: str) -> dict[str, dict[str, float]]:
-    """Run it; the readings of all turns, by product."""
+    """Run the comparison, and return every cluster's readings by product."""
     assert main(["compare", "--tiny", "--json", *words]) == 0
     report = json.loads(capsys.readouterr().out)
     assert report["is_complete"] is True
@@ -77,8 +77,7 @@ def test_compare_shoal_alone(capsys: pytest.CaptureFixture[str], tmp_path: Path)
 @LINUX
 @pytest.mark.parametrize("name", sorted(set(PEERS) - {"bare"}))
 @pytest.mark.long
-def test_compare_a_peer(capsys: pytest.CaptureFixture[str], name: str) -> None:
-    """The same of a peer, where it is, and its traffic without encryption."""
+def test_compare_runs_a_peer_with_and_without_encryption(capsys: pytest.CaptureFixture[str], name: str) -> None:
     if reason := PEERS[name].why_not():
         pytest.skip(reason)
     readings = _compare(capsys, "--peers", name)[name]
@@ -90,8 +89,7 @@ def test_compare_a_peer(capsys: pytest.CaptureFixture[str], name: str) -> None:
 @pytest.mark.end_to_end
 @LINUX
 @pytest.mark.long
-def test_compare_a_bare_loop_at_rest(capsys: pytest.CaptureFixture[str]) -> None:
-    """The loop that is the floor of idle CPU costs something, and no more than a node."""
+def test_idle_bare_loop_costs_no_more_than_a_node(capsys: pytest.CaptureFixture[str]) -> None:
     readings = _compare(capsys, "--peers", "bare", "--only", "idle")
     assert 0 < readings["bare"]["cpu"] < readings["shoal"]["cpu"]
 
@@ -99,10 +97,9 @@ def test_compare_a_bare_loop_at_rest(capsys: pytest.CaptureFixture[str]) -> None
 @pytest.mark.end_to_end
 @LINUX
 @pytest.mark.long
-def test_compare_without_networks_of_its_own(
+def test_compare_without_namespaces_omits_only_traffic(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """On free ports of this machine all is measured but packets and bytes."""
     for module in ("network", "comparison"):
         monkeypatch.setattr(f"shoal.benchmarks.compare.{module}.why_no_network", lambda: "this is a test")
     assert main(["compare", "--tiny", "--json", "--peers", "", "--only", "start", "--only", "idle"]) == 0
@@ -128,8 +125,7 @@ def test_compare_counts_alarms_under_load_and_starts(capsys: pytest.CaptureFixtu
 @pytest.mark.end_to_end
 @LINUX
 @pytest.mark.long
-def test_compare_interrupted_leaves_nothing_and_shows_what_it_has() -> None:
-    """SIGTERM in the middle ends every node, and the report says that it is not complete."""
+def test_interrupted_compare_cleans_up_and_prints_partial_results() -> None:
     command = [sys.executable, "-m", "benchmarks", "compare", "--peers", "", "--nodes", "3", "--json"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=ROOT) as process:
         assert process.stderr is not None

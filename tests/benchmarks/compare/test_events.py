@@ -1,4 +1,4 @@
-"""Observations of one cluster: who lists whom, first times, and alarms about nodes that were up."""
+"""The event history of a cluster: member lists, first observations and false alarms."""
 
 import pytest
 
@@ -10,7 +10,6 @@ def _add(events: EventHistory, at: float, observer: str, status: ObservedStatus,
 
 
 def test_all_list_all_when_each_has_logged_all_others_as_alive() -> None:
-    """All list all once each has logged all others as alive; a node does not log itself."""
     events = EventHistory()
     names = ["n1", "n2", "n3"]
     for observer in names:
@@ -27,24 +26,21 @@ def test_all_list_all_when_each_has_logged_all_others_as_alive() -> None:
     ("status", "is_listed"),
     [(ObservedStatus.SUSPECT, True), (ObservedStatus.FAILED, False), (ObservedStatus.LEFT, False)],
 )
-def test_a_member_is_listed_until_it_failed_or_left(status: ObservedStatus, is_listed: bool) -> None:
-    """A suspect is still a member; one that failed or left is not."""
+def test_member_is_listed_until_it_fails_or_leaves(status: ObservedStatus, is_listed: bool) -> None:
     events = EventHistory()
     _add(events, 1.0, "n1", ObservedStatus.ALIVE, "n2")
     _add(events, 2.0, "n1", status, "n2")
     assert events.lists("n1", ["n2"]) is is_listed
 
 
-def test_a_node_that_went_down_lists_nobody() -> None:
-    """A node that went down lists nobody; its next process logs every member again."""
+def test_stopped_node_has_an_empty_view() -> None:
     events = EventHistory()
     _add(events, 1.0, "n2", ObservedStatus.ALIVE, "n1")
     events.mark_down("n2")
     assert not events.lists("n2", ["n1"])
 
 
-def test_first_times_are_of_each_observers_first_log_line_since() -> None:
-    """An observer's first time is that of its first log line since the given time."""
+def test_first_times_ignore_earlier_and_repeated_observations() -> None:
     events = EventHistory()
     for at, observer in ((1.0, "n1"), (5.0, "n1"), (6.0, "n1"), (7.0, "n2")):
         _add(events, at, observer, ObservedStatus.FAILED, "n3")
@@ -53,7 +49,7 @@ def test_first_times_are_of_each_observers_first_log_line_since() -> None:
 
 
 def test_alarms_are_false_while_the_subject_is_up() -> None:
-    """An alarm about a node that does not listen yet, or was killed, is right."""
+    """Alarms about a node that has not started yet, or was killed, are correct."""
     events = EventHistory()
     _add(events, 1.0, "n1", ObservedStatus.SUSPECT, "n2")
     events.mark_up("n2")
@@ -64,7 +60,7 @@ def test_alarms_are_false_while_the_subject_is_up() -> None:
 
 
 def test_false_alarms_are_counted_once_however_many_nodes_log_them() -> None:
-    """Some products log a suspicion on every node, others on one: what is close in time is one alarm."""
+    """Some products log a suspicion on every node and others on only one, so nearby alarms are merged."""
     events = EventHistory()
     for name in ("n1", "n2", "n3"):
         events.mark_up(name)

@@ -1,4 +1,4 @@
-"""The page: one file, with tables and plots, or tables alone."""
+"""The comparison's HTML report, with and without plots."""
 
 import sys
 from pathlib import Path
@@ -16,7 +16,7 @@ from shoal.simulations.report.document import write_document
 
 @pytest.fixture
 def comparison() -> Comparison:
-    """A run of which something was measured."""
+    """A comparison with some readings."""
     selection = ComparisonOptions((5,), ("start",), 1, 0, 0.0, 1)
     made = Comparison(
         [Shoal()], {"serf": "serf is <not> here."}, "python -m benchmarks compare", selection, ComparisonScale()
@@ -27,7 +27,7 @@ def comparison() -> Comparison:
 
 
 def test_page_has_tables_and_a_plot_for_each_figure(comparison: Comparison) -> None:
-    """Sizes share a plot; what is 0 for all has none; foreign text is escaped; nothing is fetched."""
+    """Sizes share a plot, all-zero figures have none, text is escaped, and nothing is fetched."""
     pytest.importorskip("matplotlib")
     page = compose_page(comparison)
     assert page.count("<svg") == 2
@@ -40,7 +40,6 @@ def test_page_has_tables_and_a_plot_for_each_figure(comparison: Comparison) -> N
 
 
 def test_page_without_matplotlib_has_tables_alone(comparison: Comparison, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without matplotlib the page has its tables, and a sentence in place of the plots."""
     monkeypatch.setitem(sys.modules, "matplotlib", None)
     page = compose_page(comparison)
     assert "<svg" not in page
@@ -48,7 +47,6 @@ def test_page_without_matplotlib_has_tables_alone(comparison: Comparison, monkey
     assert "0.123" in page
 
 
-def test_page_that_cannot_be_written_is_refused(comparison: Comparison, tmp_path: Path) -> None:
-    """A page that cannot be written is refused in one sentence."""
+def test_unwritable_page_is_reported(comparison: Comparison, tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest, match="cannot write"):
         write_document(tmp_path / "no" / "page.html", compose_page(comparison))

@@ -1,4 +1,4 @@
-"""The order of turns: all products in each repetition, another one first each time."""
+"""The order in which a comparison runs its clusters."""
 
 from shoal.benchmarks.compare.lifecycle import STAGES, ComparisonScale
 from shoal.benchmarks.compare.plan import ComparisonOptions, ProductTurn, make_plan
@@ -16,7 +16,6 @@ def _plan(*stages: str, starts: int = 0, hog_s: float = 0.0, repetitions: int = 
 
 
 def test_plan_rotates_the_products() -> None:
-    """In the second repetition the second product is the first one."""
     turns = [(turn.number, turn.node_count, turn.product.name) for turn in _plan("start")]
     order = ["shoal", "serf", "kinship", "serf", "kinship", "shoal"]
     assert [name for _, _, name in turns] == [*order[:3], *order[:3], *order[3:], *order[3:]]
@@ -34,8 +33,8 @@ def test_plan_runs_the_stages_with_other_settings_for_shoal_only() -> None:
     assert turns == [("no-grace", "shoal"), ("watch", "shoal")] * 2
 
 
-def test_plan_of_starts_and_load_comes_without_cycles() -> None:
-    """Starts are of the largest cluster; the time under load is cut into slices that all products take in turn."""
+def test_starts_and_load_can_run_without_lifecycles() -> None:
+    """Starts use the largest cluster, and the products alternate under load."""
     plan = _plan(starts=2, hog_s=90.0)
     assert [turn.node_count for turn in plan if turn.kind == "starts"] == [20] * 6
     hogs = [turn for turn in plan if turn.kind == "hog"]

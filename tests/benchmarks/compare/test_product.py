@@ -1,4 +1,4 @@
-"""Each product's log lines are parsed into the same four statuses, and its command lines hold what is compared."""
+"""Each product's log parser and command line."""
 
 from pathlib import Path
 
@@ -76,7 +76,7 @@ def _seat(tmp_path: Path, number: int, key: bytes = b"k" * 32) -> NodeSpec:
 
 
 def test_shoal_serves_http_on_odd_nodes_only(tmp_path: Path) -> None:
-    """So one cluster shows the cost of a node with HTTP and without."""
+    """This lets one cluster measure nodes with and without HTTP."""
     first, second = (Shoal().command(_seat(tmp_path, number)) for number in (1, 2))
     assert first[first.index("--http") + 1] == "127.0.0.1:8001"
     assert second[second.index("--http") + 1] == "off"
@@ -86,7 +86,6 @@ def test_shoal_serves_http_on_odd_nodes_only(tmp_path: Path) -> None:
 
 
 def test_serf_is_encrypted_unless_it_has_no_key(tmp_path: Path) -> None:
-    """A node of Serf has the option for a key only where there is one: that makes the two variants of a peer."""
     assert any(word.startswith("-encrypt=a2tra2") for word in Serf().command(_seat(tmp_path, 2)))
     assert not any(word.startswith("-encrypt") for word in Serf().command(_seat(tmp_path, 2, b"")))
     assert "-retry-join=127.0.0.1:7001" in Serf().command(_seat(tmp_path, 2))
@@ -99,8 +98,7 @@ def test_kinship_is_encrypted_unless_it_has_no_key(tmp_path: Path) -> None:
     assert Kinship().command(_seat(tmp_path, 1, b""))[-3:] == ["n1", "127.0.0.1:7001", "plain"]
 
 
-def test_why_not_names_how_to_get_a_peer(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """The sentence says how to install a peer that is not found."""
+def test_missing_peer_has_installation_advice(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr("shoal.benchmarks.compare.products.serf.PROGRAM", tmp_path / "serf")
     monkeypatch.setattr("shoal.benchmarks.compare.products.kinship.FOLDER", tmp_path)

@@ -1,4 +1,4 @@
-"""Readings become rows: medians, ratios, and aims that are met or missed."""
+"""Summaries of readings: medians, ratios and targets."""
 
 import pytest
 
@@ -16,7 +16,6 @@ def _line(summary: ComparisonSummary, node_count: int, title: str) -> Line:
 
 
 def test_a_row_has_medians_and_the_ratio_to_each_peer() -> None:
-    """The ratio is Shoal's figure / the peer's, compared with the aim."""
     summary = ComparisonSummary(PRODUCTS)
     for ours, theirs in ((0.3, 1.0), (0.5, 1.0), (0.4, 2.0)):
         summary.add("shoal", 20, {"cpu": ours, "cpu_off": 0.1, "cpu_http": 0.2})
@@ -28,8 +27,7 @@ def test_a_row_has_medians_and_the_ratio_to_each_peer() -> None:
     assert _line(summary, 20, "idle CPU per node, our HTTP off").aims["serf"].ratio == pytest.approx(0.1)
 
 
-def test_an_aim_holds_at_its_sizes_only() -> None:
-    """An aim counts only at the sizes of cluster that it names."""
+def test_target_applies_only_to_its_cluster_sizes() -> None:
     row = next(row for row in ROWS if row.key == "kill_first")
     ours, theirs = figure("x", "s", [9.0]), figure("x", "s", [10.0])
     assert compare(row, 20, "serf", ours, theirs).is_met is False
@@ -38,8 +36,7 @@ def test_an_aim_holds_at_its_sizes_only() -> None:
 
 
 @pytest.mark.parametrize(("ours", "theirs", "is_met"), [(0, 0, True), (0, 3, True), (1, 3, False)])
-def test_a_count_is_to_be_none(ours: float, theirs: float, is_met: bool) -> None:
-    """A count is met at 0, is added up over the run, and has no ratio."""
+def test_counts_are_summed_and_must_be_zero(ours: float, theirs: float, is_met: bool) -> None:
     summary = ComparisonSummary(PRODUCTS)
     summary.add("shoal", 20, {"hog_failed": 0.0})
     summary.add("shoal", 20, {"hog_failed": float(ours)})
@@ -49,14 +46,13 @@ def test_a_count_is_to_be_none(ours: float, theirs: float, is_met: bool) -> None
     assert (line.aims["serf"].ratio, line.aims["serf"].is_met) == (None, is_met)
 
 
-def test_a_ratio_to_nothing_is_none() -> None:
-    """There is no ratio to a peer's median of 0, and no aim is met by it."""
+def test_ratio_to_zero_is_undefined() -> None:
     row = Row("x", "x", "s", "idle", at_most={"serf": 1.0})
     assert compare(row, 5, "serf", figure("x", "s", [1.0]), figure("x", "s", [0.0])).is_met is None
 
 
-def test_plain_rows_take_our_sealed_traffic_and_need_a_peer() -> None:
-    """Shoal is never unencrypted; alone it would be the same row twice."""
+def test_plain_rows_use_shoals_encrypted_traffic_and_need_a_peer() -> None:
+    """Shoal always encrypts, so without a peer the row would be a duplicate."""
     title = "idle IP bytes per node, only ours encrypted"
     summary = ComparisonSummary(PRODUCTS)
     summary.add("shoal", 5, {"bytes": 200.0})
@@ -65,14 +61,13 @@ def test_plain_rows_take_our_sealed_traffic_and_need_a_peer() -> None:
     assert _line(summary, 5, title).aims["serf"].ratio == 2.0
 
 
-def test_rows_belong_to_stages_that_there_are() -> None:
-    """Each row belongs to a stage that can be measured, and no two have one title."""
+def test_rows_have_valid_stages_and_unique_titles() -> None:
     assert {row.stage for row in ROWS} == {*STAGES, EVENTS, NO_GRACE, WATCH, STARTS, HOG}
     assert len({row.title for row in ROWS}) == len(ROWS)
 
 
 def test_table_has_a_column_for_each_product_and_marks_what_is_missing() -> None:
-    """A product without a figure has a dash; a missed aim is marked."""
+    """A missing figure is shown as a dash, and a missed target is marked."""
     summary = ComparisonSummary(PRODUCTS)
     summary.add("shoal", 20, {"kill_first": 10.0, "start": 0.2})
     summary.add("serf", 20, {"kill_first": 10.0})

@@ -1,4 +1,4 @@
-"""Engines do what `behaviour.json` has of them; a change that alters it writes the numbers anew, and explains it."""
+"""The engine matches the hashes in `behaviour.json`. An intended change must regenerate them and explain why."""
 
 from typing import get_args
 
@@ -13,18 +13,16 @@ EXPENSIVE = ("crowd", "event_flood", "flip_flop", "forger", "liar", "user_events
 
 
 def test_behaviour_has_a_number_for_each_kind_of_effect() -> None:
-    """Each kind of effect has a different number."""
     assert KINDS.keys() == set(get_args(Effect))
     assert len(set(KINDS.values())) == len(KINDS)
 
 
-def test_behaviour_is_kept_of_each_scenario() -> None:
-    """`behaviour.json` has numbers for each scenario, in each profile, as objects and sealed."""
+def test_every_scenario_profile_and_mode_has_hashes() -> None:
     assert read_kept().keys() == {case.row for case in cases(SCENARIOS.values(), [1])}
 
 
 @pytest.mark.parametrize("name", [*(name for name in SCENARIOS if name not in EXPENSIVE), *long_cases(*EXPENSIVE)])
-def test_behaviour_is_as_it_was(name: str) -> None:
-    """`python -m shoal.simulations behaviour` compares 20 seeds of each in each profile; here it is one."""
+def test_behaviour_is_unchanged(name: str) -> None:
+    """Checks one seed. `python -m shoal.simulations behaviour` checks 20 in each profile."""
     case = BehaviourCase(name, "local", encode=True, seed=1)
     assert hash_run(case) == read_kept()[case.row][case.seed]

@@ -25,7 +25,7 @@ SEEDS = range(1, 3)
 
 
 def carry_out(pool: Pool) -> tuple[list[Result], str]:
-    """Carry out a small campaign; return its results but for wall time, and the digest of all."""
+    """Run a small campaign. Return its results without wall times, and its digest."""
     campaign = Campaign([SCENARIOS[name] for name in NAMES], SEEDS, encode=False)
     tally = Tally(campaign.scenarios)
     results = [replace(result, wall_s=0.0) for result in campaign.carry_out(pool, tally)]
@@ -34,13 +34,12 @@ def carry_out(pool: Pool) -> tuple[list[Result], str]:
 
 @pytest.fixture(scope="module")
 def alone() -> tuple[list[Result], str]:
-    """What one process computes."""
+    """The results of a single-process campaign."""
     with open_pool(0) as pool:
         return carry_out(pool)
 
 
 def test_campaign_has_the_same_results_with_two_jobs(alone: tuple[list[Result], str]) -> None:
-    """Neither the number of processes nor who is done first changes anything, not even the order."""
     with open_pool(2) as pool:
         assert carry_out(pool) == alone
     assert len(alone[0]) == len(NAMES) * len(SEEDS)
@@ -48,7 +47,6 @@ def test_campaign_has_the_same_results_with_two_jobs(alone: tuple[list[Result], 
 
 @pytest.mark.long
 def test_campaign_has_the_same_results_on_a_dask_cluster(alone: tuple[list[Result], str]) -> None:
-    """The workers of a Dask cluster return the same results as this machine."""
     distributed = pytest.importorskip("distributed", reason="dask.distributed is an optional extra")
     with (
         distributed.LocalCluster(
@@ -60,15 +58,13 @@ def test_campaign_has_the_same_results_on_a_dask_cluster(alone: tuple[list[Resul
 
 
 def test_campaign_without_dask_names_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without Dask the refusal has the command that installs it."""
     monkeypatch.setitem(sys.modules, "distributed", None)
     with pytest.raises(InvalidRequest, match=r"pip install 'shoal\[dask\]'"):
         open_pool(0, "tcp://127.0.0.1:8786")
 
 
 @pytest.mark.parametrize("address", ["nowhere", "tcp://", "tcp://host", "udp://127.0.0.1:8786", "127.0.0.1:8786"])
-def test_campaign_refuses_what_is_no_address_of_a_scheduler(address: str) -> None:
-    """An address that is none is refused at once, and nothing is dialled."""
+def test_invalid_scheduler_address_is_rejected_without_connecting(address: str) -> None:
     pytest.importorskip("distributed", reason="dask.distributed is an optional extra")
     with pytest.raises(InvalidRequest, match="is not a scheduler address"):
         open_pool(0, address)
@@ -94,8 +90,7 @@ def _collect(pool: ProcessPool, count: int) -> dict[int, Result]:
 
 
 @pytest.mark.long
-def test_run_that_kills_its_process_is_lost_and_the_others_are_not() -> None:
-    """The result of such a run names the signal; the runs beside it and after it have their usual results."""
+def test_only_the_run_that_kills_its_worker_is_lost() -> None:
     trials = [Trial("steady", seed, 5) for seed in (1, 2, 3)]
     with ProcessPool(1) as pool:
         pool.submit(0, trials[0])
@@ -109,8 +104,7 @@ def test_run_that_kills_its_process_is_lost_and_the_others_are_not() -> None:
     assert list(results.values()) == [replace(run_trial(trial), wall_s=0.0) for trial in trials]
 
 
-def test_run_whose_process_is_killed_once_is_done_again() -> None:
-    """A run whose worker is killed from outside has its usual result."""
+def test_run_is_retried_after_its_worker_is_killed() -> None:
     with ProcessPool(1) as pool:
         pool.submit(0, Trial("steady", 1, 5))
         (worker,) = pool._executor._processes
@@ -120,8 +114,7 @@ def test_run_whose_process_is_killed_once_is_done_again() -> None:
 
 
 @pytest.mark.long
-def test_run_submitted_after_a_worker_died_is_done_with_new_ones() -> None:
-    """A trial that is submitted to workers of which one has just died gets its result all the same."""
+def test_run_submitted_after_a_worker_died_uses_new_workers() -> None:
     with ProcessPool(1) as pool:
         pool.submit(0, Trial("crash", 1, 4))
         [(_, first)] = pool.collect()
@@ -135,14 +128,13 @@ def test_run_submitted_after_a_worker_died_is_done_with_new_ones() -> None:
 
 
 def test_campaign_without_loky_names_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without loky a campaign on several cores is refused with the command that installs it."""
     monkeypatch.setitem(sys.modules, "loky", None)
     with pytest.raises(InvalidRequest, match=r"pip install 'shoal\[simulations\]'"):
         open_pool(2)
 
 
 class LastFirstPool:
-    """Computes nothing until it holds all it may, and returns the last first."""
+    """A pool that waits until it is full, and then completes trials in reverse order."""
 
     in_flight_max = 4
 
@@ -152,35 +144,33 @@ class LastFirstPool:
         self.submitted = 0
 
     def submit(self, place: int, trial: Trial) -> None:
-        """Keep it until `collect`."""
+        """Queue the trial until `collect` is called."""
         self.held.append((place, trial))
         self.submitted += 1
         self.held_most = max(self.held_most, len(self.held))
 
     def collect(self) -> list[Placed]:
-        """Return the latest; the first only when there is no other."""
+        """Complete the most recently submitted trial."""
         place, trial = self.held.pop()
         return [(place, result_of(trial))]
 
 
 def result_of(trial: Trial) -> Result:
-    """Return a result that shows whose it is."""
+    """Return a result that identifies its trial."""
     return Result(trial.scenario, trial.seed, trial.nodes, "lan", "", (), {}, 0.0, 0.0, 0, "")
 
 
 def trials() -> Iterator[Trial]:
-    """Return trials without end."""
+    """Yield an endless sequence of trials."""
     return (Trial("steady", seed, 3) for seed in count())
 
 
 def test_stream_results_come_in_order_of_their_trials() -> None:
-    """Law: results come in the order of the trials, in whatever order they are done."""
     pool = LastFirstPool()
     assert [result.seed for result in stream_results(pool, islice(trials(), 200))] == list(range(200))
 
 
-def test_stream_results_bounds_what_is_in_flight_and_what_waits() -> None:
-    """Of endless trials only so many are submitted, and only so many results wait for a slow one."""
+def test_stream_results_bounds_pending_trials_and_buffered_results() -> None:
     pool = LastFirstPool()
     results = stream_results(pool, trials())
     assert next(results).seed == 0
@@ -189,13 +179,10 @@ def test_stream_results_bounds_what_is_in_flight_and_what_waits() -> None:
 
 
 def test_stream_results_of_no_trials_is_empty() -> None:
-    """No trials have no results."""
     assert list(stream_results(LastFirstPool(), [])) == []
 
 
-def test_trial_whose_plan_cannot_be_drawn_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A scenario that raises while it draws is shown, and does not end the campaign."""
-
+def test_exception_while_generating_a_plan_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
     def draw(draft: Draft) -> None:
         raise KeyError(draft.seed)
 
@@ -208,7 +195,6 @@ def test_trial_whose_plan_cannot_be_drawn_is_a_violation(monkeypatch: pytest.Mon
 
 
 def test_describe_bounds_the_text_of_an_exception() -> None:
-    """A long exception is described in one line of bounded length."""
     text = describe(ValueError("a\nb " * 500))
     assert text.startswith("raised ValueError: a b a b")
     assert len(text) < 400

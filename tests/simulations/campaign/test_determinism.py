@@ -15,7 +15,7 @@ from tests.support.effort import long_cases
 
 
 def trace(seed: int) -> str:
-    """Run loss, a cut, a crash, a pause, a leave and a return; return a digest of all events."""
+    """Run packet loss, a partition, a crash, a pause, a leave and a restart. Return a digest of all events."""
     world = World(seed, Settings.local(), transport=ObjectTransport)
     nodes = world.cluster(9)
     world.network.loss = 0.1
@@ -34,14 +34,13 @@ def trace(seed: int) -> str:
 
 
 def test_determinism_same_seed_same_trace() -> None:
-    """And another seed, another one: else the digest would prove nothing."""
+    """A different seed must give a different trace, or the digest would prove nothing."""
     assert trace(7) == trace(7)
     assert trace(7) != trace(8)
 
 
 @pytest.mark.parametrize("hash_seed", ["1", *long_cases("4242")])
 def test_determinism_does_not_depend_on_the_hash_seed(hash_seed: str) -> None:
-    """Runs are equal under different hash seeds: no order of a set decides anything."""
     code = "from tests.simulations.campaign.test_determinism import trace; print(trace(7))"
     run = subprocess.run(
         [sys.executable, "-c", code],

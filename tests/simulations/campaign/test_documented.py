@@ -19,5 +19,5 @@ def test_simulations_page_shows_what_is_printed(
 
 
 def test_simulations_page_has_examples() -> None:
-    """docs/simulations.md has a run that holds, one that does not, and the least plan of that."""
+    """The page shows a passing run, a failing run, and the minimal plan for the failure."""
     assert [example.is_broken for example in EXAMPLES] == [False, True, True]

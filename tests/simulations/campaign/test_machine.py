@@ -9,13 +9,12 @@ import pytest
 from shoal.simulations.machine import core_count, this_machine
 
 
-def test_machine_knows_how_many_cores_this_process_may_use() -> None:
-    """At least the one that this runs on, and no more than there are."""
+def test_core_count_is_between_one_and_the_total() -> None:
     assert 1 <= core_count() <= (os.cpu_count() or 1)
 
 
 def test_machine_without_affinity_counts_all_cores(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without an affinity all cores are counted; without any count there is one."""
+    """If the total is also unknown, the count is 1."""
     monkeypatch.delattr(os, "sched_getaffinity", raising=False)
     monkeypatch.setattr(os, "cpu_count", lambda: 7)
     assert core_count() == 7
@@ -24,7 +23,6 @@ def test_machine_without_affinity_counts_all_cores(monkeypatch: pytest.MonkeyPat
 
 
 def test_machine_line_has_hardware_python_and_commit() -> None:
-    """One line has hardware, Python and commit, and JSON has the parts."""
     machine = this_machine()
     assert machine.hardware.endswith(f", {core_count()} cores, {platform.system()} {platform.release()}")
     assert machine.as_line() == f"{machine.hardware}; {machine.python}; commit {machine.commit}"
@@ -43,7 +41,7 @@ def test_machine_line_has_hardware_python_and_commit() -> None:
 def test_machine_commit_shows_whether_the_tree_differs(
     monkeypatch: pytest.MonkeyPatch, answers: dict[str, str], commit: str
 ) -> None:
-    """A plus where it does; outside a repository git fails, and there is no commit to name."""
+    """A modified tree adds a plus sign. Outside a repository there is no commit."""
 
     def answer(words: list[str], **options: object) -> subprocess.CompletedProcess[str]:
         if words[3] not in answers:

@@ -15,13 +15,11 @@ def double(number: int) -> int:
 
 @pytest.mark.parametrize("jobs", [1, 2])
 def test_pool_returns_results_in_the_order_of_the_items(jobs: int) -> None:
-    """Results come in the order of the items, with one process or two."""
     assert compute_all(double, list(range(40)), "doubling", jobs) == [2 * number for number in range(40)]
 
 
 @pytest.mark.parametrize("jobs", [1, 2])
-def test_pool_hands_an_exception_on(jobs: int) -> None:
-    """An exception in a worker is raised in the caller."""
+def test_pool_propagates_worker_exceptions(jobs: int) -> None:
     with pytest.raises(ValueError, match="below 0"):
         list(compute(double, [1, -1, 2], jobs))
 
@@ -32,10 +30,9 @@ def _show(*, with_count: bool) -> None:
         bar.update(task, completed=3, refresh=True)
 
 
-def test_progress_is_silent_where_nobody_looks(
+def test_progress_is_silent_without_a_terminal(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """A progress bar is shown on a terminal alone: a pipe gets nothing, on either output."""
     for name in ("FORCE_COLOR", "TTY_COMPATIBLE"):
         monkeypatch.delenv(name, raising=False)
     _show(with_count=True)
@@ -45,7 +42,7 @@ def test_progress_is_silent_where_nobody_looks(
 def test_progress_on_a_terminal_shows_the_columns_it_was_given(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Standard error has the label, and how many of how many only where that was asked for."""
+    """The label goes to stderr, with the counts only if requested."""
     monkeypatch.setattr("rich.console.Console.is_terminal", True)
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.setenv("COLUMNS", "80")

@@ -10,8 +10,7 @@ from shoal.simulations.campaign.result_file import read_results
 from tests.simulations.report.invented import invent_campaign, invent_result
 
 
-def test_results_come_back_as_they_were_written(tmp_path: Path) -> None:
-    """What msgspec writes of results, a line each, is read back equal; empty lines do not matter."""
+def test_results_round_trip_and_blank_lines_are_ignored(tmp_path: Path) -> None:
     results = invent_campaign(5, broken_every=2)
     path = tmp_path / "results.jsonl"
     path.write_bytes(b"\n\n".join(msgspec.json.encode(result) for result in results) + b"\n \n")
@@ -23,8 +22,7 @@ def test_results_come_back_as_they_were_written(tmp_path: Path) -> None:
     [b"{", b"[1]", b'{"scenario": "crash"}', b"\xff\xfe", b'"\xff"', b"7 8", b'{"scenario": "\\ud800"}'],
     ids=["cut", "list", "part", "no text", "no utf-8", "two", "half a character"],
 )
-def test_line_that_is_no_result_is_named(tmp_path: Path, bad: bytes) -> None:
-    """The refusal of a damaged result file names the first bad line by its number."""
+def test_invalid_line_is_reported_by_number(tmp_path: Path, bad: bytes) -> None:
     path = tmp_path / "results.jsonl"
     path.write_bytes(msgspec.json.encode(invent_result("crash", 1)) + b"\n\n" + bad + b"\n")
     with pytest.raises(InvalidRequest, match=r"line 3 of .*results\.jsonl is not a result: ."):
@@ -32,6 +30,5 @@ def test_line_that_is_no_result_is_named(tmp_path: Path, bad: bytes) -> None:
 
 
 def test_missing_file_is_named(tmp_path: Path) -> None:
-    """A missing file is refused in one sentence."""
     with pytest.raises(InvalidRequest, match=r"cannot read .*none\.jsonl: No such file"):
         read_results(tmp_path / "none.jsonl")

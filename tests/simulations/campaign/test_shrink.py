@@ -1,4 +1,4 @@
-"""`shrink`: from a plan that fails to the least that still does."""
+"""Shrinking a failing plan to a minimal one."""
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -28,7 +28,7 @@ PLAN = Plan(
 
 
 def needs_crash_and_cut(plan: Plan) -> bool:
-    """Fail where n3 dies and n2 is cut off from n5 for at least 4 s, later."""
+    """Fail if n3 crashes and n2 is later partitioned from n5 for at least 4 s."""
     died = False
     for planned in plan.faults:
         fault = planned.fault
@@ -39,8 +39,7 @@ def needs_crash_and_cut(plan: Plan) -> bool:
     return False
 
 
-def test_shrink_leaves_the_core_of_a_plan() -> None:
-    """What has nothing to do with the failure is gone; what has is as short and small as it can be."""
+def test_shrink_removes_irrelevant_faults_and_minimizes_the_rest() -> None:
     shrunk = shrink(PLAN, needs_crash_and_cut)
     plan = shrunk.plan
     assert shrunk.is_least
@@ -62,7 +61,7 @@ def test_shrink_keeps_nodes_that_the_failure_needs() -> None:
 
 
 def test_shrink_never_empties_the_nodes_of_a_fault() -> None:
-    """No plan is tried in which a fault names no node: that may mean all nodes."""
+    """An empty list of nodes can mean all nodes."""
     tried: list[Plan] = []
 
     def fails(plan: Plan) -> bool:
@@ -74,15 +73,14 @@ def test_shrink_never_empties_the_nodes_of_a_fault() -> None:
     assert all(cut.sources and cut.targets for cut in cuts)
 
 
-def test_shrink_ends_when_its_attempts_are_used_up() -> None:
-    """When the attempts are used up the plan still fails, and is not marked as the least."""
+def test_shrink_stops_at_the_attempt_limit() -> None:
+    """The resulting plan still fails, but is not marked as minimal."""
     shrunk = shrink(PLAN, needs_crash_and_cut, attempts_max=5)
     assert (shrunk.attempts, shrunk.is_least) == (5, False)
     assert needs_crash_and_cut(shrunk.plan)
 
 
 def test_shrink_reports_each_attempt_and_tries_no_plan_twice() -> None:
-    """Each attempt is reported, and no plan is tried twice."""
     attempts_seen: list[int] = []
     tried: list[bytes] = []
 
@@ -98,7 +96,6 @@ def test_shrink_reports_each_attempt_and_tries_no_plan_twice() -> None:
 @settings(max_examples=examples(40), deadline=None)
 @given(st.integers(1, 24).flatmap(lambda count: st.tuples(st.just(count), st.sets(st.integers(0, count - 1)))))
 def test_shrink_finds_exactly_the_faults_that_are_needed(case: tuple[int, set[int]]) -> None:
-    """Law: where a plan fails when it has certain faults, these are what is left, in their order."""
     count, needed = case
     faults = tuple(Planned(float(number), Retag(0, "key", str(number))) for number in range(count))
     plan = Plan(scenario="invented", seed=1, nodes=3, faults=faults)
@@ -120,8 +117,8 @@ def test_shrink_describes_a_plan_in_lines() -> None:
     assert lines[-1] == "calm at 100 s"
 
 
-def test_shrink_knows_violations_of_one_kind() -> None:
-    """Another moment, node or number is the same kind; another checker, or another promise, is not."""
+def test_shrink_recognizes_equivalent_violations() -> None:
+    """The time, node and numbers may differ. The checker and the invariant may not."""
     promise = Violation("promise", 3.0, "", "n1 does not hold n3 failed")
     assert kind_of(promise) == kind_of(Violation("promise", 9.0, "", "n4 does not hold n17 failed"))
     assert kind_of(promise) != kind_of(Violation("promise", 3.0, "", "3 suspicions, where nothing was wrong"))

@@ -1,4 +1,4 @@
-"""Command lines run in this process, and an engine that is broken for one test."""
+"""Helpers that run commands in this process and inject an engine bug."""
 
 import shlex
 from collections.abc import Callable
@@ -30,7 +30,7 @@ def digest(output: str) -> str:
 
 
 def break_engine(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
-    """Have every engine raise when it declares the member with a name failed."""
+    """Make every engine raise when it declares the named member failed."""
     serve: Callable[[Engine, float], list[Effect]] = Engine.handle_timer
 
     def broken(engine: Engine, now: float) -> list[Effect]:

@@ -1,4 +1,4 @@
-"""campaign, shrink and report from the command line: what they print, write, and end with."""
+"""The output, files and exit codes of `campaign`, `shrink` and `report`."""
 
 import json
 import re
@@ -26,7 +26,7 @@ DEADLINE_S = 60.0
 
 
 def test_campaign_prints_a_table_and_writes_results(tmp_path: Path) -> None:
-    """Each scenario has its sums, for either way in which messages travel; each run is a line of the file."""
+    """The table has totals per scenario and message mode. The file has one line per run."""
     file = tmp_path / "results.jsonl"
     result = invoke(f"campaign --scenarios crash,steady --seeds 1..2,7 --nodes 6 --jobs 0 --out {file}")
     assert result.exit_code == 0, result.output
@@ -42,8 +42,7 @@ def test_campaign_prints_a_table_and_writes_results(tmp_path: Path) -> None:
     assert not any(one.timeline or one.views for one in results)
 
 
-def test_campaign_keeps_timelines_by_an_option(tmp_path: Path) -> None:
-    """`--timelines` keeps the timelines of runs without violations, which a report needs."""
+def test_timelines_option_keeps_the_timelines_of_passing_runs(tmp_path: Path) -> None:
     file = tmp_path / "results.jsonl"
     assert invoke(f"campaign --scenarios crash --seeds 2 --no-encode --jobs 0 --timelines --out {file}").exit_code == 0
     (result,) = read_results(file)
@@ -51,8 +50,7 @@ def test_campaign_keeps_timelines_by_an_option(tmp_path: Path) -> None:
     assert result.views
 
 
-def test_campaign_as_json_is_one_object_whose_digest_is_that_of_all_runs() -> None:
-    """A program gets the sums; the same campaign has the same digest, another one another."""
+def test_campaign_json_has_totals_and_a_reproducible_digest() -> None:
     line = "campaign --scenarios crash --nodes 6 --no-encode --jobs 0 --json --seeds"
     one, same, other = (json.loads(invoke(f"{line} {seeds}").output) for seeds in ("1..2", "1..2", "2..3"))
     assert (one["runs"], one["planned"], one["violated"], one["vacuous"]) == (2, 2, 0, 0)
@@ -60,8 +58,7 @@ def test_campaign_as_json_is_one_object_whose_digest_is_that_of_all_runs() -> No
     assert one["digest"] == same["digest"] != other["digest"]
 
 
-def test_campaign_with_a_run_that_proved_nothing_fails(monkeypatch: pytest.MonkeyPatch) -> None:
-    """One run that did not come to what its scenario is there for is no success, whatever the others reached."""
+def test_campaign_with_a_vacuous_run_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     counts = {seed: run_trial(Trial("crash", seed, 4)).counts for seed in range(1, 9)}
     rare = next(name for name in sorted(counts[1]) if 0 < sum(bool(each.get(name)) for each in counts.values()) < 8)
     without = [seed for seed, each in counts.items() if not each.get(rare)]
@@ -72,8 +69,8 @@ def test_campaign_with_a_run_that_proved_nothing_fails(monkeypatch: pytest.Monke
     assert COMMAND.findall(result.output) == [f"run crash --nodes 4 --seed {seed}" for seed in without]
 
 
-def test_campaign_resumes_behind_what_was_written(tmp_path: Path) -> None:
-    """A process that was cut off in the midst of a line costs that run alone; the file is that of one process."""
+def test_campaign_resumes_after_the_last_complete_line(tmp_path: Path) -> None:
+    """The final file matches that of an uninterrupted campaign."""
     whole, cut = tmp_path / "whole", tmp_path / "cut"
     line = "campaign --scenarios crash,steady --nodes 4 --seeds 1..2 --jobs 0 --json --out"
     expected = json.loads(invoke(f"{line} {whole}").output)
@@ -93,10 +90,9 @@ def test_campaign_resumes_behind_what_was_written(tmp_path: Path) -> None:
     ],
     ids=["other campaign", "other code", "no results"],
 )
-def test_campaign_resumes_no_other_campaign(
+def test_resume_rejects_results_of_another_campaign_or_engine(
     tmp_path: Path, change: Callable[[list[bytes]], list[bytes]], wrong: str
 ) -> None:
-    """Results of another campaign, or of another engine, cannot be resumed."""
     file = tmp_path / "results.jsonl"
     line = f"campaign --scenarios crash,steady --nodes 4 --seeds 1 --no-encode --jobs 0 --out {file}"
     assert invoke(line).exit_code == 0
@@ -107,8 +103,7 @@ def test_campaign_resumes_no_other_campaign(
     assert wrong in result.output
 
 
-def test_campaign_of_a_broken_engine_prints_the_commands_that_replay_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each violated run has a line with the violation, and one with the command that replays it."""
+def test_failed_campaign_prints_violations_and_replay_commands(monkeypatch: pytest.MonkeyPatch) -> None:
     break_engine(monkeypatch, "n1")
     result = invoke("campaign --scenarios mass_crash --seeds 1..12 --nodes 6 --no-encode --jobs 0")
     assert result.exit_code == 1
@@ -123,7 +118,7 @@ def test_campaign_of_a_broken_engine_prints_the_commands_that_replay_it(monkeypa
 
 
 def test_campaign_shrink_and_replay_lead_to_a_small_plan(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """A campaign's violated run shrinks to a plan with the one fault that matters, which fails in the same way."""
+    """A failing run shrinks to the one relevant fault, and still fails in the same way."""
     break_engine(monkeypatch, "n1")
     (command, *_) = COMMAND.findall(
         invoke("campaign --scenarios mass_crash --seeds 1..12 --nodes 6 --no-encode --jobs 0").output
@@ -142,8 +137,7 @@ def test_campaign_shrink_and_replay_lead_to_a_small_plan(monkeypatch: pytest.Mon
     assert "raised ZeroDivisionError" in again.output
 
 
-def test_shrink_of_a_run_that_holds_is_refused(tmp_path: Path) -> None:
-    """A run without violations is refused, and no file is written."""
+def test_shrink_rejects_a_passing_run(tmp_path: Path) -> None:
     file = tmp_path / "small.json"
     result = invoke(f"shrink crash --nodes 4 --seed 1 --out {file}")
     assert result.exit_code == 2
@@ -169,14 +163,12 @@ def test_shrink_of_a_run_that_holds_is_refused(tmp_path: Path) -> None:
         ("report --in no/such/file --seeds 1", "--in cannot be combined with --seeds or --jobs"),
     ],
 )  # fmt: skip
-def test_campaign_and_report_refuse_mistakes_in_one_sentence(line: str, sentence: str) -> None:
-    """Mistakes in arguments are refused with exit code 2 and one sentence, without a traceback."""
+def test_campaign_and_report_print_one_line_usage_errors(line: str, sentence: str) -> None:
     result = invoke(line)
     assert (result.exit_code, result.output) == (2, f"simulations: {sentence}\n")
 
 
-def test_report_writes_a_page_from_a_file_and_from_runs_of_its_own(tmp_path: Path) -> None:
-    """With --in it runs nothing; without, it keeps the timelines of its small campaign."""
+def test_report_reads_saved_results_or_runs_a_campaign(tmp_path: Path) -> None:
     pytest.importorskip("matplotlib", reason="the report draws with matplotlib, an optional extra")
     results, page = tmp_path / "results.jsonl", tmp_path / "page.html"
     invoke(f"campaign --scenarios crash --seeds 1..2 --nodes 6 --no-encode --jobs 0 --out {results}")
@@ -189,8 +181,8 @@ def test_report_writes_a_page_from_a_file_and_from_runs_of_its_own(tmp_path: Pat
     assert "<h1>Crashes</h1>" in page.read_text()
 
 
-def test_campaign_interrupted_prints_what_was_done_so_far(tmp_path: Path) -> None:
-    """Ctrl-C ends the workers, prints the table, leaves whole lines in the file, and exits with 130."""
+def test_interrupted_campaign_prints_partial_results(tmp_path: Path) -> None:
+    """Ctrl-C stops the workers, leaves only complete lines in the file, and exits with 130."""
     file = tmp_path / "results.jsonl"
     words = ["campaign", "--scenarios", "steady", "--seeds", "1..100000", "--jobs", "2", "--out", str(file)]
     with subprocess.Popen(

@@ -1,4 +1,4 @@
-"""list and --help: what there is."""
+"""The `list` command and `--help`."""
 
 import json
 import subprocess
@@ -9,8 +9,7 @@ from shoal.simulations.scenarios import SCENARIOS
 from tests.simulations.cli.invocation import invoke
 
 
-def test_list_names_every_scenario_with_promises_and_options() -> None:
-    """Each scenario is there with its summary, what it promises, and what --set takes."""
+def test_list_shows_every_scenario_with_its_checks_and_options() -> None:
     output = invoke("list").output
     for scenario in SCENARIOS.values():
         assert f"{scenario.name}: {scenario.summary}" in output
@@ -20,7 +19,6 @@ def test_list_names_every_scenario_with_promises_and_options() -> None:
 
 
 def test_list_as_json_is_one_object() -> None:
-    """`list --json` has the same content as `list`."""
     found = json.loads(invoke("list --json").output)
     assert [scenario["name"] for scenario in found["scenarios"]] == list(SCENARIOS)
     assert [scenario["name"] for scenario in found["real"]] == list(REAL_SCENARIOS)
@@ -28,7 +26,6 @@ def test_list_as_json_is_one_object() -> None:
 
 
 def test_help_imports_no_engine() -> None:
-    """The help of the top command imports neither the engine nor the scenarios."""
     code = (
         "import sys; sys.argv = ['simulations', '--help']\n"
         "from shoal.simulations.cli import main\n"
@@ -42,8 +39,7 @@ def test_help_imports_no_engine() -> None:
     assert done.stdout.splitlines()[-1] == "[]"
 
 
-def test_unknown_command_names_the_nearest() -> None:
-    """The refusal of an unknown command names the nearest one."""
+def test_unknown_command_suggests_the_closest_match() -> None:
     result = invoke("cmpaign")
     assert (result.exit_code, result.output) == (
         2,
@@ -52,12 +48,10 @@ def test_unknown_command_names_the_nearest() -> None:
 
 
 def test_real_without_a_name_lists_the_scenarios() -> None:
-    """The scenarios over real processes are listed by their own command too."""
     result = invoke("real")
     assert result.exit_code == 2
     assert all(name in result.output for name in REAL_SCENARIOS)
 
 
 def test_real_of_an_unknown_name_is_refused() -> None:
-    """A scenario over real processes with an unknown name is refused."""
     assert invoke("real kill_and_rturn").exit_code == 2

@@ -1,4 +1,4 @@
-"""`run`: its output for people and programs, its replay command, and its refusals."""
+"""The `run` command: text and JSON output, replay commands, and usage errors."""
 
 import json
 import os
@@ -48,8 +48,7 @@ def test_run_replays_in_another_process_under_another_hash_seed() -> None:
     assert digest(done.stdout) == digest(first.output)
 
 
-def test_run_of_a_stored_plan_is_replayed_with_its_file(tmp_path: Path) -> None:
-    """The replay command of a plan that no seed draws names its file, and what was changed."""
+def test_replay_command_of_a_saved_plan_includes_the_file_and_overrides(tmp_path: Path) -> None:
     file = tmp_path / "a plan.json"
     file.write_bytes(encode_plan(SCENARIOS["crash"].plan(4, 5)))
     first = invoke(f"run crash --plan '{file}' --nodes 6 --encode")
@@ -60,7 +59,6 @@ def test_run_of_a_stored_plan_is_replayed_with_its_file(tmp_path: Path) -> None:
 
 
 def test_run_as_json_is_one_object_on_one_line() -> None:
-    """`run --json` prints the whole result as one object on one line."""
     output = invoke("run crash --nodes 4 --seed 3 --json").output
     result = json.loads(output)
     wanted = {"scenario", "seed", "nodes", "digest", "violations", "counts", "virtual_s", "wall_s", "events"}
@@ -70,13 +68,12 @@ def test_run_as_json_is_one_object_on_one_line() -> None:
 
 
 def test_run_without_checkers_is_the_same_run() -> None:
-    """A run without checkers has the same digest as one with them."""
     line = "run crash --nodes 6 --seed 2"
     assert digest(invoke(f"{line} --no-check").output) == digest(invoke(line).output)
 
 
 def test_run_of_a_broken_engine_prints_the_violations_and_fails(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What an engine raises is a violation, in one line, with the moment and the place; the exit code is 1."""
+    """An exception is reported as a one-line violation with its time and location. The exit code is 1."""
     (dead,) = SCENARIOS["crash"].plan(1, 3).faults[0].fault.concerns
     break_engine(monkeypatch, f"n{dead}")
     result = invoke("run crash --nodes 3 --seed 1")
@@ -103,15 +100,13 @@ def test_run_of_a_broken_engine_prints_the_violations_and_fails(monkeypatch: pyt
         ("run crash --json --trace -", "--json and --trace - both write to stdout; give --trace a file name"),
     ],
 )
-def test_run_refuses_mistakes_in_one_sentence(line: str, sentence: str) -> None:
-    """Mistakes in arguments are refused with exit code 2 and one sentence, without a traceback."""
+def test_run_prints_one_line_usage_errors(line: str, sentence: str) -> None:
     result = invoke(line)
     assert (result.exit_code, result.output) == (2, f"simulations: {sentence}\n")
 
 
 @pytest.mark.parametrize("content", [b"", b"{}", b"[1, 2]", b"\xff\xfe", b'{"scenario": "crash", "seed": "x"}'])
-def test_run_refuses_a_file_that_is_no_plan(tmp_path: Path, content: bytes) -> None:
-    """A file that holds no plan is refused in one sentence, whatever is in it."""
+def test_run_rejects_a_malformed_plan_file(tmp_path: Path, content: bytes) -> None:
     file = tmp_path / "plan.json"
     file.write_bytes(content)
     result = invoke(f"run crash --plan {file}")
@@ -128,8 +123,7 @@ def test_run_refuses_a_file_that_is_no_plan(tmp_path: Path, content: bytes) -> N
         ('"settings": {}', '"settings": {"haste": 1}', "the plan cannot be run: "),
     ],
 )
-def test_run_refuses_a_plan_that_cannot_be_run(tmp_path: Path, old: str, new: str, sentence: str) -> None:
-    """A stored plan that was damaged by hand is refused before it is run."""
+def test_run_rejects_a_plan_with_invalid_values(tmp_path: Path, old: str, new: str, sentence: str) -> None:
     text = encode_plan(SCENARIOS["crash"].plan(1, 4)).decode()
     assert old in text
     file = tmp_path / "plan.json"
@@ -140,8 +134,7 @@ def test_run_refuses_a_plan_that_cannot_be_run(tmp_path: Path, old: str, new: st
     assert sentence in result.output
 
 
-def test_run_refuses_options_of_a_plan_that_was_drawn(tmp_path: Path) -> None:
-    """`--set` is refused beside `--plan`: a stored plan is drawn already."""
+def test_run_rejects_set_combined_with_plan(tmp_path: Path) -> None:
     file = tmp_path / "plan.json"
     file.write_bytes(encode_plan(SCENARIOS["steady"].plan(1, 4)))
     result = invoke(f"run steady --plan {file} --set lasts_s=3")
@@ -151,8 +144,8 @@ def test_run_refuses_options_of_a_plan_that_was_drawn(tmp_path: Path) -> None:
     )
 
 
-def test_run_leaves_it_to_the_scenario_to_take_fewer_nodes() -> None:
-    """A drawn cut of an hour takes five; nine would have four of them on neither side."""
+def test_scenario_may_use_fewer_nodes_than_requested() -> None:
+    """An hour-long partition uses five nodes. With nine, four would be on neither side."""
     result = invoke("run partition_heal --nodes 9 --seed 4 --json")
     assert result.exit_code == 0, result.output
     assert json.loads(result.output)["nodes"] == 5

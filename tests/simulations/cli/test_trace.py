@@ -1,4 +1,4 @@
-"""run --trace: every event in a line, under a legend."""
+"""`run --trace` writes a legend and one line per event."""
 
 import re
 from pathlib import Path
@@ -17,7 +17,6 @@ def _trace(file: Path, line: str) -> list[str]:
 
 
 def test_trace_begins_with_its_legend_and_ends_with_the_digest(tmp_path: Path) -> None:
-    """A trace begins with its command and the legend, and ends with the digest."""
     lines = _trace(tmp_path / "trace", "run crash --nodes 4 --seed 2")
     assert re.fullmatch(r"# crash: 4 nodes, seed 2, profile (lan|wan|local)", lines[0])
     assert lines[1] == "# python -m shoal.simulations run crash --nodes 4 --seed 2"
@@ -27,7 +26,7 @@ def test_trace_begins_with_its_legend_and_ends_with_the_digest(tmp_path: Path) -
     assert [line for line in events if not LINE.match(line)] == []
 
 
-def test_trace_shows_what_came_in_what_went_out_and_what_changed(tmp_path: Path) -> None:
+def test_trace_shows_inputs_outputs_and_changes(tmp_path: Path) -> None:
     """A trace of a crash has the fault, pings, ping-reqs, accusations, and the changes."""
     text = "\n".join(_trace(tmp_path / "trace", "run crash --nodes 5 --seed 1"))
     (dead,) = re.findall(r"\*\* (n\d) crashes", text)
@@ -40,22 +39,20 @@ def test_trace_shows_what_came_in_what_went_out_and_what_changed(tmp_path: Path)
     assert re.search(r"dial n\d ping", text)
 
 
-def test_trace_knows_who_sent_what_also_where_it_travels_as_bytes(tmp_path: Path) -> None:
-    """A trace of sealed datagrams names senders and messages, as one of objects does."""
+def test_trace_decodes_sealed_messages(tmp_path: Path) -> None:
     lines = _trace(tmp_path / "trace", "run crash --nodes 5 --seed 1 --encode")
     came = [line for line in lines if LINE.match(line) and re.search(r" <\S+ (ping|ack)", line)]
     assert came
     assert [line for line in came if " <? " in line] == []
 
 
-def test_trace_is_the_same_each_time(tmp_path: Path) -> None:
-    """Two traces of one run are equal, so that two of different runs can be compared."""
+def test_trace_is_deterministic(tmp_path: Path) -> None:
     line = "run lossy_links --nodes 5 --seed 3 --duration 5"
     assert _trace(tmp_path / "one", line) == _trace(tmp_path / "other", line)
 
 
-def test_trace_ends_at_its_bound(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A long run does not fill the disk; the digest is that of the whole run."""
+def test_trace_is_truncated_at_its_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The digest still covers the whole run."""
     monkeypatch.setattr(tracer, "LINES_MAX", 20)
     lines = _trace(tmp_path / "trace", "run crash --nodes 4 --seed 2")
     assert sum(not line.startswith("#") for line in lines) == 19
@@ -63,7 +60,6 @@ def test_trace_ends_at_its_bound(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     assert lines[-1].endswith(digest(invoke("run crash --nodes 4 --seed 2").output))
 
 
-def test_trace_to_the_output_stands_before_the_result() -> None:
-    """`--trace -` prints the trace before the result."""
+def test_trace_on_stdout_precedes_the_result() -> None:
     output = invoke("run crash --nodes 4 --seed 2 --trace -").output
     assert output.index("# crash: 4 nodes") < output.index("** ") < output.index("replay: ")

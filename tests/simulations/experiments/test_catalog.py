@@ -1,4 +1,4 @@
-"""The measurement of what facts cost: bytes, and the time until a fact is known to all."""
+"""The catalog experiment, which measures the traffic and propagation time of facts."""
 
 import json
 
@@ -27,8 +27,7 @@ def test_catalog_measures_every_step() -> None:
     assert one.one_large_s is not None
 
 
-def test_catalog_without_facts_measures_the_cluster_alone() -> None:
-    """Without facts only the idle cluster is measured, to compare with."""
+def test_catalog_without_facts_measures_only_idle_traffic() -> None:
     costs = measure(6, 0, 100, 0.0, 12, 1, no_lines().append)
     assert costs.idle_bytes > 0.0
     assert costs.one_change_s == ()
@@ -36,7 +35,7 @@ def test_catalog_without_facts_measures_the_cluster_alone() -> None:
 
 
 def test_catalog_counts_the_bytes_of_streams() -> None:
-    """A large fact, which travels by streams alone, is in the measured bytes."""
+    """A large fact travels only over streams, and must still be counted."""
     catalog = CatalogExperiment(5, 0, 100, 0.0, 1)
     catalog.world.run(5.0)
     idle = catalog.idle_bytes(10.0)
@@ -44,8 +43,7 @@ def test_catalog_counts_the_bytes_of_streams() -> None:
     assert catalog.idle_bytes(10.0) > idle + 4 * 3_000 / 5 / 10
 
 
-def test_catalog_is_known_when_all_hold_the_same() -> None:
-    """A changed fact is known once all hold it, and not while one of them is cut off."""
+def test_propagation_is_incomplete_while_a_node_is_partitioned() -> None:
     catalog = CatalogExperiment(4, 1, 100, 0.0, 1)
     catalog.world.run(2.0)
     catalog.change(catalog.nodes[1], 0)
@@ -58,7 +56,6 @@ def test_catalog_is_known_when_all_hold_the_same() -> None:
 
 
 def test_catalog_command_prints_a_table_and_json() -> None:
-    """The command prints a table, or with `--json` an object for each cluster."""
     arguments = ["catalog", "--nodes", "4", "--facts", "3", "--changes", "5"]
     table = CliRunner().invoke(simulations, arguments)
     assert table.exit_code == 0

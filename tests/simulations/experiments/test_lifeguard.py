@@ -17,7 +17,7 @@ from tests.simulations.playbook import accusation, failures, lan_cluster, status
 
 
 def verdict_after_s(settings: Settings, accusers: int) -> float:
-    """Have some of eleven others accuse one; return when its suspicion ends."""
+    """Have some of eleven members accuse another, and return when its suspicion expires."""
     people = [author(index) for index in range(2, 13)]
     engine = started(ME, replace(settings, final_probe=False), *(who.record(5) for who in people))
     victim = people[0]
@@ -39,15 +39,15 @@ def test_lifeguard_suspicion_shrinks_with_confirmations() -> None:
 
 
 def isolate(settings: Settings) -> tuple[World, list[Node]]:
-    """Cut one of eight off for 40 s."""
+    """Isolate one of eight nodes for 40 s."""
     world, nodes = lan_cluster(8, settings=settings)
     world.network.cut(nodes[:1], nodes[1:])
     world.run(40.0)
     return world, nodes
 
 
-def test_lifeguard_probe_slows_one_that_doubts_itself() -> None:
-    """With local health a cut-off node probes less, and fails fewer of the healthy."""
+def test_local_health_slows_an_isolated_nodes_probes() -> None:
+    """The node therefore declares fewer healthy members failed."""
     _, doubting = isolate(Settings.lan())
     _, sure = isolate(Settings.lan(lha_probe=False))
     assert doubting[0].engine.context.awareness.score > 0
@@ -76,15 +76,14 @@ def test_lifeguard_buddy_sends_the_accusation_with_the_ping() -> None:
     assert not pings_carry_accusations(Settings.lan(buddy=False))
 
 
-def test_stream_fallback_switched_off_fails_one_whose_datagrams_are_blocked() -> None:
-    """Without the stream ping a member whose datagrams are blocked is declared failed."""
+def test_member_with_blocked_udp_fails_without_stream_fallback() -> None:
     world, nodes = lan_cluster(4, settings=Settings.lan(stream_fallback=False))
     world.network.block_datagrams(nodes[3])
     assert world.run_until(lambda: status(nodes[0], nodes[3]) is Status.FAILED, 60.0) is not None
 
 
 def test_lifeguard_fails_fewer_healthy_members_than_swim_under_stress() -> None:
-    """Three of ten are cut off for 8 s and free for 1 s, again and again: the paper's experiment, small."""
+    """A small version of the paper's experiment: three of ten nodes are repeatedly isolated for 8 s out of 9."""
     counts = []
     for settings in (
         Settings.lan(suspicion_alpha=5),

@@ -1,4 +1,4 @@
-"""Lifeguard's experiment: what is counted, and what each configuration switches."""
+"""The counters and configurations of the Lifeguard experiment."""
 
 from functools import cache
 
@@ -19,7 +19,7 @@ from tests.support.effort import long_cases
 
 NODES = 16
 HARD = Cell(6, 8_192, 16)
-"""Six of sixteen held up for 8 s at a time: twice the shortest suspicion at alpha 4."""
+"""Six of sixteen members are blocked for 8 s at a time, twice the minimum suspicion timeout at alpha 4."""
 
 
 @cache
@@ -28,7 +28,7 @@ def outcome(configuration: str, anomaly: Anomaly = "blocked", cell: Cell = HARD)
     return run_cell(Task(cell, configuration, anomaly, NODES, 2, 6, 1, 60.0))
 
 
-def test_configurations_switch_what_their_names_say() -> None:
+def test_configurations_match_their_names() -> None:
     """The first is SWIM alone, and the last three are the only ones with extensions."""
     switches = {
         one.name: (
@@ -62,8 +62,8 @@ def test_ladder_is_the_papers_grid() -> None:
 
 
 @pytest.mark.long
-def test_experiment_counts_alarms_about_the_healthy_apart() -> None:
-    """SWIM alone has those who are held up accuse the healthy; with Lifeguard that is rare or never."""
+def test_experiment_counts_false_positives_separately() -> None:
+    """In plain SWIM, blocked members accuse healthy ones. With Lifeguard they rarely do."""
     swim, lifeguard = outcome("SWIM"), outcome("Lifeguard")
     assert swim.false_alarms > 0
     assert swim.healthy_false_alarms <= swim.false_alarms
@@ -73,18 +73,15 @@ def test_experiment_counts_alarms_about_the_healthy_apart() -> None:
 
 
 @pytest.mark.long
-def test_experiment_is_the_same_each_time() -> None:
-    """The same cell and seed have the same counts."""
+def test_experiment_is_deterministic() -> None:
     assert outcome("SWIM") == outcome.__wrapped__("SWIM")
 
 
 @pytest.mark.parametrize("configuration", ["Shoal", *long_cases("SWIM")])
-def test_experiment_stalled_processes_accuse_nobody_healthy(configuration: str) -> None:
-    """A process that was stopped as a whole accuses no healthy member, in every configuration."""
+def test_stalled_processes_accuse_no_healthy_member(configuration: str) -> None:
     assert outcome(configuration, "stalled").false_alarms == 0
 
 
-def test_experiment_with_nobody_troubled_for_long_is_quiet() -> None:
-    """One member that is held up for an eighth of a second causes no false positive."""
+def test_short_anomalies_cause_no_false_positives() -> None:
     calm = outcome("SWIM", cell=Cell(1, 128, 16_384))
     assert (calm.false_alarms, calm.true_alarms) == (0, 0)

@@ -1,4 +1,4 @@
-"""The table: sums, shares of SWIM's, and a wide interval where there are few events."""
+"""The Lifeguard results table: totals, ratios to plain SWIM, and confidence intervals."""
 
 import json
 
@@ -18,8 +18,7 @@ def made_up(configuration: str, *counts: tuple[int, int]) -> list[CellResult]:
     ]
 
 
-def test_table_gives_shares_of_the_first_configuration() -> None:
-    """Each configuration has its share of SWIM's counts, and the paper's share beside it."""
+def test_table_shows_ratios_to_the_first_configuration() -> None:
     outcomes = made_up("SWIM", (100, 10), (300, 30)) + made_up("Lifeguard", (4, 0), (0, 2))
     swim, lifeguard = add_up(outcomes, ["SWIM", "Lifeguard"])
     assert (swim.false_alarms, swim.healthy_false_alarms, swim.false_share) == (400, 40, 1.0)
@@ -30,8 +29,7 @@ def test_table_gives_shares_of_the_first_configuration() -> None:
     assert low <= 0.05 <= high
 
 
-def test_table_gives_no_share_of_nothing() -> None:
-    """Where SWIM alone had no FP- there is nothing to be compared with."""
+def test_table_omits_ratios_to_zero() -> None:
     rows = add_up(made_up("SWIM", (5, 0)) + made_up("Buddy", (5, 0)), ["SWIM", "Buddy"])
     assert [row.healthy_share for row in rows] == [None, None]
 
@@ -43,7 +41,6 @@ def test_table_of_few_cells_has_a_wide_interval() -> None:
 
 
 def test_command_prints_a_table_and_json(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The command prints a table, or with `--json` one object."""
     monkeypatch.setattr(cli, "thin_ladder", lambda repetitions: [Cell(4, 2_048, 256, 0)])
     monkeypatch.setattr(cli, "CONFIGURATIONS", cli.CONFIGURATIONS[:2])
     arguments = ["--nodes", "40", "--duration", "5", "--jobs", "1", "--alpha", "2"]

@@ -1,4 +1,4 @@
-"""Rapid's set-ups, small: what is measured, and what must never be."""
+"""Small versions of the Rapid experiments."""
 
 import json
 
@@ -9,16 +9,15 @@ from shoal.simulations.experiments import rapid_command as cli
 from shoal.simulations.experiments.rapid_experiment import SETUPS, run_setup
 
 
-def test_bootstrap_is_complete() -> None:
-    """All list all alive soon after the last start, and no member is removed."""
+def test_bootstrap_converges_without_removing_members() -> None:
     found = run_setup(SETUPS["bootstrap"], 40, 1, 60.0)
     assert found.complete_s is not None
     assert found.complete_s < 10.0
     assert found.healthy_removed == 0
 
 
-def test_crash_is_found_by_all() -> None:
-    """One in a hundred dies; all others know it, after the restart grace period, and nobody else is removed."""
+def test_crash_is_detected_by_all() -> None:
+    """1% of nodes crash. All others detect it after the restart grace period, and remove no other member."""
     found = run_setup(SETUPS["crash"], 100, 1, 40.0)
     assert found.faulty == 1
     assert found.first_seen_s is not None
@@ -29,8 +28,7 @@ def test_crash_is_found_by_all() -> None:
 
 @pytest.mark.parametrize("name", ["flip_flop", "loss"])
 @pytest.mark.long
-def test_partly_reachable_members_remove_nobody_healthy(name: str) -> None:
-    """Members that lose much of their traffic, in one direction, cause no failure of a healthy one."""
+def test_one_way_packet_loss_removes_no_healthy_member(name: str) -> None:
     found = run_setup(SETUPS[name], 100, 1, 60.0)
     assert found.healthy_removed == 0
     assert found.bytes_sent_max >= found.bytes_sent_mean > 0

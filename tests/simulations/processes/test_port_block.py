@@ -1,4 +1,4 @@
-"""Ports for agents: free ones, this process's own, and the same again only after all others."""
+"""Allocating agents' ports from a per-process block."""
 
 import socket
 import subprocess
@@ -13,8 +13,7 @@ from shoal.simulations.processes.port_block import BLOCK_PORTS, free_port
 LINUX = pytest.mark.skipif(sys.platform != "linux", reason="elsewhere blocks are not locked")
 
 
-def test_port_comes_round_again_after_all_others() -> None:
-    """A port is returned again only after all others of the block, but for those in use."""
+def test_ports_are_reused_round_robin() -> None:
     first = free_port()
     others = [free_port() for _ in range(BLOCK_PORTS // 2)]
     assert first not in others
@@ -22,8 +21,7 @@ def test_port_comes_round_again_after_all_others() -> None:
 
 
 @pytest.mark.parametrize("kind", [socket.SOCK_DGRAM, socket.SOCK_STREAM])
-def test_port_that_somebody_has_is_passed_by(kind: socket.SocketKind) -> None:
-    """A port that is in use, by UDP or by TCP, is left out."""
+def test_ports_in_use_are_skipped(kind: socket.SocketKind) -> None:
     with socket.socket(socket.AF_INET, kind) as holder:
         taken = free_port() + 1
         holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)  # it may be in TIME_WAIT
@@ -34,8 +32,7 @@ def test_port_that_somebody_has_is_passed_by(kind: socket.SocketKind) -> None:
 
 
 @LINUX
-def test_another_process_has_another_block() -> None:
-    """Two processes have different blocks of ports, as long as both run."""
+def test_concurrent_processes_get_different_blocks() -> None:
     own = free_port()
     code = "from shoal.simulations.processes.port_block import free_port; print(free_port())"
     other = int(subprocess.run([sys.executable, "-c", code], capture_output=True, check=True, text=True).stdout)
@@ -44,8 +41,7 @@ def test_another_process_has_another_block() -> None:
 
 
 @pytest.mark.skipif(bool(WHY_NO_NETWORK := why_not()), reason=WHY_NO_NETWORK)
-def test_block_of_another_namespace_is_not_taken_for_one_of_here(monkeypatch: pytest.MonkeyPatch) -> None:
-    """In another network namespace a process gets another block, whatever blocks are in use here."""
+def test_blocks_are_reserved_per_network_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(port_block, "_held", {})
     network = NamespaceNetwork(1)
     try:
@@ -60,8 +56,7 @@ def test_block_of_another_namespace_is_not_taken_for_one_of_here(monkeypatch: py
 
 
 @LINUX
-def test_more_runs_than_blocks_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A run beyond the number of blocks is refused in one sentence."""
+def test_running_out_of_blocks_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     free_port()
     monkeypatch.setattr(port_block, "_held", {})
     monkeypatch.setattr(port_block, "BLOCKS_MAX", 0)

@@ -1,4 +1,4 @@
-"""A private network carries nothing but the packets of those inside."""
+"""A private network carries only its own processes' packets."""
 
 import os
 import socket
@@ -10,8 +10,8 @@ from shoal.simulations.processes.private_network import CURRENT, PrivateNetwork,
 
 
 @pytest.mark.skipif(bool(why_no_network()), reason="network namespaces need Linux and root")
-def test_private_network_counts_what_is_sent_in_it_alone() -> None:
-    """A datagram of 100 bytes is one packet of 128; afterwards the thread is where it was."""
+def test_private_network_counts_only_its_own_traffic() -> None:
+    """A 100-byte datagram is one 128-byte packet. The thread's namespace is restored afterward."""
     before = CURRENT.readlink()
     with PrivateNetwork() as network, network.inside():
         assert read_carried(os.getpid()) == Carried(0, 0)

@@ -1,4 +1,4 @@
-"""Scenarios over real processes: a slice of them for real, and what is refused before anything starts."""
+"""Short runs of the real-process scenarios, and validation of their arguments."""
 
 import json
 import os
@@ -20,7 +20,7 @@ RunForJson = Callable[..., dict[str, Any]]
 
 @pytest.fixture
 def run_for_json(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> RunForJson:
-    """Run a scenario, or skip the test where its needs are missing; return its JSON."""
+    """Run a scenario and return its JSON result. Skip the test if a prerequisite is missing."""
 
     def run(name: str, **options: Any) -> dict[str, Any]:
         if missing := why_not(REAL_SCENARIOS[name], tmp_path):
@@ -35,8 +35,7 @@ def run_for_json(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> RunForJs
 
 
 @pytest.mark.end_to_end
-def test_killed_member_returns_as_itself(run_for_json: RunForJson) -> None:
-    """Three agents, one killed: both others declare it failed, and list it again with its id."""
+def test_killed_member_rejoins_with_the_same_id(run_for_json: RunForJson) -> None:
     answer = run_for_json("kill_and_return", nodes=3, seed=2, restart_grace_s=0)
     assert (answer["scenario"], answer["nodes"], answer["seed"]) == ("kill_and_return", 3, 2)
     assert answer["counts"]["member-failed"] == 2
@@ -47,28 +46,28 @@ def test_killed_member_returns_as_itself(run_for_json: RunForJson) -> None:
 @pytest.mark.end_to_end
 @pytest.mark.long
 def test_paused_process_accuses_nobody(run_for_json: RunForJson) -> None:
-    """Three agents, one stopped for 0.7 s and for 8 s, in which the others fail it."""
+    """One of three agents is paused for 0.7 s, and then for 8 s, during which it is declared failed."""
     answer = run_for_json("paused_process", nodes=3, seed=1, duration_s=8)
     assert answer["counts"]["member-failed"] == 2
 
 
 @pytest.mark.end_to_end
 def test_rolling_restart_fails_nobody(run_for_json: RunForJson) -> None:
-    """Each of three is restarted: two leave and join again, one is ended and started."""
+    """Two agents leave and rejoin, and the third restarts without leaving."""
     answer = run_for_json("rolling_restart", nodes=3, seed=1, duration_s=0.2, restart_grace_s=60)
     assert (answer["counts"]["member-failed"], answer["counts"]["member-leave"]) == (0, 4)
 
 
 @pytest.mark.end_to_end
-def test_full_disk_loses_nothing_that_was_answered_200(run_for_json: RunForJson) -> None:
-    """A small disk fills up twice; refused changes show nowhere, and taken ones outlive a kill."""
+def test_full_disk_loses_no_acknowledged_change(run_for_json: RunForJson) -> None:
+    """Rejected changes have no effect, and accepted ones survive a kill."""
     answer = run_for_json("full_disk", seed=1)
     assert any("refuses new tags" in step["text"] for step in answer["steps"])
 
 
 @pytest.mark.end_to_end
-def test_loss_is_felt_and_fails_nobody(run_for_json: RunForJson) -> None:
-    """Three agents in namespaces, a fifth of all packets lost for some seconds."""
+def test_packet_loss_causes_no_failures(run_for_json: RunForJson) -> None:
+    """Three agents in namespaces lose 20% of their packets for a few seconds."""
     assert run_for_json("lossy_network", nodes=3, seed=1, duration_s=8)["counts"]["packets lost"] > 0
 
 
@@ -80,8 +79,7 @@ def test_resets_fail_nobody(run_for_json: RunForJson) -> None:
     assert counts["connections reset"] >= counts["watches closed"] > 0
 
 
-def test_scenarios_are_listed_with_what_they_need() -> None:
-    """The command line lists each scenario, and which need root."""
+def test_scenarios_are_listed_with_their_prerequisites() -> None:
     assert {name: scenario.needs for name, scenario in REAL_SCENARIOS.items()} == {
         "kill_and_return": "",
         "rolling_restart": "",
@@ -109,7 +107,6 @@ def test_scenarios_are_listed_with_what_they_need() -> None:
 def test_wrong_arguments_are_a_usage_error(
     name: str, options: dict[str, Any], sentence: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Wrong arguments are refused in one sentence, and nothing is started."""
     assert run_real(name, **options) == EXIT_USAGE
     captured = capsys.readouterr()
     assert captured.err.startswith(sentence)
@@ -117,10 +114,9 @@ def test_wrong_arguments_are_a_usage_error(
 
 
 @pytest.mark.parametrize("name", ["partition_heal", "lossy_network", "connection_resets", "full_disk"])
-def test_scenario_without_its_needs_names_what_is_missing(
+def test_missing_prerequisite_is_reported_with_exit_code_3(
     name: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Without root a scenario that needs it ends with exit code 3 and one sentence."""
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     assert run_real(name) == EXIT_CANNOT_RUN
     captured = capsys.readouterr()
@@ -134,11 +130,9 @@ def _played(monkeypatch: pytest.MonkeyPatch, play: Callable[[Environment], None]
     monkeypatch.setitem(run_module.REAL_SCENARIOS, "made", made)
 
 
-def test_broken_promise_prints_the_command_that_runs_it_again(
+def test_violation_prints_the_replay_command_and_keeps_the_logs(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Exit 1, the violation in one line, the command, and the place of the logs, which is kept."""
-
     def play(stage: Environment) -> None:
         stage.run_log.check("", [Finding("status", "n1", "n1 shows n2 alive")])
         raise PromiseBroken
@@ -155,11 +149,7 @@ def test_broken_promise_prints_the_command_that_runs_it_again(
     logs.rmdir()
 
 
-def test_scenario_that_cannot_go_on_is_a_violation(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """An agent that ended too early is a violation with a sentence, and no traceback."""
-
+def test_aborted_scenario_is_a_violation(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     def play(stage: Environment) -> None:
         directory.append(stage.directory)
         raise OSError("no such agent")
@@ -174,7 +164,7 @@ def test_scenario_that_cannot_go_on_is_a_violation(
     directory[0].rmdir()
 
 
-def test_interrupted_run_leaves_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_interrupted_run_cleans_up(monkeypatch: pytest.MonkeyPatch) -> None:
     """Ctrl-C takes down all agents, networks and disks, and removes the directory."""
     taken: list[Any] = []
 
@@ -190,8 +180,7 @@ def test_interrupted_run_leaves_nothing(monkeypatch: pytest.MonkeyPatch) -> None
     assert not taken[0].exists()
 
 
-def test_same_seed_hits_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The same seed kills the same agent."""
+def test_same_seed_kills_the_same_agent(monkeypatch: pytest.MonkeyPatch) -> None:
     drawn: list[list[int]] = []
     _played(monkeypatch, lambda stage: drawn.append([stage.rng.randrange(1000) for _ in range(5)]))
     for seed in (3, 3, 4):

@@ -1,4 +1,4 @@
-"""A run's log: steps with their times, promises kept, and broken ones as violations."""
+"""The run log: timed steps, passed checks and violations."""
 
 import pytest
 
@@ -17,9 +17,9 @@ class Clock:
         monkeypatch.setattr("shoal.simulations.processes.run_log.time.sleep", self.sleep)
 
     def sleep(self, duration_s: float) -> None:
-        """Pass the time."""
+        """Advance the clock."""
         assert duration_s > 0
-        self.now += max(duration_s, 1e-6)  # less would vanish in the rounding, and time stand still
+        self.now += max(duration_s, 1e-6)  # a smaller step would be lost to rounding
 
     def __call__(self) -> float:
         return self.now
@@ -38,7 +38,6 @@ def run_log(clock: Clock) -> RunLog:
 
 
 def test_steps_are_logged_with_their_times(run_log: RunLog, clock: Clock, capsys: pytest.CaptureFixture[str]) -> None:
-    """Each step is logged in one line with its time, and kept promises are marked."""
     clock.now += 12.3
     run_log.add_step("n3 killed")
     run_log.check("n3 is failed", [])
@@ -54,16 +53,14 @@ def test_quiet_run_prints_nothing(clock: Clock, capsys: pytest.CaptureFixture[st
     assert run_log.steps[0].text == "n3 killed"
 
 
-def test_expected_condition_is_logged_with_its_time(run_log: RunLog, clock: Clock) -> None:
-    """`expect` checks again until nothing is found, and logs the time that it took."""
+def test_expect_polls_until_success_and_logs_the_time(run_log: RunLog, clock: Clock) -> None:
     took = run_log.expect("n2 is failed on all", lambda: [] if clock.now >= 105 else [BROKEN], 8)
     assert took == pytest.approx(5, abs=0.1)
     assert run_log.violations == []
     assert run_log.steps[-1].text == "n2 is failed on all after 5.0 s"
 
 
-def test_expected_condition_that_does_not_come_is_a_violation(run_log: RunLog) -> None:
-    """`expect` ends the run when the time is up, with the last findings as violations."""
+def test_expect_timeout_aborts_the_run_with_the_last_findings(run_log: RunLog) -> None:
     with pytest.raises(PromiseBroken):
         run_log.expect("n2 is failed on all", lambda: [BROKEN], 8)
     (violation,) = run_log.violations
@@ -71,22 +68,19 @@ def test_expected_condition_that_does_not_come_is_a_violation(run_log: RunLog) -
     assert violation.at == pytest.approx(8, abs=0.2)
 
 
-def test_broken_promise_lets_the_run_go_on(run_log: RunLog, capsys: pytest.CaptureFixture[str]) -> None:
-    """A check that finds something is a violation, and the next step follows."""
+def test_run_continues_after_a_failed_check(run_log: RunLog, capsys: pytest.CaptureFixture[str]) -> None:
     run_log.check("n2 is failed on all", [BROKEN])
     run_log.add_step("n2 started again")
     assert [violation.text for violation in run_log.violations] == [BROKEN.text]
     assert "BROKEN  n1 shows n2 alive, and not failed" in capsys.readouterr().out
 
 
-def test_findings_beyond_a_bound_are_counted(run_log: RunLog) -> None:
-    """Of very many findings only the first are printed, and the others counted."""
+def test_findings_beyond_the_limit_are_only_counted(run_log: RunLog) -> None:
     run_log.check("all list the same", [BROKEN] * (FINDINGS_SHOWN_MAX + 3))
     assert len(run_log.violations) == FINDINGS_SHOWN_MAX
     assert run_log.steps[-1].text == "and 3 more of the kind"
 
 
-def test_rest_lets_exactly_the_time_pass(run_log: RunLog, clock: Clock) -> None:
-    """`rest` ends exactly on time."""
+def test_rest_ends_exactly_on_time(run_log: RunLog, clock: Clock) -> None:
     run_log.rest(3.02, "the wire stays cut")
     assert run_log.now == pytest.approx(3.02)

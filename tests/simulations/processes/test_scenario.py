@@ -1,4 +1,4 @@
-"""Expectations of an environment, where only the agents' answers matter."""
+"""The environment's expectations, tested against scripted responses."""
 
 from contextlib import ExitStack
 from pathlib import Path
@@ -17,14 +17,14 @@ def _row(incarnation: int) -> dict[str, Any]:
 
 
 class Answering(Cluster):
-    """A cluster of one agent that shows these incarnations of n3, one an answer, and then the last for ever."""
+    """A one-agent cluster that reports the given incarnations of n3 in turn, and then repeats the last."""
 
     def __init__(self, directory: Path, *incarnations: int) -> None:
         super().__init__(directory)
         self._left = list(incarnations)
 
     def views(self, *_names: str) -> dict[str, dict[str, dict[str, Any]]]:
-        """Return the next answer."""
+        """Return the next response."""
         incarnation = self._left.pop(0) if len(self._left) > 1 else self._left[0]
         return {"n1": {"n3": _row(incarnation)}}
 
@@ -41,14 +41,13 @@ def _stage(tmp_path: Path, run_log: RunLog, *incarnations: int) -> Environment:
     return Environment(tmp_path, 2, 0.0, Random(1), run_log, Answering(tmp_path, *incarnations), ExitStack())
 
 
-def test_new_incarnation_of_one_that_was_never_missed_is_waited_for(tmp_path: Path, run_log: RunLog) -> None:
-    """A member that restarts before it is suspected is alive on all at once; its new incarnation is waited for."""
+def test_fast_restart_waits_for_the_new_incarnation(tmp_path: Path, run_log: RunLog) -> None:
+    """A member that restarts before it is suspected appears alive throughout."""
     _stage(tmp_path, run_log, 5, 5, 6).expect_same_self(_row(5), RETURNED_WITHIN_S)
     assert run_log.violations == []
 
 
-def test_return_at_the_incarnation_it_had_is_a_violation(tmp_path: Path, run_log: RunLog) -> None:
-    """A member that returns at its old incarnation is a violation when the time is up."""
+def test_restart_with_unchanged_incarnation_is_a_violation(tmp_path: Path, run_log: RunLog) -> None:
     with pytest.raises(PromiseBroken):
         _stage(tmp_path, run_log, 5).expect_same_self(_row(5), RETURNED_WITHIN_S)
     assert [violation.checker for violation in run_log.violations] == ["same_self"]

@@ -1,4 +1,4 @@
-"""Invented results, of the shape and size of real ones, for a page to be drawn from."""
+"""Synthetic results of realistic shape and size, for testing reports."""
 
 from dataclasses import replace
 from random import Random
@@ -12,7 +12,7 @@ SCENARIOS = (
 
 
 def invent_result(scenario: str, seed: int, nodes: int = 9, *, violations: int = 0) -> Result:
-    """Invent one run in which one node dies at 20 s, is noticed, and comes back at 60 s."""
+    """Build a run in which one node crashes at 20 s, is declared failed, and returns at 60 s."""
     rng = Random(f"{scenario}{seed}")
     names = [f"n{index}" for index in range(nodes)]
     dead, others = names[-1], names[:-1]
@@ -38,7 +38,7 @@ def invent_result(scenario: str, seed: int, nodes: int = 9, *, violations: int =
 
 
 def invent_campaign(runs: int, *, broken_every: int = 0, nodes: int = 9) -> list[Result]:
-    """Invent as many runs over all scenarios; every `broken_every`th has violations."""
+    """Build runs across all scenarios. One in every `broken_every` has violations."""
     return [
         invent_result(
             SCENARIOS[number % len(SCENARIOS)],
@@ -51,7 +51,7 @@ def invent_campaign(runs: int, *, broken_every: int = 0, nodes: int = 9) -> list
 
 
 def invent_long_partition(nodes: int = 12) -> Result:
-    """Invent a run with 25 hours in which nothing happens, between two busy minutes."""
+    """Build a run with 25 idle hours between two busy minutes."""
     short = invent_result("partition_heal", 7, nodes)
     later = 90_000.0
     cut = [Moment(12.0, "", "fault", "cut n0 to n5 from n6 to n11"), Moment(later, "", "fault", "heal every cut")]

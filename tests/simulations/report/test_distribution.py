@@ -1,4 +1,4 @@
-"""What is measured before it is drawn: quantiles, steps, groups, and the run that is chosen."""
+"""The statistics behind the report: quantiles, ECDFs, grouping, and the choice of run."""
 
 import statistics
 from dataclasses import replace
@@ -19,8 +19,7 @@ values = st.lists(st.floats(min_value=-1e6, max_value=1e6), min_size=2, max_size
 
 
 @given(values)
-def test_spread_is_of_values_that_were_measured(values: list[float]) -> None:
-    """A percentile is a measured value: its share of the values lies up to it, and not up to a lesser one."""
+def test_percentiles_are_actual_samples(values: list[float]) -> None:
     spread = measure_spread(values)
     assert spread is not None
     percentiles = {1: spread.p1, 25: spread.p25, 50: spread.median, 75: spread.p75, 99: spread.p99}
@@ -33,8 +32,7 @@ def test_spread_is_of_values_that_were_measured(values: list[float]) -> None:
 
 
 @given(values, st.integers(min_value=2, max_value=50))
-def test_steps_of_a_distribution_are_true_and_bounded(values: list[float], points_max: int) -> None:
-    """Each step drawn is one of the full distribution, the ends are there, and there are not too many."""
+def test_downsampled_ecdf_is_accurate_and_keeps_its_endpoints(values: list[float], points_max: int) -> None:
     across, up = draw_ecdf(values, points_max)
     ordered = sorted(values)
     assert len(across) <= points_max or len(values) <= points_max
@@ -42,8 +40,8 @@ def test_steps_of_a_distribution_are_true_and_bounded(values: list[float], point
     assert all(ordered[round(share * len(ordered)) - 1] == value for value, share in zip(across, up, strict=True))
 
 
-def test_first_observer_is_the_quickest_of_each_death() -> None:
-    """Two members died in one run and one in another: three firsts, five observations."""
+def test_first_observer_is_counted_once_per_death() -> None:
+    """Three deaths across two runs give three first detections and five observations."""
     one = replace(
         invent_result("crash", 1),
         detections=(Detection("a", "x", 5), Detection("a", "y", 3), Detection("b", "x", 9), Detection("b", "y", 8)),
@@ -54,8 +52,8 @@ def test_first_observer_is_the_quickest_of_each_death() -> None:
     assert sorted(times.every) == [3, 4, 5, 8, 9]
 
 
-def test_profiles_have_a_curve_each() -> None:
-    """Two runs with the slow timers of a wan would else be the tail of all others."""
+def test_each_profile_has_its_own_curve() -> None:
+    """Otherwise the slow wan runs would form the tail of a combined distribution."""
     quick = [invent_result("crash", seed) for seed in range(1, 4)]
     slow = replace(quick[0], profile="wan", detections=(Detection("a", "x", 40),))
     lan, wan = gather_detections(group_results([*quick, slow])[0])
@@ -63,8 +61,7 @@ def test_profiles_have_a_curve_each() -> None:
     assert lan.every_spread.most < wan.every_spread.least == 40
 
 
-def test_send_rates_are_per_virtual_second_and_leave_out_runs_without_time() -> None:
-    """A node that sent 90 datagrams in 30 virtual seconds has a rate of 3; a run without duration has none."""
+def test_send_rates_are_per_virtual_second_and_skip_empty_runs() -> None:
     run = replace(
         invent_result("crash", 1), virtual_s=30.0, traffic=(NodeTraffic("a", 90, 1), NodeTraffic("b", 150, 0))
     )
@@ -73,8 +70,7 @@ def test_send_rates_are_per_virtual_second_and_leave_out_runs_without_time() -> 
     assert (rates.runs, rates.spread.least, rates.spread.most) == (1, 3, 5)
 
 
-def test_groups_come_in_the_order_a_person_counts() -> None:
-    """`partition_2` comes before `partition_10`."""
+def test_groups_are_in_natural_order() -> None:
     results = [invent_result(name, 1) for name in ("partition_10", "crash", "partition_2", "crash")]
     groups = group_results(results)
     assert [(group.scenario, len(group.runs)) for group in groups] == [
@@ -85,23 +81,21 @@ def test_groups_come_in_the_order_a_person_counts() -> None:
     assert groups[0].counts["failures"] == 16
 
 
-def test_durations_among_counts_are_not_added_up() -> None:
-    """Of durations the longest is shown, and not the sum."""
+def test_duration_counters_use_the_maximum() -> None:
     run = replace(invent_result("crash", 1), counts={"syncs": 2, "converged_ms": 300})
     slower = replace(run, seed=2, counts={"syncs": 3, "converged_ms": 500})
     assert group_results([run, slower])[0].counts == {"syncs": 5, "converged_ms": 500}
 
 
 def test_first_run_with_a_violation_is_chosen() -> None:
-    """The first run with a violation is shown in full, whatever the others have."""
     whole, broken = invent_result("crash", 1), replace(invent_result("crash", 2, violations=1), timeline=())
     choice = choose_run([whole, broken, replace(broken, seed=3)])
     assert choice.run is broken
     assert "violation" in choice.reason
 
 
-def test_richest_timeline_is_chosen_where_nothing_is_broken() -> None:
-    """Kinds of moments count before their number, and joins hardly count."""
+def test_busiest_timeline_is_chosen_if_all_runs_pass() -> None:
+    """The variety of events matters more than their number, and joins hardly count."""
     joins = replace(
         invent_result("join_storm", 1, 30), timeline=tuple(Moment(1, "n0", "member-join", "") for _ in range(500))
     )
@@ -110,7 +104,6 @@ def test_richest_timeline_is_chosen_where_nothing_is_broken() -> None:
 
 
 def test_thinned_views_keep_their_extremes() -> None:
-    """A curve with fewer points still has its smallest and largest values."""
     views = [ViewSizes(at, 9, 2 if at == 501 else 9, 9, 12 if at == 77 else 9) for at in range(1_000)]
     thin = thin_views(views, 100)
     assert len(thin) == 100
@@ -126,8 +119,7 @@ def test_thinned_views_keep_their_extremes() -> None:
         (99.97, "100"), (1234.5, "1,234"), (-2.5, "-2.50"), (1e-9, "0.000000"), (float("nan"), "unknown"),
     ],
 )  # fmt: skip
-def test_figure_has_three_digits_that_matter(number: float, text: str) -> None:
-    """Figures have three significant digits, and are never powers of ten."""
+def test_figure_has_three_significant_digits(number: float, text: str) -> None:
     assert figure(number) == text
 
 
@@ -135,7 +127,7 @@ def test_figure_has_three_digits_that_matter(number: float, text: str) -> None:
     ("seconds", "text"),
     [(1.5, "1.50 s"), (90, "90.0 s"), (900, "15.0 min"), (90_000, "25.0 h"), (691_200, "8.00 days")],
 )
-def test_duration_is_in_the_unit_one_would_use(seconds: float, text: str) -> None:
+def test_duration_uses_a_readable_unit(seconds: float, text: str) -> None:
     """A duration is in the largest unit of which it has two or more."""
     assert duration(seconds) == text
 
@@ -146,6 +138,5 @@ def test_clock_turns_from_seconds_to_hours() -> None:
 
 
 @given(st.text(max_size=40), st.text(max_size=40))
-def test_natural_order_takes_any_name(one: str, other: str) -> None:
-    """Names come from outside: whatever is in them, they can be compared."""
+def test_natural_order_accepts_any_name(one: str, other: str) -> None:
     assert (natural(one) < natural(other)) or (natural(one) >= natural(other))

@@ -1,4 +1,4 @@
-"""The page as a whole: it stands alone, is well formed, and escapes all text."""
+"""The report is self-contained and well formed, and escapes all text."""
 
 import builtins
 import re
@@ -30,7 +30,7 @@ BROKEN = [*invent_campaign(24, broken_every=8), invent_long_partition()]
 
 
 class Reader(HTMLParser):
-    """Checks that every tag is closed where it should be, and gathers what is in the page."""
+    """Checks that tags are properly nested, and collects the page's contents."""
 
     def __init__(self) -> None:
         super().__init__(convert_charrefs=True)
@@ -74,7 +74,7 @@ def write(folder: Path, results: Sequence[Result], about: Mapping[str, str] = AB
 
 @pytest.fixture(scope="module")
 def broken(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """Write the page that all tests read: some runs are broken, one is long."""
+    """Write a report with several failing runs and one long run."""
     return write(tmp_path_factory.mktemp("broken"), BROKEN)
 
 
@@ -98,8 +98,8 @@ def test_page_is_self_contained(broken: str) -> None:
     assert "default-src 'none'" in page
 
 
-def test_page_is_well_formed_and_its_anchors_meet(broken: str) -> None:
-    """Every tag is closed, no id is there twice, and whatever is pointed at exists."""
+def test_page_is_well_formed_with_valid_anchors(broken: str) -> None:
+    """Every tag is closed, IDs are unique, and every link target exists."""
     reader = read(broken)
 
     ids = [value for name, value in reader.attributes if name == "id"]
@@ -111,23 +111,20 @@ def test_page_is_well_formed_and_its_anchors_meet(broken: str) -> None:
     assert {"summary", "violations", "detection", "traffic", "run"} <= pointed
 
 
-def test_page_names_each_plot_for_those_who_do_not_see_it(whole: str) -> None:
-    """Each plot has a text for a screen reader, with the figures in it."""
+def test_each_plot_has_a_screen_reader_label(whole: str) -> None:
     labels = re.findall(r'<svg class="plot[^>]*role="img" aria-label="([^"]*)"', whole)
     assert len(labels) == whole.count('<svg class="plot') == 4
     assert "median" in labels[0]
 
 
-def test_page_draws_plots_in_the_colours_of_its_style(broken: str) -> None:
-    """Each colour in a plot is a variable of the style, light or dark as the reader's screen is."""
+def test_plots_use_theme_colors(broken: str) -> None:
     plots = broken[broken.index('<svg class="plot') :]
     assert "fill: var(--text)" in plots
     assert re.findall(r"#[0-9a-f]{6}\b", plots) == []
 
 
 @pytest.mark.long
-def test_page_holds_every_command(tmp_path: Path) -> None:
-    """Every run with a violation is there with the command that replays it, also beyond those shown in full."""
+def test_page_lists_the_replay_command_of_every_failing_run(tmp_path: Path) -> None:
     results = invent_campaign(400, broken_every=2)
     text = "".join(read(write(tmp_path, results)).text)
     broken = [run.command for run in results if run.violations]
@@ -135,8 +132,7 @@ def test_page_holds_every_command(tmp_path: Path) -> None:
     assert [command for command in broken if f"{command}" not in text] == []
 
 
-def test_page_shows_violations_of_a_run_up_to_a_bound(tmp_path: Path) -> None:
-    """Of a run with many violations the first are shown and the others counted."""
+def test_page_limits_the_violations_shown_per_run(tmp_path: Path) -> None:
     many = tuple(Violation("order", 1.0, f"n{number}", f"seen {number}") for number in range(PER_RUN_MAX + 3))
     page = write(tmp_path, [replace(invent_result("crash", 1), violations=many)])
     listed = page[page.index('<h2 id="violations">') : page.index('<h2 id="detection">')]
@@ -146,7 +142,6 @@ def test_page_shows_violations_of_a_run_up_to_a_bound(tmp_path: Path) -> None:
 
 
 def test_page_states_that_nothing_was_violated(whole: str) -> None:
-    """A campaign without a violation has a sentence with the number of its runs."""
     assert "No violation in 12 runs." in whole
 
 
@@ -182,14 +177,13 @@ def test_page_escapes_all_text_from_results(tmp_path: Path) -> None:
 
 @pytest.mark.long
 def test_page_is_the_same_for_the_same_results(tmp_path: Path, broken: str) -> None:
-    """The same results give the same bytes."""
     assert write(tmp_path, BROKEN) == broken
 
 
 @pytest.mark.parametrize("broken_every", [0, 1], ids=["whole", "all broken"])
 @pytest.mark.long
 def test_page_of_two_thousand_runs_is_bounded(tmp_path: Path, broken_every: int) -> None:
-    """The page's size hardly depends on the number of runs; all broken, their commands are the larger part."""
+    """The size barely depends on the number of runs. If all fail, their replay commands dominate it."""
     few = invent_campaign(120, broken_every=broken_every, nodes=12)
     many = [
         replace(few[number % len(few)], seed=number, command=f"{few[number % len(few)].command} --seed {number}")
@@ -200,7 +194,7 @@ def test_page_of_two_thousand_runs_is_bounded(tmp_path: Path, broken_every: int)
 
 
 @pytest.mark.long
-def test_page_of_a_run_that_never_rests_is_bounded(tmp_path: Path) -> None:
+def test_page_of_a_very_busy_run_is_bounded(tmp_path: Path) -> None:
     """A hundred thousand changes of all kinds at thirty nodes do not make the page large."""
     kinds = ("member-suspect", "member-alive", "member-failed", "member-update")
     flood = tuple(
@@ -213,7 +207,6 @@ def test_page_of_a_run_that_never_rests_is_bounded(tmp_path: Path) -> None:
 
 @pytest.mark.long
 def test_page_of_many_scenarios_is_bounded(tmp_path: Path) -> None:
-    """More scenarios than are drawn, with more runs broken than are listed, still make a page one can open."""
     long = "x" * 10_000
     results = [
         replace(invent_result("crash", number, 5, violations=1), scenario=f"scenario {number}", command=long)
@@ -225,8 +218,7 @@ def test_page_of_many_scenarios_is_bounded(tmp_path: Path) -> None:
     assert "further runs with a violation not listed" in page
 
 
-def test_page_draws_a_flooder_beside_the_others(tmp_path: Path) -> None:
-    """Where one node sends a thousand times what others do, the axis is logarithmic, in plain numbers."""
+def test_traffic_axis_is_logarithmic_with_a_flooder(tmp_path: Path) -> None:
     run = invent_result("liar", 1)
     flooded = replace(run, traffic=(*run.traffic[:-1], replace(run.traffic[-1], datagrams=900_000)))
     page = write(tmp_path, [flooded, invent_result("steady", 1)])
@@ -244,27 +236,23 @@ def test_page_draws_a_flooder_beside_the_others(tmp_path: Path) -> None:
     ],
     ids=["nothing", "no time", "one moment", "no node"],
 )
-def test_page_of_a_bare_run_states_what_is_missing(tmp_path: Path, bare: dict[str, object]) -> None:
-    """A run that recorded nothing, or hardly anything, makes a page all the same."""
+def test_page_of_an_empty_run_says_what_is_missing(tmp_path: Path, bare: dict[str, object]) -> None:
     read(write(tmp_path, [replace(invent_result("crash", 1), **bare)]))  # type: ignore[arg-type]
 
 
-def test_report_of_nothing_is_refused(tmp_path: Path) -> None:
-    """A report without results is refused in one sentence, and no file is written."""
+def test_report_without_results_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "report.html"
     with pytest.raises(InvalidRequest, match="no result"):
         write_report(path, [], title="Simulations", about={})
     assert not path.exists()
 
 
-def test_report_to_an_impossible_place_is_refused(tmp_path: Path) -> None:
-    """The refusal of a path that cannot be written names it."""
+def test_unwritable_report_path_is_named_in_the_error(tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest, match=r"cannot write .*missing"):
         write_report(tmp_path / "missing" / "a.html", [invent_result("crash", 1)], title="Simulations", about={})
 
 
 def test_report_without_matplotlib_names_its_package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where the extra is not installed, the sentence names it; nothing is written."""
     genuine = builtins.__import__
 
     def refuse(name: str, *args: object, **more: object) -> object:

@@ -1,4 +1,4 @@
-"""The axis that leaves out what is empty."""
+"""The time axis, which collapses idle periods."""
 
 from dataclasses import replace
 from itertools import pairwise
@@ -14,15 +14,13 @@ LEFT, RIGHT = 100.0, 900.0
 moments = st.floats(min_value=0, max_value=1e7)
 
 
-def test_axis_without_an_empty_stretch_is_straight() -> None:
-    """Where something happens all the time, a moment's place is its share of the time."""
+def test_axis_without_idle_periods_is_linear() -> None:
     axis = lay_out_time([1, 2, 3, 4, 5, 6, 7, 8, 9], 10, LEFT, RIGHT)
     assert axis.cuts == []
     assert axis.place(5) == 500
 
 
-def test_axis_cuts_a_day_without_a_moment() -> None:
-    """Two busy minutes a day apart stand next to each other, with the cut between them."""
+def test_axis_collapses_an_idle_day() -> None:
     axis = lay_out_time([float(at) for at in [*range(60), *range(90_000, 90_060)]], 90_060, LEFT, RIGHT)
     assert len(axis.cuts) == 1
     assert axis.place(59) - axis.place(0) > 300
@@ -32,8 +30,7 @@ def test_axis_cuts_a_day_without_a_moment() -> None:
 @given(st.lists(moments, max_size=40), moments)
 @example([2.225073858507e-311], 1.9196099490401114e-298)
 @example([4.069791685703107e-09], 9999999.999999963)
-def test_axis_keeps_the_order_of_time(times: list[float], end: float) -> None:
-    """A later moment never stands left of an earlier one, all stand between the ends, and no moment is cut out."""
+def test_axis_is_monotonic_and_hides_no_event(times: list[float], end: float) -> None:
     axis = lay_out_time(times, end, LEFT, RIGHT)
     places = [axis.place(at) for at in sorted(times)]
     assert places == sorted(places)
@@ -44,8 +41,7 @@ def test_axis_keeps_the_order_of_time(times: list[float], end: float) -> None:
 
 
 @given(st.lists(moments, max_size=40), moments)
-def test_axis_has_ticks_with_room_for_their_labels(times: list[float], end: float) -> None:
-    """No two labels of the time axis touch, and none is inside a cut."""
+def test_tick_labels_avoid_each_other_and_collapsed_periods(times: list[float], end: float) -> None:
     axis = lay_out_time(times, end, LEFT, RIGHT)
     places = [x for x, _ in axis.ticks()]
     assert all(after - before >= TICK_SPACE for before, after in pairwise(places))
@@ -53,7 +49,6 @@ def test_axis_has_ticks_with_room_for_their_labels(times: list[float], end: floa
 
 
 def test_times_of_a_run_are_its_moments_and_the_changes_of_its_views() -> None:
-    """The times of a run are those of its moments, and of changes in its view sizes."""
     views = (ViewSizes(1, 3, 3, 3, 3), ViewSizes(2, 3, 3, 3, 3), ViewSizes(3, 3, 2, 3, 3), ViewSizes(4, 3, 2, 3, 3))
     run = replace(invent_result("crash", 1), timeline=(Moment(7.0, "n0", "fault", "crash"),), views=views)
     assert gather_times(run) == [7.0, 3]

@@ -1,4 +1,4 @@
-"""The timeline: which nodes have a row, the hover texts of marks, and how many marks there are."""
+"""The timeline's rows, tooltips and size limits."""
 
 import re
 from dataclasses import replace
@@ -21,26 +21,26 @@ def count_marks(drawn: str, shape: str) -> int:
 
 
 def rows(drawn: str) -> list[str]:
-    """Return the names before the rows, from the top."""
+    """Return the row labels from top to bottom."""
     return re.findall(r'<text class="row"[^>]*>([^<]*)<title>', drawn)
 
 
 def test_timeline_has_a_row_per_node_in_order() -> None:
-    """Each node has its row, n2 before n10, those in which nothing happened too."""
+    """Nodes without events also get a row, and n2 comes before n10."""
     run = invent_result("crash", 1, 12)
     quiet = replace(run, traffic=(*run.traffic, NodeTraffic("n12", 5, 0)))
     assert rows(draw(quiet)) == [f"n{index}" for index in range(13)]
 
 
-def test_timeline_marks_have_hover_texts() -> None:
-    """A mark's hover text has the moment, the observer, the change, the member and the reason."""
+def test_timeline_marks_have_tooltips() -> None:
+    """A tooltip shows the time, observer, change, member and reason."""
     run = replace(
         invent_result("crash", 1), timeline=(Moment(12.3456, "n1", "member-failed", "own timer ran out", "n7"),)
     )
     assert "<title>12.346 s at n1, member-failed n7: own timer ran out</title>" in draw(run)
 
 
-def test_timeline_joins_what_falls_on_one_spot() -> None:
+def test_timeline_merges_overlapping_marks() -> None:
     """A hundred changes at one moment are one mark, which names the first and counts the others."""
     joins = tuple(Moment(1.0, "n0", "member-join", "", f"m{number}") for number in range(100))
     drawn = draw(replace(invent_result("crash", 1), timeline=joins))
@@ -65,7 +65,6 @@ def test_timeline_lists_faults_with_their_numbers() -> None:
 
 
 def test_timeline_of_a_large_cluster_keeps_the_nodes_with_faults() -> None:
-    """Of more nodes than fit, those that something was done to are drawn first, and the others counted."""
     nodes = ROWS_MAX + 20
     busy = [Moment(at / 10, f"n{at % nodes}", "member-suspect", "", "n1") for at in range(10 * nodes)]
     last = f"n{nodes + 5}"
@@ -86,8 +85,7 @@ def test_timeline_bounds_its_flags() -> None:
     assert "30 further faults not drawn." in drawn
 
 
-def test_timeline_states_what_it_cut_out() -> None:
-    """A day without events is cut out, and the page states it."""
+def test_timeline_describes_its_collapsed_periods() -> None:
     assert "when nothing happens, is cut out" in draw(invent_long_partition())
 
 
