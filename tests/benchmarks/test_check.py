@@ -196,7 +196,7 @@ def test_check_detects_a_regression_in_large_clusters(tmp_path: Path, capsys: py
     assert main([*base, _write_growth(tmp_path / "run.json", 2.0)]) == 1
     assert "1 of 1 are at least 25% larger: CPU of an idle node, HTTP off, 200 real." in capsys.readouterr().out
     assert main([*base, _write_growth(tmp_path / "run.json", 2.0, sizes=(5,))]) == 2
-    assert "it takes two sizes, or kills" in capsys.readouterr().err
+    assert "must include two cluster sizes or a crash measurement" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("content", [None, "", "{}", "[]", '{"machine": {}, "lines": [3]}', "alone", "kernels"])

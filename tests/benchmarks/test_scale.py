@@ -169,7 +169,7 @@ def test_insufficient_memory_is_explained() -> None:
     """200 processes need 6,000 MiB, and 10% of the free memory is reserved."""
     assert explain_refusal("they", real_need_mib(200), 6_700.0) == ""
     assert explain_refusal("they", real_need_mib(200), None) == ""
-    assert "need about 6,000 MiB and 6,600 MiB are free" in explain_refusal("they", real_need_mib(200), 6_600.0)
+    assert "need about 6,000 MiB, but 6,600 MiB are free" in explain_refusal("they", real_need_mib(200), 6_600.0)
     assert simulated_need_mib(10_000) == pytest.approx(1_330)
 
 
@@ -200,9 +200,7 @@ def test_false_suspicions_are_split_at_convergence() -> None:
     cluster.false_times = times.__getitem__
     assert real._count_false(cluster, 20.0) == ""
     times["member-suspect"] = [10.0, 12.0, 30.0]
-    assert real._count_false(cluster, 20.0) == (
-        "suspicions of members that ran: 2 while the cluster grew, 1 later; verdicts on them: 0"
-    )
+    assert real._count_false(cluster, 20.0) == ("false suspicions: 2 during startup, 1 later; false failures: 0")
 
 
 def test_sizes_that_exceed_memory_are_skipped_with_exit_code_1(
@@ -211,8 +209,8 @@ def test_sizes_that_exceed_memory_are_skipped_with_exit_code_1(
     monkeypatch.setattr(command, "free_memory_mib", lambda: 90.0)
     assert main(["scale", "--nodes", "3", "--simulated", "1000"]) == 1
     said = capsys.readouterr().err
-    assert "3 processes: they need about 90 MiB and 90 MiB are free" in said
-    assert "1,000 simulated nodes: they need about 160 MiB" in said
+    assert "3 processes: skipped: they need about 90 MiB, but 90 MiB are free" in said
+    assert "1,000 simulated nodes: skipped: they need about 160 MiB" in said
 
 
 def test_simulated_cluster_measures_all_its_curves() -> None:

@@ -1,11 +1,9 @@
 """The command line, and tiny runs of real clusters."""
 
 import json
-import os
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -15,6 +13,8 @@ from shoal.benchmarks.compare.command import PEERS
 from shoal.benchmarks.compare.row import EVENTS, ROWS
 from shoal.simulations.machine import ROOT
 from shoal.simulations.processes.private_network import why_no_network
+from tests.support.polling import wait_until
+from tests.support.programs import running
 
 LINUX = pytest.mark.skipif(sys.platform != "linux", reason="what a process costs is read from Linux's /proc")
 
@@ -127,7 +127,7 @@ def test_compare_counts_alarms_under_load_and_starts(capsys: pytest.CaptureFixtu
 @pytest.mark.long
 def test_interrupted_compare_cleans_up_and_prints_partial_results() -> None:
     command = [sys.executable, "-m", "benchmarks", "compare", "--peers", "", "--nodes", "3", "--json"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=ROOT) as process:
+    with running(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=ROOT) as process:
         assert process.stderr is not None
         while "settling" not in (line := process.stderr.readline()):
             assert line, "it ended by itself"
@@ -137,10 +137,7 @@ def test_interrupted_compare_cleans_up_and_prints_partial_results() -> None:
         out, _ = process.communicate(timeout=30)
     assert process.returncode == 130
     assert json.loads(out)["is_complete"] is False
-    until = time.monotonic() + 10
-    while any(Path(f"/proc/{pid}").exists() for pid in children):
-        assert time.monotonic() < until
-        os.sched_yield()
+    wait_until("all nodes have exited", lambda: not any(Path(f"/proc/{pid}").exists() for pid in children), 10)
 
 
 @pytest.mark.end_to_end

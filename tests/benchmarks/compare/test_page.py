@@ -34,7 +34,7 @@ def test_page_has_tables_and_a_plot_for_each_figure(comparison: Comparison) -> N
     assert ">5 nodes</h2>" in page
     assert ">20 nodes</h2>" in page
     assert "0.123" in page
-    assert "serf is &lt;not&gt; here. It is left out." in page
+    assert "serf is &lt;not&gt; here. Skipping it." in page
     assert comparison.machine.commit in page
     assert "http" not in page.replace("HTTP", "").replace("http-equiv", "").replace("http://www.w3.org", "")
 

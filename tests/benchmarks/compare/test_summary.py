@@ -41,7 +41,7 @@ def test_counts_are_summed_and_must_be_zero(ours: float, theirs: float, is_met: 
     summary.add("shoal", 20, {"hog_failed": 0.0})
     summary.add("shoal", 20, {"hog_failed": float(ours)})
     summary.add("serf", 20, {"hog_failed": float(theirs)})
-    line = _line(summary, 20, "under the hogs: nodes held failed")
+    line = _line(summary, 20, "under CPU load: nodes declared failed")
     assert line.figures["shoal"].median == ours
     assert (line.aims["serf"].ratio, line.aims["serf"].is_met) == (None, is_met)
 

@@ -3,7 +3,6 @@
 import os
 import signal
 import sys
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import count, islice
@@ -19,6 +18,7 @@ from shoal.simulations.campaign.trial import EXCEPTION, LOST, describe
 from shoal.simulations.result import Result
 from shoal.simulations.scenario import Draft
 from shoal.simulations.scenarios import SCENARIOS
+from tests.support.polling import wait_until
 
 NAMES = ("crash", "steady")
 SEEDS = range(1, 3)
@@ -100,7 +100,7 @@ def test_only_the_run_that_kills_its_worker_is_lost() -> None:
         pool.submit(3, trials[2])
         results |= _collect(pool, 1)
     (violation,) = results.pop(1).violations
-    assert (violation.checker, violation.text) == (LOST, "the process that ran this died (SIGKILL)")
+    assert (violation.checker, violation.text) == (LOST, "the worker process died (SIGKILL)")
     assert list(results.values()) == [replace(run_trial(trial), wall_s=0.0) for trial in trials]
 
 
@@ -120,8 +120,7 @@ def test_run_submitted_after_a_worker_died_uses_new_workers() -> None:
         [(_, first)] = pool.collect()
         [worker] = pool._executor._processes
         os.kill(worker, signal.SIGKILL)
-        while not pool._executor._flags.broken:
-            time.sleep(0.01)
+        wait_until("the pool notices the dead worker", lambda: bool(pool._executor._flags.broken))
         pool.submit(1, Trial("crash", 1, 4))
         [(place, again)] = pool.collect()
     assert (place, again.digest) == (1, first.digest)

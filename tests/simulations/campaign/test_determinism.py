@@ -1,7 +1,6 @@
 """The same seed gives the same run, to the last event."""
 
 import os
-import subprocess
 import sys
 from hashlib import blake2b
 
@@ -12,6 +11,7 @@ from shoal.simulations.world import World
 from shoal.simulations.world.object_transport import ObjectTransport
 from tests.support import ROOT
 from tests.support.effort import long_cases
+from tests.support.programs import run
 
 
 def trace(seed: int) -> str:
@@ -42,13 +42,7 @@ def test_determinism_same_seed_same_trace() -> None:
 @pytest.mark.parametrize("hash_seed", ["1", *long_cases("4242")])
 def test_determinism_does_not_depend_on_the_hash_seed(hash_seed: str) -> None:
     code = "from tests.simulations.campaign.test_determinism import trace; print(trace(7))"
-    run = subprocess.run(
-        [sys.executable, "-c", code],
-        cwd=ROOT,
-        env={**os.environ, "PYTHONHASHSEED": hash_seed},
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=True,
+    done = run(
+        sys.executable, "-c", code, cwd=ROOT, env={**os.environ, "PYTHONHASHSEED": hash_seed}, timeout_s=60, check=True
     )
-    assert run.stdout.strip() == trace(7)
+    assert done.stdout.strip() == trace(7)

@@ -114,7 +114,7 @@ def test_shrink_describes_a_plan_in_lines() -> None:
     lines = describe(PLAN)
     assert lines[0] == "30 nodes, profile lan, begins joined, seed 1, clocks drift by up to 0.001, sealed"
     assert lines[2] == "at 3 s: n3 crashes"
-    assert lines[-1] == "calm at 100 s"
+    assert lines[-1] == "faults cleared at 100 s"
 
 
 def test_shrink_recognizes_equivalent_violations() -> None:

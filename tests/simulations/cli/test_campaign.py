@@ -5,7 +5,6 @@ import re
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from dataclasses import replace
 from html import escape
@@ -20,6 +19,8 @@ from shoal.simulations.plan import decode_plan
 from shoal.simulations.scenarios import SCENARIOS
 from tests.simulations.cli.invocation import break_engine, invoke
 from tests.support import ROOT
+from tests.support.polling import wait_until
+from tests.support.programs import running
 
 COMMAND = re.compile(r"^    python -m shoal.simulations (run .*)$", re.MULTILINE)
 DEADLINE_S = 60.0
@@ -84,7 +85,7 @@ def test_campaign_resumes_after_the_last_complete_line(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("change", "wrong"),
     [
-        (lambda lines: lines[1:], "run 1 there is 'python -m shoal.simulations run steady"),
+        (lambda lines: lines[1:], "run 1 is 'python -m shoal.simulations run steady"),
         (lambda lines: [re.sub(rb'"digest":"\w+"', b'"digest":"00"', line) for line in lines], "from different code"),
         (lambda lines: [b"{}\n"], "is not a result"),
     ],
@@ -152,7 +153,7 @@ def test_shrink_rejects_a_passing_run(tmp_path: Path) -> None:
         ("campaign --seeds 5..1", "seeds must be a range A..B with A at most B, not '5..1'"),
         ("campaign --seeds many", "seeds must be a number or a range such as 1..100, not 'many'"),
         ("campaign --seeds -3..1", "seeds must be 0 or more, not -3"),
-        ("campaign --seeds 1..2000000", "2000000 seeds are too many; the limit is 1000000"),
+        ("campaign --seeds 1..2000000", "too many seeds: 2000000 (the limit is 1000000)"),
         ("campaign --seeds 1 --scenarios steady,crsh",
          "unknown scenario 'crsh'; did you mean 'crash'? (see `list`)"),
         ("campaign --seeds 1 --resume", "--resume needs --out to name the results file"),
@@ -185,16 +186,14 @@ def test_interrupted_campaign_prints_partial_results(tmp_path: Path) -> None:
     """Ctrl-C stops the workers, leaves only complete lines in the file, and exits with 130."""
     file = tmp_path / "results.jsonl"
     words = ["campaign", "--scenarios", "steady", "--seeds", "1..100000", "--jobs", "2", "--out", str(file)]
-    with subprocess.Popen(
+    with running(
         [sys.executable, "-m", "simulations", *words],
         cwd=ROOT,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
     ) as process:
-        deadline = time.monotonic() + DEADLINE_S
-        while not (file.exists() and file.read_bytes().count(b"\n") > 2) and time.monotonic() < deadline:
-            time.sleep(0.05)
+        wait_until("three results are saved", lambda: file.exists() and file.read_bytes().count(b"\n") > 2, DEADLINE_S)
         process.send_signal(signal.SIGINT)
         output, complaints = process.communicate(timeout=DEADLINE_S)
     assert (process.returncode, complaints) == (130, "")

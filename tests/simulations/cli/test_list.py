@@ -1,12 +1,12 @@
 """The `list` command and `--help`."""
 
 import json
-import subprocess
 import sys
 
 from shoal.simulations.processes import REAL_SCENARIOS
 from shoal.simulations.scenarios import SCENARIOS
 from tests.simulations.cli.invocation import invoke
+from tests.support.programs import run
 
 
 def test_list_shows_every_scenario_with_its_checks_and_options() -> None:
@@ -34,7 +34,7 @@ def test_help_imports_no_engine() -> None:
         "names = ('shoal.protocol.swim.engine', 'rich', 'distributed', 'msgspec')\n"
         "print([name for name in names if name in sys.modules])"
     )
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
+    done = run(sys.executable, "-c", code, check=True, timeout_s=60)
     assert "campaign" in done.stdout
     assert done.stdout.splitlines()[-1] == "[]"
 

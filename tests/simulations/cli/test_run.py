@@ -2,7 +2,6 @@
 
 import json
 import os
-import subprocess
 import sys
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from shoal.simulations.plan import decode_plan, encode_plan
 from shoal.simulations.scenarios import SCENARIOS
 from tests.simulations.cli.invocation import break_engine, digest, invoke, replayed
 from tests.support import ROOT
+from tests.support.programs import run
 
 
 @pytest.mark.parametrize(
@@ -36,15 +36,7 @@ def test_run_replays_in_another_process_under_another_hash_seed() -> None:
     """The command works from a shell, and hash seeds change nothing."""
     first = invoke("run crash --nodes 6 --seed 2")
     words = [sys.executable, "-m", "simulations", *replayed(first.output).split()]
-    done = subprocess.run(
-        words,
-        capture_output=True,
-        text=True,
-        check=True,
-        cwd=ROOT,
-        timeout=60,
-        env={**os.environ, "PYTHONHASHSEED": "7"},
-    )
+    done = run(*words, check=True, cwd=ROOT, timeout_s=60, env={**os.environ, "PYTHONHASHSEED": "7"})
     assert digest(done.stdout) == digest(first.output)
 
 
@@ -90,8 +82,8 @@ def test_run_of_a_broken_engine_prints_the_violations_and_fails(monkeypatch: pyt
         ("run crsh", "unknown scenario 'crsh'; did you mean 'crash'? (see `list`)"),
         ("run crash --nodes 0", "a run must have 1 to 20000 nodes, not 0"),
         ("run crash --nodes 20001", "a run must have 1 to 20000 nodes, not 20001"),
-        ("run steady --set lasts=3", "steady has no option 'lasts'; it has: lasts_s"),
-        ("run steady --set lasts_s=soon", "lasts_s is a number, not 'soon'"),
+        ("run steady --set lasts=3", "steady has no option 'lasts'; available options: lasts_s"),
+        ("run steady --set lasts_s=soon", "lasts_s must be a number, not 'soon'"),
         ("run steady --set lasts_s", "--set takes name=value, not 'lasts_s'"),
         ("run crash --duration nan", "the duration must be 0 or more virtual seconds, not nan"),
         ("run crash --duration -1", "the duration must be 0 or more virtual seconds, not -1"),

@@ -45,9 +45,9 @@ def test_unexpected_status_names_agent_member_and_both_statuses() -> None:
     views = {"n1": BOTH, "n3": _view(_row("n3")), "n4": {}}
     wanted = {name: {"n2": "failed"} for name in views}
     assert status_differs(views, wanted) == [
-        Finding("status", "n1", "n1 shows n2 alive, and not failed"),
-        Finding("status", "n3", "n3 shows n2 not at all, and not failed"),
-        Finding("status", "n4", "n4 does not answer by HTTP"),
+        Finding("status", "n1", "n1 shows n2 as alive, expected failed"),
+        Finding("status", "n3", "n3 shows n2 as missing, expected failed"),
+        Finding("status", "n4", "n4 does not respond over HTTP"),
     ]
 
 
@@ -61,7 +61,7 @@ def test_differing_views_have_one_finding_per_member() -> None:
     assert (newer.checker, newer.node) == ("one_view", "n2")
     assert "alive 6" in newer.text
     assert "alive 5" in newer.text
-    assert unlisted.text.endswith("and not listed at n1")
+    assert unlisted.text.endswith("but not listed at n1")
 
 
 def test_nomad_api_may_show_a_suspect_as_alive() -> None:
@@ -72,13 +72,13 @@ def test_nomad_api_may_show_a_suspect_as_alive() -> None:
 def test_status_mismatch_between_apis_is_reported() -> None:
     nomad = {"Members": [{"Name": "n1.global", "Status": "alive"}, {"Name": "n2.global", "Status": "failed"}]}
     found = dialects_differ("n1", BOTH, nomad)
-    assert found == [Finding("dialects", "n1", "n1 shows n2 alive by its own route and failed by Nomad's")]
+    assert found == [Finding("dialects", "n1", "n1 shows n2 as alive in the native API but failed in the Nomad API")]
 
 
 def test_only_verdicts_on_healthy_members_are_reported() -> None:
     logs = {"n1": [_event("member-failed", "n3"), _event("member-suspect", "n2"), _event("member-failed", "n2")]}
     found = wrongly_failed(logs, lambda _, subject: subject == "n3")
-    assert found == [Finding("wrongly_failed", "n1", "n1 held n2 failed, which was up and reachable")]
+    assert found == [Finding("wrongly_failed", "n1", "n1 declared n2 failed although it was up and reachable")]
 
 
 def test_accusations_are_attributed_to_their_author() -> None:
@@ -94,7 +94,7 @@ def test_only_accusations_after_the_pause_are_reported() -> None:
     known = Counter({("member-suspect", "n3"): 1})
     assert accused_others(known, known, "n2") == []
     found = accused_others(known + Counter({("member-suspect", "n1"): 1}), known, "n2")
-    assert found == [Finding("accuses_nobody", "n2", "n2 accused n1 on waking (member-suspect)")]
+    assert found == [Finding("accuses_nobody", "n2", "n2 accused n1 after resuming (member-suspect)")]
 
 
 def test_restart_with_same_id_and_higher_incarnation_passes() -> None:

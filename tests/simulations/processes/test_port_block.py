@@ -1,7 +1,6 @@
 """Allocating agents' ports from a per-process block."""
 
 import socket
-import subprocess
 import sys
 
 import pytest
@@ -9,6 +8,7 @@ import pytest
 from shoal.simulations.processes import port_block
 from shoal.simulations.processes.network import NamespaceNetwork, inside, why_not
 from shoal.simulations.processes.port_block import BLOCK_PORTS, free_port
+from tests.support.programs import run
 
 LINUX = pytest.mark.skipif(sys.platform != "linux", reason="elsewhere blocks are not locked")
 
@@ -35,7 +35,7 @@ def test_ports_in_use_are_skipped(kind: socket.SocketKind) -> None:
 def test_concurrent_processes_get_different_blocks() -> None:
     own = free_port()
     code = "from shoal.simulations.processes.port_block import free_port; print(free_port())"
-    other = int(subprocess.run([sys.executable, "-c", code], capture_output=True, check=True, text=True).stdout)
+    other = int(run(sys.executable, "-c", code, check=True).stdout)
     first = port_block.FIRST_PORT
     assert (own - first) // BLOCK_PORTS != (other - first) // BLOCK_PORTS
 

@@ -96,8 +96,8 @@ def test_scenarios_are_listed_with_their_prerequisites() -> None:
     ("name", "options", "sentence"),
     [
         ("kill_and_retrun", {}, "unknown scenario 'kill_and_retrun'; did you mean 'kill_and_return'?"),
-        ("kill_and_return", {"nodes": 2}, "2 nodes: kill_and_return takes 3 to 50"),
-        ("kill_and_return", {"nodes": 51}, "51 nodes: kill_and_return takes 3 to 50"),
+        ("kill_and_return", {"nodes": 2}, "kill_and_return needs 3 to 50 nodes, not 2"),
+        ("kill_and_return", {"nodes": 51}, "kill_and_return needs 3 to 50 nodes, not 51"),
         ("lossy_network", {"duration_s": -1.0}, "the duration must be 0 or more seconds, not -1"),
         ("lossy_network", {"duration_s": float("nan")}, "the duration must be 0 or more seconds, not nan"),
         ("kill_and_return", {"restart_grace_s": -1.0}, "the restart grace period must be 0 to 600 seconds, not -1"),
@@ -159,7 +159,7 @@ def test_aborted_scenario_is_a_violation(monkeypatch: pytest.MonkeyPatch, capsys
     assert run_real("made", as_json=True) == EXIT_VIOLATED
     (violation,) = json.loads(capsys.readouterr().out)["violations"]
     assert violation["checker"] == "goes_on"
-    assert violation["text"] == "the scenario could not go on: no such agent"
+    assert violation["text"] == "the scenario was aborted: no such agent"
     (directory[0] / "cluster.key").unlink()
     directory[0].rmdir()
 

@@ -6,7 +6,7 @@ from shoal.simulations.processes.checker import Finding
 from shoal.simulations.processes.run_log import FINDINGS_SHOWN_MAX, PromiseBroken, RunLog
 from shoal.simulations.result import Violation
 
-BROKEN = Finding("status", "n1", "n1 shows n2 alive, and not failed")
+BROKEN = Finding("status", "n1", "n1 shows n2 as alive, expected failed")
 
 
 class Clock:
@@ -64,7 +64,7 @@ def test_expect_timeout_aborts_the_run_with_the_last_findings(run_log: RunLog) -
     with pytest.raises(PromiseBroken):
         run_log.expect("n2 is failed on all", lambda: [BROKEN], 8)
     (violation,) = run_log.violations
-    assert violation == Violation("status", violation.at, "n1", "n1 shows n2 alive, and not failed, 8 s on")
+    assert violation == Violation("status", violation.at, "n1", "n1 shows n2 as alive, expected failed, 8 s on")
     assert violation.at == pytest.approx(8, abs=0.2)
 
 
@@ -72,13 +72,13 @@ def test_run_continues_after_a_failed_check(run_log: RunLog, capsys: pytest.Capt
     run_log.check("n2 is failed on all", [BROKEN])
     run_log.add_step("n2 started again")
     assert [violation.text for violation in run_log.violations] == [BROKEN.text]
-    assert "BROKEN  n1 shows n2 alive, and not failed" in capsys.readouterr().out
+    assert "BROKEN  n1 shows n2 as alive, expected failed" in capsys.readouterr().out
 
 
 def test_findings_beyond_the_limit_are_only_counted(run_log: RunLog) -> None:
     run_log.check("all list the same", [BROKEN] * (FINDINGS_SHOWN_MAX + 3))
     assert len(run_log.violations) == FINDINGS_SHOWN_MAX
-    assert run_log.steps[-1].text == "and 3 more of the kind"
+    assert run_log.steps[-1].text == "and 3 more like this"
 
 
 def test_rest_ends_exactly_on_time(run_log: RunLog, clock: Clock) -> None:

@@ -86,7 +86,7 @@ def test_timeline_bounds_its_flags() -> None:
 
 
 def test_timeline_describes_its_collapsed_periods() -> None:
-    assert "when nothing happens, is cut out" in draw(invent_long_partition())
+    assert "Idle time is collapsed and hatched" in draw(invent_long_partition())
 
 
 def test_timeline_shows_violations() -> None:
