@@ -49,7 +49,7 @@ def consul_header_token(headers: Headers, query: bytes = b"") -> str:
 def describe_caller(request: Request, token_id: str) -> str:
     """Describe who sent a request, for the log."""
     client = request.scope.get("client")
-    return f"asked by HTTP with the token {token_id}" + (f" from {client[0]}" if client else "")
+    return f"requested over HTTP with token {token_id}" + (f" from {client[0]}" if client else "")
 
 
 class Rejection(NamedTuple):
@@ -83,8 +83,8 @@ class Wording:
 
 NATIVE_WORDING: Final = Wording(
     Rejection(401, "this route needs a token: send `Authorization: Bearer TOKEN`"),
-    Rejection(401, "this token is not known here, or has expired"),
-    Rejection(403, "this token does not carry the right {scope}"),
+    Rejection(401, "this token was not found or has expired"),
+    Rejection(403, "this token does not have the {scope} scope"),
 )
 """For the native routes and the Peers API."""
 

@@ -59,12 +59,12 @@ def read_body(request: Request, wanted: type[T], empty: T | None = None) -> T:
     if not body.strip():
         if empty is not None:
             return empty
-        raise InvalidRequest("the body is empty, and this route reads JSON")
+        raise InvalidRequest("the body is empty: expected JSON")
     try:
         return msgspec.json.decode(body, type=wanted)
     except msgspec.ValidationError as error:
         found = use_json_types(str(error))
-        raise InvalidRequest(f"the body is not what this route reads: {found[:1].lower()}{found[1:]}") from None
+        raise InvalidRequest(f"invalid request body: {found[:1].lower()}{found[1:]}") from None
     except msgspec.DecodeError:  # its message is about the parser, and sometimes wrong: "\ud800" is called truncated
         raise InvalidRequest("the body is not JSON") from None
     except RecursionError:

@@ -55,16 +55,14 @@ ELSEWHERE: Final[dict[ListenerKind, dict[str, str]]] = {
 
 _OTHER: Final = {ListenerKind.HTTP: ListenerKind.CONSUL, ListenerKind.CONSUL: ListenerKind.HTTP}
 
-_NO_MESH: Final = (
-    "there is no service mesh here: GET /v1/health/service/<name> (--consul-http) lists where a service is"
-)
-_NO_TENANTS: Final = "there are no namespaces, partitions or peerings here: a cluster is one, and its nodes have tags"
+_NO_MESH: Final = "Shoal has no service mesh: GET /v1/health/service/<name> (--consul-http) lists a service's instances"
+_NO_TENANTS: Final = "Shoal has no namespaces, partitions or peerings: use tags to group nodes"
 _NO_JOBS: Final = (
-    "no jobs run here, only members and services are kept: GET /v1/agent/members, GET /v1/services (--http)"
+    "Shoal runs no jobs; it tracks members and services: see GET /v1/agent/members and GET /v1/services (--http)"
 )
-_NO_NODES: Final = "no nodes run jobs here: GET /v1/agent/members lists the members, /v1/cluster/members all about them"
-_NO_PAGE: Final = "that is for Consul's web page: the one of this node is at /ui/"
-_NO_RAFT: Final = "there is no Raft here: every node holds the state of all, and keeps its own in its data directory"
+_NO_NODES: Final = "Shoal has no client nodes: GET /v1/agent/members lists members, and /v1/cluster/members has details"
+_NO_PAGE: Final = "this route belongs to Consul's web UI: Shoal's dashboard is at /ui/"
+_NO_RAFT: Final = "Shoal has no Raft: every node has the cluster's state, and stores its own in its data directory"
 
 ABSENT: Final = {
     # Consul's
@@ -74,9 +72,9 @@ ABSENT: Final = {
     "/v1/namespace": _NO_TENANTS,
     "/v1/namespaces": _NO_TENANTS,
     "/v1/operator": _NO_RAFT,
-    "/v1/operator/keyring": "the keyring is at /v1/cluster/keys, which takes the admin token",
+    "/v1/operator/keyring": "the keyring is at /v1/cluster/keys, which requires an admin token",
     "/v1/operator/license": "the license is at /v1/cluster/license",
-    "/v1/operator/metrics": "measurements are at /metrics",
+    "/v1/operator/metrics": "metrics are at /metrics",
     "/v1/partition": _NO_TENANTS,
     "/v1/partitions": _NO_TENANTS,
     "/v1/peering": _NO_TENANTS,
@@ -101,12 +99,12 @@ ABSENT: Final = {
     "/v1/recommendation": _NO_JOBS,
     "/v1/recommendations": _NO_JOBS,
     "/v1/scaling": _NO_JOBS,
-    "/v1/search": "there is no search here: GET /v1/cluster/members and /v1/cluster/services list all there is",
-    "/v1/sentinel": "there are no policies here: tokens and their rights are at /v1/cluster/tokens",
-    "/v1/system": "nothing is to be collected here: failed members are forgotten in time, or by force-leave?prune",
+    "/v1/search": "Shoal has no search: GET /v1/cluster/members and /v1/cluster/services list everything",
+    "/v1/sentinel": "Shoal has no policies: tokens and their scopes are at /v1/cluster/tokens",
+    "/v1/system": "Shoal needs no garbage collection: failed members expire, or are removed by force-leave?prune",
     "/v1/validate": _NO_JOBS,
-    "/v1/var": "there are no variables here: a node has tags, at PUT /v1/cluster/tags",
-    "/v1/vars": "there are no variables here: a node has tags, at PUT /v1/cluster/tags",
+    "/v1/var": "Shoal has no variables: set node tags with PUT /v1/cluster/tags",
+    "/v1/vars": "Shoal has no variables: set node tags with PUT /v1/cluster/tags",
     "/v1/volume": _NO_JOBS,
     "/v1/volumes": _NO_JOBS,
 }
@@ -140,13 +138,13 @@ class UnknownPaths:
             return message
         bare = path.rstrip("/")
         if bare in self._paths and bare != path:
-            return f"there is no such path here: leave out the slash at the end of {quote_input(path)}"
+            return f"no such path: remove the trailing slash from {quote_input(path)}"
         return self._list_names(bare)
 
     def explain_other(self, path: str) -> str:
         """Return the message for a path that the other listener serves; empty for any other path."""
         api = _find(ELSEWHERE[self._listener], path)
-        return f"this is {api}, which this port has not: ask the port of {_OTHER[self._listener].value}" if api else ""
+        return f"{api} is not served on this port: use the {_OTHER[self._listener].value} port" if api else ""
 
     def _list_names(self, path: str) -> str:
         """Return the names under the nearest parent that exists."""
@@ -155,7 +153,7 @@ class UnknownPaths:
             parent = parent.rpartition("/")[0]
         if not parent:
             parent, names = "/v1", self._names_under("/v1")
-        return f"there is no {quote_input(path or '/')} here: under {parent} there are {', '.join(names)}"
+        return f"no such path {quote_input(path or '/')}: the paths under {parent} are {', '.join(names)}"
 
     def _names_under(self, parent: str) -> Sequence[str]:
         start = f"{parent}/"

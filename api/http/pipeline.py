@@ -166,7 +166,7 @@ def error_response(request: Request, error: BaseException) -> Response:
         error = error.exceptions[0]
     if problem := as_problem(error):
         return problem.response(request.path)
-    _log.error("HTTP failed to answer %s %s", request.method, quote_input(request.path), exc_info=error)
+    _log.error("HTTP request failed: %s %s", request.method, quote_input(request.path), exc_info=error)
     return Problem(500, "INTERNAL", INTERNAL_ERROR).response(request.path)
 
 

@@ -56,7 +56,7 @@ def parse_index(text: str) -> int:
         ValueError: the text is malformed.
     """
     if not (text.isascii() and text.isdigit() and len(text) <= len(str(INDEX_MAX))) or int(text) > INDEX_MAX:
-        raise ValueError(f"{quote_input(text)} is no index")
+        raise ValueError(f"{quote_input(text)} is not a valid index")
     return int(text)
 
 
@@ -116,10 +116,10 @@ class Query:
     def every(self, name: str) -> list[str]:
         """Return all values, in order."""
         if name in self._dropped:
-            raise InvalidRequest(f"the query has a % that is no escape in {name}")
+            raise InvalidRequest(f"invalid percent escape in query parameter {name}")
         values = self._values.get(name, [])
         if not all(is_unicode(value) for value in values):
-            raise InvalidRequest(f"the query is not percent-encoded UTF-8 in {name}")
+            raise InvalidRequest(f"invalid UTF-8 in query parameter {name}")
         return values
 
     def text(self, name: str) -> str:

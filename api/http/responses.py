@@ -11,7 +11,7 @@ JSON_TYPE: Final = "application/json"
 TEXT_TYPE: Final = "text/plain; charset=utf-8"
 HTML_TYPE: Final = "text/html; charset=utf-8"
 
-INTERNAL_ERROR: Final = "this node failed to answer: its log has the reason"
+INTERNAL_ERROR: Final = "internal error: see the node's log for details"
 
 _NATIVE_PREFIXES: Final = ("/v1/cluster", "/v1/peers", "/livez", "/readyz", "/metrics")
 

@@ -121,12 +121,12 @@ class RequestValidator:
             headers[name] = b"more than one" if is_conflict else value
         path, query = _read_path(scope["raw_path"]), scope["query_string"]
         if len(query) > QUERY_SIZE_MAX:
-            raise Problem(414, "QUERY_TOO_LONG", f"the query has {len(query)} bytes, at most {QUERY_SIZE_MAX}")
+            raise Problem(414, "QUERY_TOO_LONG", f"query too long: {len(query)} bytes (the limit is {QUERY_SIZE_MAX})")
         if path != scope["raw_path"]:  # the host in an absolute target overrides the header
             headers[b"host"] = scope["raw_path"].partition(b"//")[2].partition(b"/")[0]
             scope["raw_path"], scope["path"] = path, unquote(path.decode("ascii", "replace"))
         if scope["path"].startswith("//") and not path.startswith(b"//"):  # the router would ignore the extra slash
-            raise Problem(404, "NOT_FOUND", "the path begins with an encoded slash: leave it out")
+            raise Problem(404, "NOT_FOUND", "the path begins with an encoded slash: remove it")
         is_plain = b"//" not in path and b"/." not in path
         if not is_plain and (clean := self._cleaner.clean(path)) != path:
             raise _redirect(scope["method"], clean, query)
@@ -141,8 +141,8 @@ class RequestValidator:
         text = host.decode("latin-1")
         if not self._is_allowed_host(text):
             return (
-                f"the Host {quote_input(text)} is neither an IP address, localhost "
-                "nor a name that the agent allows with --http-allowed-host"
+                f"the Host {quote_input(text)} is not an IP address, localhost "
+                "or a name allowed with --http-allowed-host"
             )
         if len(self._known_hosts) >= HOSTS_CACHED_MAX:
             self._known_hosts.clear()
@@ -167,19 +167,19 @@ def _check_sender(headers: dict[bytes, bytes], is_write: bool) -> str | None:
     own_origins = (b"http://" + host, b"https://" + host) if host else ()
     origin, site, referer = headers.get(b"origin"), headers.get(b"sec-fetch-site"), headers.get(b"referer")
     if origin is not None and origin.lower() not in own_origins:
-        return f"requests from the web origin {quote_input(origin.decode('latin-1').lower())} are not served"
+        return f"requests from the web origin {quote_input(origin.decode('latin-1').lower())} are not allowed"
     if not is_write:
         return None
     if site is not None and site.strip().lower() not in _OWN_SITES:
         quoted = quote_input(site.decode("latin-1"))
-        return f"a web page of another site (Sec-Fetch-Site: {quoted}) changes nothing here"
+        return f"cross-site requests cannot change state (Sec-Fetch-Site: {quoted})"
     if site is not None or origin is not None:
         return None
     if referer is not None and not (referer.lower() + b"/").startswith(tuple(own + b"/" for own in own_origins)):
-        return f"a web page ({quote_input(referer.decode('latin-1'))}) changes nothing here"
+        return f"cross-site requests cannot change state (Referer: {quote_input(referer.decode('latin-1'))})"
     agent = headers.get(b"user-agent", b"")
     if agent.startswith(_BROWSER) and _NOT_A_BROWSER not in agent:
-        return "a browser changes nothing here: use the command line, or a program that does not call itself Mozilla"
+        return "browsers cannot change state: use the command line, or a User-Agent that does not start with Mozilla"
     return None
 
 
@@ -200,13 +200,13 @@ def _read_path(target: bytes) -> bytes:
             raise InvalidRequest("the request target does not begin with /")
         target = target[slash:]
     if bad := find_bad_escape(target):
-        raise InvalidRequest(f"the path has {bad!a}: two hex digits follow a percent sign")
+        raise InvalidRequest(f"invalid escape {bad!a} in the path: a percent sign must be followed by two hex digits")
     return target
 
 
 def _redirect(method: str, clean: bytes, query: bytes) -> Problem:
     """Redirect a GET to the clean path. Reject other methods, because most clients would not resend their body."""
-    message = f"the path has an empty segment, or one of dots: use {quote_input(clean.decode('latin-1'))}"
+    message = f"the path has an empty or dot segment: use {quote_input(clean.decode('latin-1'))}"
     if method not in ("GET", "HEAD"):
         return Problem(404, "NOT_FOUND", message)
     return Problem(301, "MOVED", message, {"Location": (clean + (b"?" + query if query else b"")).decode("latin-1")})

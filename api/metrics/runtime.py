@@ -73,7 +73,7 @@ def runtime_metrics() -> tuple[Metric, ...]:
     resident, mapped = _memory()
     return (
         _gauge("consul.runtime.alloc_bytes", "Memory in use, in bytes.", resident),
-        _gauge("consul.runtime.sys_bytes", "Memory had from the system, in bytes.", mapped),
+        _gauge("consul.runtime.sys_bytes", "Memory obtained from the system, in bytes.", mapped),
         _gauge("consul.runtime.num_goroutines", "Threads that run.", threading.active_count()),
     )
 

@@ -54,7 +54,7 @@ def show_file(request: Request, name: str) -> Response:
     version, _, name = name.partition("/")
     bundle = load_bundle()
     if version != bundle.version or name not in bundle.files or name == PAGE:
-        raise Problem(404, "NOT_FOUND", "the page has no such file: open /ui/ again")
+        raise Problem(404, "NOT_FOUND", "no such dashboard file: reload /ui/")
     return _answer(request, bundle.files[name], ONE_YEAR)
 
 

@@ -116,7 +116,7 @@ def _check_listeners(config: Config) -> None:
         versions = ip_versions(first) if flag == "--bind" else (ip_address(first.host).version,)
         overlap = first.host == second.host or is_wildcard(first) or is_wildcard(second)
         if first.port == second.port != 0 and overlap and ip_address(second.host).version in versions:
-            raise InvalidRequest(f"{flag} and {other_flag} both use port {first.port}: give each its own")
+            raise InvalidRequest(f"{flag} and {other_flag} both use port {first.port}: choose different ports")
 
 
 def _check_stored_state(config: Config, store: Store) -> Config:

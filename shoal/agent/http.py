@@ -127,7 +127,9 @@ async def open_listeners(
             )
             bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))
             if tls is None and config.acl and not ip_address(bound.host).is_loopback:
-                _log.warning("HTTP listens on %s without TLS: tokens can be read on their way (http_tls_cert)", bound)
+                _log.warning(
+                    "HTTP is listening on %s without TLS, so tokens are sent in cleartext: set http_tls_cert", bound
+                )
             return bound
 
         facade.http = await listen(config.http, http_app)

@@ -33,7 +33,7 @@ async def offer_metrics(facade: Facade, config: Config, http: Address | None, co
         elif wanted != held:
             await facade.services.register_service(wanted)
     except (InvalidRequest, StoreError) as error:
-        _log.warning("the metrics are not offered as a service: %s", error)
+        _log.warning("cannot register the metrics service: %s", error)
 
 
 def _offer(listener: Address | None, dialect: str) -> Service | None:

@@ -172,12 +172,12 @@ class _Agent:
         if node.membership.revocations.is_revoked(node.membership.own_id):
             _log.info("%s", node.away_reason)
         elif node.is_leaving:
-            _log.info("%s, and stays out until `shoal join ADDRESS`, or an invitation", node.away_reason)
+            _log.info("%s; to rejoin, run `shoal join ADDRESS` or invite this node", node.away_reason)
         elif node.is_waiting and not seeds:
-            _log.info("back after a leave, and alone: `shoal join ADDRESS`, or others that join this node, end that")
+            _log.info("running alone after leaving the cluster: run `shoal join ADDRESS`, or join others to this node")
         elif not seeds and not node.knows_anybody:
             _log.info(
-                "alone: others join with `--join %s --key-file %s`",
+                "running alone: other nodes can join with `--join %s --key-file %s`",
                 shlex.quote(str(node.address)),  # the brackets of an IPv6 address are a glob pattern
                 quote_path(node.config.data_dir / KEY_FILE_NAME),
             )
@@ -199,7 +199,7 @@ class _Agent:
             if number == signal.SIGHUP:
                 nursery.start_soon(self._reload)  # a slow disk must not delay the next signal
             elif stopping:
-                _log.warning("a second signal: exiting at once")
+                _log.warning("received a second signal: exiting immediately")
                 log_queue.flush(LAST_FLUSH_S)
                 os._exit(EXIT_INTERRUPTED)  # loses no more than kill -9 does; SystemExit would wait for every task
             else:
@@ -210,7 +210,7 @@ class _Agent:
         if received is signal.SIGINT or self._config.leave_on_terminate:
             await self._node.leave(why=received.name)
         else:
-            _log.info("exiting without a leave: %s", received.name)
+            _log.info("exiting without leaving the cluster: %s", received.name)
         self._node.ending.set()
 
     async def _reload(self) -> None:

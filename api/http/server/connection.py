@@ -267,7 +267,7 @@ class Connection:
         try:
             await listener.app(scope, exchange.receive, exchange.send)
         except Exception:
-            _log.exception("HTTP failed to answer %s", request.target[:80].decode("ascii"))
+            _log.exception("HTTP request failed: %s", request.target[:80].decode("ascii"))
             return await exchange.fail(_text(500, INTERNAL_ERROR))
         if exchange.body_error is not None:
             return await exchange.fail(_text(*describe(exchange.body_error, request.target, HEAD_SIZE_MAX)))

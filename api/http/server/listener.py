@@ -80,8 +80,8 @@ def check_exposure(address: Address, beyond_loopback: bool) -> None:
     """
     if not ip_address(address.host).is_loopback and not beyond_loopback:
         raise ListenFailed(
-            f"HTTP will not listen on {address}, where anybody who reaches it could command this node: "
-            "give a loopback address, ask for tokens with --acl, or allow it with --http-allow-open"
+            f"HTTP will not listen on {address}, where anyone who can reach it could control this node: "
+            "use a loopback address, require tokens with --acl, or allow it with --http-allow-open"
         )
 
 

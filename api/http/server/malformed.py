@@ -9,25 +9,25 @@ from typing import Final
 from shoal.node.runtime.http_parser import h11
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
 
-NOT_HTTP: Final = "this is not an HTTP request: it begins with METHOD TARGET HTTP/1.1 on one line"
-TLS: Final = "this is TLS, and this port speaks HTTP without it: use http://"
-TOO_LARGE: Final = "the request line and headers are too large: at most {bound} bytes"
-TOO_MANY: Final = "the request has too many headers: at most 256"
-VERSION: Final = "HTTP/{version} is not spoken here: use HTTP/1.1"
+NOT_HTTP: Final = "not an HTTP request: the first line must be METHOD TARGET HTTP/1.1"
+TLS: Final = "received a TLS handshake on a plain HTTP port: use http://"
+TOO_LARGE: Final = "the request line and headers are too large (the limit is {bound} bytes)"
+TOO_MANY: Final = "the request has too many headers (the limit is 256)"
+VERSION: Final = "HTTP/{version} is not supported: use HTTP/1.1"
 
 _REQUEST_LINE: Final = re.compile(rb"\A[!#$%&'*+.^_`|~0-9A-Za-z-]+ [^ ]+ HTTP/(?P<version>[0-9.]+)\r?\n")
 _TLS_RECORD: Final = re.compile(rb"\A\x16\x03[\x00-\x04]")
 _MESSAGES: Final = (
-    ("Missing mandatory Host", "HTTP/1.1 asks for one Host header, and there is none"),
-    ("Found multiple Host", "HTTP/1.1 asks for one Host header, and there are several"),
-    ("conflicting Content-Length", "there are several Content-Length headers that differ"),
+    ("Missing mandatory Host", "missing Host header: HTTP/1.1 requires one"),
+    ("Found multiple Host", "multiple Host headers: HTTP/1.1 allows only one"),
+    ("conflicting Content-Length", "conflicting Content-Length headers"),
     ("bad Content-Length", "Content-Length is not a whole number of bytes"),
-    ("multiple Transfer-Encoding", "there are several Transfer-Encoding headers: only chunked is taken"),
+    ("multiple Transfer-Encoding", "multiple Transfer-Encoding headers: only chunked is supported"),
     ("Only Transfer-Encoding", "Transfer-Encoding may only be chunked"),
-    ("illegal header line", "a header is not NAME: VALUE, with no blank before the colon and no control characters"),
-    ("continuation line", "the first header begins with a blank"),
-    ("illegal chunk", "the body is not chunked as Transfer-Encoding says"),
-    ("malformed chunk", "the body is not chunked as Transfer-Encoding says"),
+    ("illegal header line", "invalid header: use NAME: VALUE, with no space before the colon or control characters"),
+    ("continuation line", "the first header begins with whitespace"),
+    ("illegal chunk", "invalid chunked encoding in the body"),
+    ("malformed chunk", "invalid chunked encoding in the body"),
 )
 
 
@@ -52,4 +52,4 @@ def _describe_line(start: bytes) -> str:
         return NOT_HTTP
     if not line["version"].startswith(b"1."):
         return VERSION.format(version=line["version"][:QUOTED_LENGTH_MAX].decode("ascii"))
-    return "a header of the request cannot be read"
+    return "malformed request header"

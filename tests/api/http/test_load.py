@@ -136,7 +136,7 @@ async def test_probes_and_changes_do_not_wait_behind_slow_reads(autojump_clock: 
         assert (trio.current_time(), len(node.built)) == (began, 1)
 
 
-async def test_newcomers_starve_no_read_in_line(autojump_clock: MockClock) -> None:
+async def test_new_reads_do_not_starve_queued_ones(autojump_clock: MockClock) -> None:
     """A client that sends a request whenever a pause ends does not starve the head of the queue."""
     node = SlowNode(autojump_clock, 0.3)
 

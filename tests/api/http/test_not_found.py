@@ -47,12 +47,12 @@ async def _explain(listener: ListenerKind, path: str, method: str = "GET") -> st
 @pytest.mark.parametrize(("listener", "path"), FOREIGN)
 async def test_route_of_the_other_listener(listener: ListenerKind, path: str) -> None:
     """A path that only the other listener serves is answered with the flag that turns that listener on."""
-    assert (await _explain(listener, path)).endswith(f"ask the port of {OTHER[listener].value}")
+    assert (await _explain(listener, path)).endswith(f"use the {OTHER[listener].value} port")
 
 
 @pytest.mark.parametrize("listener", ListenerKind)
 @pytest.mark.parametrize("prefix", ABSENT)
-async def test_family_that_shoal_has_not(listener: ListenerKind, prefix: str) -> None:
+async def test_unsupported_feature_is_explained(listener: ListenerKind, prefix: str) -> None:
     """A path below a part of Consul or Nomad that Shoal lacks is answered with what there is instead, by any method."""
     sentence = await _explain(listener, prefix)
     assert (
@@ -68,7 +68,7 @@ def test_tables_hide_no_route(listener: ListenerKind) -> None:
     assert not served & (ABSENT.keys() | ELSEWHERE[listener].keys()) - BY_SEGMENT
 
 
-def test_sentences_name_routes_that_there_are() -> None:
+def test_messages_name_existing_routes() -> None:
     """Every path in a sentence is served, on the listener that it names or on both."""
     everywhere = _rules(ListenerKind.HTTP) & _rules(ListenerKind.CONSUL)
     for sentence in ABSENT.values():
@@ -88,17 +88,17 @@ def test_sentences_name_routes_that_there_are() -> None:
 @pytest.mark.parametrize(
     ("path", "parts"),
     [
-        ("/v1/agent/foo", ("'/v1/agent/foo'", "under /v1/agent there are", "members", "self", "join")),
-        ("/v1/agent", ("'/v1/agent'", "under /v1 there are", "agent", "cluster")),
-        ("/v1/agent/", ("under /v1 there are",)),
-        ("/foo", ("'/foo'", "under /v1 there are", "agent")),
-        ("/v1", ("under /v1 there are",)),
-        ("/v1/cluster/nothing/at/all", ("under /v1/cluster there are", "members", "tokens", "events")),
-        ("/v1/status/x", ("under /v1/status there are leader, peers",)),
-        ("/v1/agent/self/", ("leave out the slash at the end",)),
-        ("/livez/", ("leave out the slash at the end",)),
-        ("/v1/agent/%0A%1B[31m", ("there is no",)),
-        ("/v1/agent/" + "x" * 4_000, ("there is no", "...")),
+        ("/v1/agent/foo", ("'/v1/agent/foo'", "under /v1/agent are", "members", "self", "join")),
+        ("/v1/agent", ("'/v1/agent'", "under /v1 are", "agent", "cluster")),
+        ("/v1/agent/", ("under /v1 are",)),
+        ("/foo", ("'/foo'", "under /v1 are", "agent")),
+        ("/v1", ("under /v1 are",)),
+        ("/v1/cluster/nothing/at/all", ("under /v1/cluster are", "members", "tokens", "events")),
+        ("/v1/status/x", ("under /v1/status are leader, peers",)),
+        ("/v1/agent/self/", ("remove the trailing slash",)),
+        ("/livez/", ("remove the trailing slash",)),
+        ("/v1/agent/%0A%1B[31m", ("no such path",)),
+        ("/v1/agent/" + "x" * 4_000, ("no such path", "...")),
     ],
 )
 async def test_unknown_path_is_answered_with_existing_names(

@@ -48,13 +48,13 @@ PROGRAMS: tuple[dict[str, str], ...] = (
 
 @pytest.mark.parametrize("headers", PAGES)
 @pytest.mark.parametrize("path", CHANGING_GETS)
-async def test_page_changes_nothing_by_get(path: str, headers: dict[str, str]) -> None:
+async def test_web_page_cannot_write_with_get(path: str, headers: dict[str, str]) -> None:
     """An image or a link of another site that names a changing route is refused before the route."""
     view = MemoryNode()
     before = snapshot(view)
     answer = await fetch_consul(view, "GET", path, headers=headers)
     assert answer.status == 403
-    assert "changes nothing here" in answer.text
+    assert "cannot change state" in answer.text
     assert snapshot(view) == before
 
 
@@ -70,7 +70,7 @@ async def test_page_changes_nothing_by_get(path: str, headers: dict[str, str]) -
         ("PUT", "/v1/cluster/tags"),
     ],
 )
-async def test_page_changes_nothing_by_other_methods(method: str, path: str, headers: dict[str, str]) -> None:
+async def test_web_page_cannot_write_with_other_methods(method: str, path: str, headers: dict[str, str]) -> None:
     """A web page cannot change anything by other methods, on both listeners, even with a token."""
     view = MemoryNode()
     before = snapshot(view)
@@ -80,7 +80,7 @@ async def test_page_changes_nothing_by_other_methods(method: str, path: str, hea
 
 
 @pytest.mark.parametrize("headers", PROGRAMS)
-async def test_program_changes_by_get_as_ever(headers: dict[str, str]) -> None:
+async def test_program_can_write_with_get(headers: dict[str, str]) -> None:
     """Old clients, this API's own pages, and a person who typed the address can change things by GET."""
     view = MemoryNode()
     assert (await fetch_consul(view, "GET", "/v1/agent/join/127.0.0.1:4650", headers=headers)).status == 200

@@ -30,7 +30,7 @@ def test_bool_refused(text: str) -> None:
 @pytest.mark.parametrize("text", ["-1", "+1", "1.0", "", " 1", str(INDEX_MAX + 1), "\u0661", "9" * 5000])
 def test_index_refused(text: str) -> None:
     """An index is a whole number of 64 bits without sign."""
-    with pytest.raises(ValueError, match="no index"):
+    with pytest.raises(ValueError, match="not a valid index"):
         parse_index(text)
 
 
@@ -46,7 +46,7 @@ def test_query_not_utf8() -> None:
     """A value that is not UTF-8 is refused where it is read; `text` accepts any bytes."""
     query = Query.parse(b"node=%ff%fe&note=%ff%fe&ok=1")
     for ask in (query.first, query.every):
-        with pytest.raises(InvalidRequest, match="UTF-8 in node"):
+        with pytest.raises(InvalidRequest, match="UTF-8 in query parameter node"):
             ask("node")
     assert (query.text("note"), query.text("none"), query.first("ok")) == ("\ufffd\ufffd", "", "1")
 
@@ -54,7 +54,7 @@ def test_query_not_utf8() -> None:
 def test_query_malformed_escape() -> None:
     """A value with a malformed escape is refused where it is read, and empty as text."""
     query = Query.parse(b"filter=%zz&filter=x&note=a%&%=y&=z&&ok=%31")
-    with pytest.raises(InvalidRequest, match="no escape in filter"):
+    with pytest.raises(InvalidRequest, match="invalid percent escape in query parameter filter"):
         query.first("filter")
     assert (query.text("note"), query.first("ok"), query.first("%")) == ("", "1", None)
 

@@ -199,7 +199,7 @@ async def _fetch_amid(harness: CatalogHarness, app: int, path: str, act: Callabl
 
 
 @pytest.mark.parametrize(("app", "path"), CATALOG)
-async def test_answer_goes_on_whatever_changes_between_its_steps(app: int, path: str) -> None:
+async def test_response_survives_changes_between_its_steps(app: int, path: str) -> None:
     """Its index is that of its beginning, so a client that follows it gets the changes. Without any it is the same."""
     whole = await fetch_app(_harness().apps()[app], "GET", f"/v1/{path}")
     assert (await _fetch_amid(_harness(), app, path, lambda: None)).body == whole.body
@@ -214,7 +214,7 @@ async def test_answer_goes_on_whatever_changes_between_its_steps(app: int, path:
 
 
 @pytest.mark.parametrize(("app", "path"), [(0, "health/service/web?passing"), (1, "cluster/services/web?passing")])
-async def test_instance_that_goes_amid_an_answer_never_passes(app: int, path: str) -> None:
+async def test_instance_removed_during_a_response_is_never_passing(app: int, path: str) -> None:
     """It has no critical check any more, at whichever step it goes."""
     for last in range(12):
         harness, left = _harness(), iter(range(last))
@@ -262,7 +262,7 @@ async def test_long_answers_are_built_one_at_a_time(monkeypatch: pytest.MonkeyPa
     assert max(later - earlier for earlier, later in pairwise(ticks)) < 0.2
 
 
-async def test_check_of_a_node_is_of_one_moment() -> None:
+async def test_node_check_is_a_consistent_snapshot() -> None:
     """A member that fails amid an answer is not shown passing under the index of its failure."""
     for last in range(8):
         harness, left = _harness(), iter(range(last))
@@ -313,7 +313,7 @@ async def test_list_of_services_is_built_once_for_each_change(monkeypatch: pytes
     assert built.call_count == 3
 
 
-async def test_server_stops_amid_an_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_server_stops_during_a_response(monkeypatch: pytest.MonkeyPatch) -> None:
     """The answer outlasts its client, and not the server."""
     monkeypatch.setattr(scheduler, "SLICE_S", 0.0)
     monkeypatch.setattr(import_module("shoal.api.http.server.serve"), "GRACE_S", 0.0)

@@ -45,7 +45,7 @@ async def test_percent_without_hex_digits_is_refused(path: str) -> None:
     """A percent sign that is no escape is 400, in one sentence, on both listeners."""
     for answer in (await fetch(MemoryNode(), "GET", path), await fetch_consul(MemoryNode(), "GET", path)):
         assert answer.status == 400
-        assert "two hex digits follow a percent sign" in answer.text
+        assert "a percent sign must be followed by two hex digits" in answer.text
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD"])
@@ -56,7 +56,7 @@ async def test_unclean_path_redirects_a_reader(method: str) -> None:
 
 
 @pytest.mark.parametrize("method", ["PUT", "POST", "DELETE"])
-async def test_unclean_path_is_not_found_by_others(method: str) -> None:
+async def test_unclean_path_is_not_found_for_writes(method: str) -> None:
     """Other methods on an unclean path are 404: a redirected client would lose its method or its body."""
     view = MemoryNode()
     before = snapshot(view)

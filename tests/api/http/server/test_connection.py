@@ -27,7 +27,7 @@ async def test_connection_idle_is_closed(monkeypatch: pytest.MonkeyPatch) -> Non
             assert await slow.read_until(b"never") == b""
 
 
-async def test_connection_in_service_is_not_idle(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_busy_connection_is_not_idle(monkeypatch: pytest.MonkeyPatch) -> None:
     """A request in service may take longer than a connection may be idle."""
     monkeypatch.setattr(connection_limit, "KEEP_ALIVE_S", 0.1)
     monkeypatch.setattr(connection_limit, "FIRST_HEAD_S", 0.1)
@@ -52,7 +52,7 @@ async def test_connection_ignores_upgrade() -> None:
 
 
 @pytest.mark.parametrize("member_count", [3, 1_000])
-async def test_connection_answers_whole(member_count: int) -> None:
+async def test_response_is_sent_in_one_piece(member_count: int) -> None:
     """Small answers, and those sent separately from their heads, arrive complete and in order."""
     app = make_app(MemoryNode(member_count))
     made = await fetch_app(app, "GET", "/v1/agent/members")
@@ -139,24 +139,28 @@ async def test_connection_client_gone_ends_its_blocking_query(monkeypatch: pytes
 @pytest.mark.parametrize(
     ("request_bytes", "status", "words"),
     [
-        (b"GET /livez HTTP/1.1\r\n\r\n", 400, "one Host header, and there is none"),
+        (b"GET /livez HTTP/1.1\r\n\r\n", 400, "missing Host header"),
         (
             b"GET /livez HTTP/1.1\r\nHost: localhost\r\nHost: other\r\n\r\n",
             400,
-            "one Host header, and there are several",
+            "multiple Host headers",
         ),
         (b"POST /v1/agent/join HTTP/1.1\r\nHost: a\r\nContent-Length: x\r\n\r\n", 400, "Content-Length is not"),
         (b"POST /v1/agent/join HTTP/1.1\r\nHost: a\r\nContent-Length: -5\r\n\r\n", 400, "Content-Length is not"),
-        (b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n", 400, "that differ"),
+        (
+            b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n",
+            400,
+            "conflicting Content-Length",
+        ),
         (b"POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: gzip\r\n\r\n", 501, "only be chunked"),
         (b"GET / HTTP/1.1\r\nHost : a\r\n\r\n", 400, "NAME: VALUE"),
         (b"GET / HTTP/1.1\r\nHost: a\r\nX: \x00\r\n\r\n", 400, "NAME: VALUE"),
-        (b"GET / HTTP/1.1\r\n Host: a\r\n\r\n", 400, "begins with a blank"),
+        (b"GET / HTTP/1.1\r\n Host: a\r\n\r\n", 400, "begins with whitespace"),
         (b"\x16\x03\x01\x02\x00\x01\r\n\r\n", 400, malformed.TLS),
-        (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 505, "HTTP/2.0 is not spoken here"),
-        (b"GET /livez HTTP/3.0\r\nHost: a\r\n\r\n", 505, "HTTP/3.0 is not spoken"),
-        (b"GET /\x01 HTTP/3.0\r\nHost: a\r\n\r\n", 400, "HTTP/3.0 is not spoken"),
-        (b"GET /\x01 HTTP/1.1\r\nHost: a\r\n\r\n", 400, "cannot be read"),
+        (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 505, "HTTP/2.0 is not supported"),
+        (b"GET /livez HTTP/3.0\r\nHost: a\r\n\r\n", 505, "HTTP/3.0 is not supported"),
+        (b"GET /\x01 HTTP/3.0\r\nHost: a\r\n\r\n", 400, "HTTP/3.0 is not supported"),
+        (b"GET /\x01 HTTP/1.1\r\nHost: a\r\n\r\n", 400, "malformed request header"),
         (b"hello\r\n\r\n", 400, malformed.NOT_HTTP),
         (b"GET /a b HTTP/1.1\r\nHost: a\r\n\r\n", 400, malformed.NOT_HTTP),
     ],
@@ -214,7 +218,7 @@ async def test_connection_refuses_bad_chunks() -> None:
         await client.send(b"POST /v1/agent/join HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n")
         answer = await client.read_answer()
         assert (answer.status, answer.headers["connection"]) == (400, "close")
-        assert "not chunked" in answer.text
+        assert "invalid chunked" in answer.text
         await client.stream.aclose()
 
 

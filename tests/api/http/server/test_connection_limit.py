@@ -34,7 +34,7 @@ def enter_many(limit: ConnectionLimit, count: int) -> list[FakeConnection]:
     return connections
 
 
-async def test_first_head_is_awaited_shortly(autojump_clock: trio.testing.MockClock) -> None:
+async def test_first_request_has_a_short_timeout(autojump_clock: trio.testing.MockClock) -> None:
     """A connection is closed after FIRST_HEAD_S without a request, KEEP_ALIVE_S after its last, never in service."""
     limit = ConnectionLimit(10)
     async with trio.open_nursery() as nursery:
@@ -87,7 +87,7 @@ async def test_stuck_connection_is_closed_before_a_waiting_one(
     assert [len(connection.aborted_at) for connection in connections] == [0, 0, 1]
 
 
-async def test_reserved_one_makes_no_room() -> None:
+async def test_reserved_connection_frees_no_slot() -> None:
     """A connection for supervisors is not closed for another, so the limit holds however often one is opened."""
     limit = ConnectionLimit(4)
     for connection in enter_many(limit, 4):
@@ -132,7 +132,7 @@ def test_bound_holds(steps: list[tuple[str, int]]) -> None:
     trio.run(run)
 
 
-async def test_hold_a_bounded_size_of_unread_answers(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unread_responses_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """An answer that many read counts once; beyond the bound those go that began first, and one answer always fits."""
     monkeypatch.setattr("shoal.api.http.server.connection_limit.UNSENT_SIZE_MAX", 250)
     limit, answers = ConnectionLimit(10), [bytes([number]) * 100 for number in range(4)]
@@ -152,7 +152,7 @@ async def test_hold_a_bounded_size_of_unread_answers(monkeypatch: pytest.MonkeyP
     assert closed() == [0, 1, 3, 4]
 
 
-async def test_close_no_connection_that_waits_for_its_turn(autojump_clock: trio.testing.MockClock) -> None:
+async def test_connection_waiting_for_the_scheduler_stays_open(autojump_clock: trio.testing.MockClock) -> None:
     """Its request is there, and the node is late; one that sent nothing is closed as ever."""
     limit = ConnectionLimit(200)
     silent, *asking = enter_many(limit, 100)

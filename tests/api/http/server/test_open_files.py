@@ -37,7 +37,7 @@ class FakeLimit:
         (256, 256, 256, 256),
     ],
 )
-def test_room_raises_the_limit(
+def test_open_file_limit_is_raised(
     monkeypatch: pytest.MonkeyPatch, soft: int, hard: int, room: int, soft_after: int
 ) -> None:
     """The process raises its own limit as far as needed and allowed, and the result is the number of connections."""
@@ -46,14 +46,14 @@ def test_room_raises_the_limit(
     assert limit.limit == (soft_after, hard)
 
 
-def test_room_within_any_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_connections_fit_any_open_file_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     """A listener whose connections fit under every limit changes nothing."""
     limit = FakeLimit(monkeypatch, 1_024, 4_096)
     assert allowed_connections(512, 512) == 512
     assert limit.limit == (1_024, 4_096)
 
 
-def test_room_where_the_system_refuses(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_connections_fit_a_limit_that_cannot_be_raised(monkeypatch: pytest.MonkeyPatch) -> None:
     """A limit that cannot be raised counts as it is."""
     FakeLimit(monkeypatch, 2_048, INFINITY, refuses=True)
     assert allowed_connections(2_560, 512) == 2_048 - OTHER_FILES

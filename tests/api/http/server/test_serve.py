@@ -62,7 +62,7 @@ async def test_serve_busy_port() -> None:
 @pytest.mark.parametrize("host", ["0.0.0.0", "::", "192.0.2.1"])
 async def test_serve_beyond_loopback(host: str) -> None:
     """An address beyond loopback is refused before anything is bound, unless it is allowed."""
-    with pytest.raises(ListenFailed, match="could command this node"):
+    with pytest.raises(ListenFailed, match="could control this node"):
         await serve(make_app(MemoryNode()), ListenConfig(Address(host, 0)))
 
 
@@ -73,7 +73,7 @@ async def test_serve_address_of_another_machine() -> None:
 
 
 @both_servers
-async def test_serve_finishes_what_is_in_service() -> None:
+async def test_shutdown_finishes_requests_in_progress() -> None:
     """At an orderly stop a request in service gets its answer, and no new connection is accepted."""
     begun, proceed, shutdown = trio.Event(), trio.Event(), trio.Event()
 
@@ -172,7 +172,7 @@ async def test_serve_bounds_connections() -> None:
 
 
 @both_servers
-async def test_serve_silent_crowd_stops_no_client() -> None:
+async def test_silent_connections_do_not_block_other_clients() -> None:
     """However many silent connections are opened, a supervisor is answered at once."""
     async with serving(make_app(MemoryNode()), connections_max=50) as address, trio.open_nursery() as nursery:
 
