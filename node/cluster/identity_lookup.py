@@ -3,6 +3,8 @@
 Certificates are not verified. Only the address is used, and the gossip handshake there authenticates the peer.
 """
 
+import ssl
+
 import msgspec
 import trio
 
@@ -70,7 +72,6 @@ async def _fetch(address: Address) -> bytes:
 
 
 def _encrypt(stream: trio.SocketStream) -> trio.SSLStream[trio.SocketStream]:
-    import ssl  # imported late: OpenSSL takes megabytes of memory
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE

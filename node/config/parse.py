@@ -192,7 +192,7 @@ def _read_bind(setting: Setting, text: str) -> Address:
     try:
         return _read_address(setting, text, default_port)
     except ValueError:
-        from shoal.node.config.interface import interface_host  # avoids loading ctypes for an IP address
+        from shoal.node.config.interface import interface_host  # avoids loading psutil for an IP address
 
         if (found := interface_host(host)) is None:
             raise

@@ -64,7 +64,7 @@ def explain_listen_error(address: Address, error: OSError) -> str:
     return reasons.get(error.errno or 0) or os.strerror(error.errno or 0).lower()
 
 
-def tls_context(*, is_server: bool = False, authorities: str | None = None) -> "ssl.SSLContext":
+def tls_context(*, is_server: bool = False, authorities: str | None = None) -> ssl.SSLContext:
     """Return Python's default context, without the strict X.509 checks that Python 3.13 turns on.
 
     Those checks reject a CA that has no key usage extension, which is what `openssl req -x509` creates. Go and curl

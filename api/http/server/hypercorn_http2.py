@@ -20,7 +20,7 @@ from hypercorn.protocol.h2 import H2Protocol
 
 def isolate_streams() -> None:
     """Apply the corrections to every Hypercorn server in this process."""
-    hypercorn.protocol.H2Protocol = _Protocol  # type: ignore[attr-defined]
+    hypercorn.protocol.H2Protocol = _Protocol  # type: ignore[attr-defined, assignment]
 
 
 class _FinishedStream:

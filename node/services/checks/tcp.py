@@ -4,6 +4,7 @@ import trio
 
 from shoal.node.services.checks.dial import DialError, dial, split_address
 from shoal.node.services.checks.result import CheckResult, critical, reason_of, timeout_of
+from shoal.node.services.checks.tls import wrap_tls
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 
@@ -16,8 +17,6 @@ async def check_tcp(definition: CheckDefinition) -> CheckResult:
         with trio.fail_after(timeout_of(definition)):
             stream = tcp = await dial(text)
             if definition.tcp_use_tls:
-                from shoal.node.services.checks.tls import wrap_tls  # OpenSSL: only TLS pays for it
-
                 stream = await wrap_tls(tcp, split_address(text)[0], definition)
     except trio.TooSlowError:
         return critical(f"dial tcp {text}: i/o timeout")
