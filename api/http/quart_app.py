@@ -4,7 +4,7 @@ Each API declares a table of routes, which `make_blueprint` converts to a bluepr
 error handlers work alongside them; register them before the app is served.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence, Sized
 from functools import partial, wraps
 from inspect import iscoroutinefunction
 from time import perf_counter
@@ -131,7 +131,7 @@ class HttpApp(QuartTrio):
         return self._count_hooks() == self._skippable_hooks
 
     def _count_hooks(self) -> int:
-        tables = (
+        tables: tuple[Mapping[Any, Sized], ...] = (
             self.url_value_preprocessors,
             self.before_request_funcs,
             self.after_request_funcs,
