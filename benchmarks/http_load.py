@@ -1,4 +1,4 @@
-"""Load on one HTTP route over kept connections: by wrk, or by a client that only counts answers."""
+"""Load on one HTTP route over keep-alive connections, from wrk or a minimal built-in client."""
 
 import re
 import shutil
@@ -12,7 +12,7 @@ from statistics import quantiles
 import trio
 
 TIMEOUT = "20s"
-"""What takes longer is in no latency; wrk's own 2 s are reached on a busy machine."""
+"""Slower requests are left out of the latencies. wrk's default of 2 s is too short on a busy machine."""
 _UNITS = {"us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0}
 
 
@@ -42,7 +42,7 @@ def best_client() -> tuple[str, LoadRoute]:
 
 
 def load_with_wrk(port: int, path: str, connection_count: int, duration_s: float) -> Load:
-    """Load a route for so many whole seconds, at least one.
+    """Load a route for a whole number of seconds, at least one.
 
     Raises:
         RuntimeError: an answer was not 200, or wrk's report cannot be read.

@@ -1,9 +1,9 @@
-"""What a node's HTTP bears, and what its failure detector bears of it.
+"""HTTP throughput, and its effect on the failure detector.
 
-    python -m benchmarks http                  some ten minutes, half of them for the detector
+    python -m benchmarks http                  about ten minutes, half of them for the detector
     python -m benchmarks http --alarm-s 0      the routes alone
-    python -m benchmarks http --tiny --json    to see that it runs
+    python -m benchmarks http --tiny --json    a smoke test
 
-Reading order: `route` (what is asked for, beside a bare answer), `server` (the process that is asked), `alarm`
-(a cluster of which one node is under load), `watched` (that node), `command`.
+Reading order: `route` (throughput, compared with a bare ASGI app), `server` (the process under test), `alarm`
+(a cluster with one node under load), `watched` (that node), `command`.
 """

@@ -1,4 +1,4 @@
-"""False alarms of a cluster while one node's HTTP, and then every node's, is under load.
+"""False suspicions in a cluster while one node, and then every node, is under HTTP load.
 
 All members are processes of the lan profile, and all stay up, so each suspicion and each failure is a false one. The
 counters of each node's /metrics are read before and after.
@@ -36,24 +36,24 @@ class AlarmScale:
     """Size and duration."""
 
     agent_count: int
-    """Agents beside the node whose timers are measured."""
+    """Agents other than the node whose timers are measured."""
     connection_count: int
     """To each node under load."""
     reader_count: int
-    """Readers of one node's events, beside a quarter as many open pages."""
+    """Event streams from one node. A quarter as many dashboards are open too."""
     alarm_s: float
-    """Under load, each of the two."""
+    """The duration of each load."""
     quiet_s: float
-    """Before the load; and after it, for its late effects."""
+    """The pause before a load, and after it to catch delayed effects."""
 
     @classmethod
     def full(cls, alarm_s: float) -> "AlarmScale":
-        """Return what figures are reported with."""
+        """Return the scale of the published figures."""
         return cls(4, 256, 200, alarm_s, 15.0)
 
     @classmethod
     def tiny(cls, alarm_s: float) -> "AlarmScale":
-        """Return what shows that it runs."""
+        """Return the scale of a smoke test."""
         return cls(2, 8, 4, alarm_s, 1.5)
 
 
@@ -155,7 +155,7 @@ def _load(nodes: Sequence[Client], scale: AlarmScale, progress: Progress) -> tup
 
 
 def _read_counters(node: Client) -> dict[str, float]:
-    """Return the figures without labels."""
+    """Return the unlabeled metrics."""
     return {name: float(value) for name, value in _METRIC.findall(node.call("GET", "/metrics").body.decode())}
 
 

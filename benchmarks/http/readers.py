@@ -1,4 +1,4 @@
-"""Readers of a node's events, and pages of it that are open: as many clients as an operations room has."""
+"""Simulates an operations team's event streams and open dashboards."""
 
 import selectors
 import socket
@@ -27,7 +27,7 @@ class Reading:
 
 
 def read_events(port: int, count: int, duration_s: float) -> Reading:
-    """Follow the events of the node at a port on loopback with so many connections.
+    """Follow the events of the node at a port on loopback over `count` connections.
 
     Raises:
         RuntimeError: the node refused a reader, or hung up.
@@ -56,7 +56,7 @@ def _receive(connection: socket.socket) -> bytes:
 
 
 def while_pages_are_open(node: Client, count: int, changed: Client, read: Callable[[], Reading]) -> Reading:
-    """Call `read` while so many pages fetch the list of a node's members, and another node's tag changes."""
+    """Call `read` while `count` dashboards fetch the list of a node's members, and another node's tag changes."""
     is_over: list[bool] = []
 
     def repeat(call: Callable[[int], object], pause_s: float) -> None:

@@ -1,4 +1,4 @@
-"""Requests per second and latency of the routes that are asked most, in turn with a bare answer of the same bytes."""
+"""Requests per second and latency of the most used routes, compared with a bare app that sends the same bytes."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
@@ -16,14 +16,14 @@ MEMBERS = "/v1/agent/members"
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """One path on a node of a size."""
+    """A path and a cluster size."""
 
     path: str
     member_count: int
 
     @property
     def title(self) -> str:
-        """Name it."""
+        """Return the label for reports."""
         return f"{self.path}, {self.member_count:,} members" if self.path == MEMBERS else self.path
 
 
@@ -39,19 +39,19 @@ class RouteScale:
 
     @classmethod
     def full(cls) -> "RouteScale":
-        """Return what figures are reported with."""
+        """Return the scale of the published figures."""
         small = tuple(Route(path, 100) for path in (MEMBERS, "/v1/agent/health", "/v1/agent/self"))
         return cls((small[0], Route(MEMBERS, 1_000), *small[1:]), (1, 16, 256), 5, 2.0)
 
     @classmethod
     def tiny(cls) -> "RouteScale":
-        """Return what shows that it runs."""
+        """Return the scale of a smoke test."""
         return cls((Route(MEMBERS, 10), Route("/v1/agent/health", 10)), (1, 4), 1, 0.3)
 
 
 @dataclass(slots=True)
 class AnsweringSide:
-    """One of the two that are asked the same."""
+    """The results of either the node or the bare app."""
 
     rates: list[float] = field(default_factory=list)
     p50_s: list[float] = field(default_factory=list)
@@ -78,7 +78,7 @@ class AnsweringSide:
 
 @dataclass(slots=True)
 class RouteComparison:
-    """A route under so many connections."""
+    """The results for one route and connection count."""
 
     route: Route
     connection_count: int
@@ -87,12 +87,12 @@ class RouteComparison:
 
     @property
     def ratios(self) -> list[float]:
-        """The node's requests per second in the bare one's, by round."""
+        """The node's requests per second relative to the bare app's, by round."""
         return [ours / bare for ours, bare in zip(self.node.rates, self.bare.rates, strict=True)]
 
     @property
     def cpu_ratios(self) -> list[float]:
-        """The bare one's CPU per request in the node's, by round: the same ratio without the client's share."""
+        """The bare app's CPU per request relative to the node's, by round: the same ratio without the client."""
         return [bare / ours for ours, bare in zip(self.node.cpu_s, self.bare.cpu_s, strict=True)]
 
     def as_json(self) -> dict[str, object]:
@@ -140,7 +140,7 @@ def _load(server: ServerProcess, side: str, comparison: RouteComparison, load: L
 
 
 def format_comparisons(comparisons: Sequence[RouteComparison]) -> str:
-    """Lay them out as a table: rates in requests a second, latencies in milliseconds, CPU in microseconds."""
+    """Format a table: rates in requests a second, latencies in milliseconds, CPU in microseconds."""
     width = max(len(one.route.title) for one in comparisons)
     head = f"{'':<{width}}  {'conns':>5}  {'node/s':>7} {'p50':>7} {'p99':>7} {'CPU us':>7}  "
     lines = [f"{head}{'bare/s':>7} {'p50':>7} {'p99':>7} {'CPU us':>7}  node/bare"]

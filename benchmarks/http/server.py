@@ -1,4 +1,4 @@
-"""The server of `route`: a node that lists so many members, its HTTP, and the same bytes without anything around them.
+"""The server of `route`: a node with a given number of members, and a bare app that sends the same bytes.
 
     python -m benchmarks.http.server DATA_DIR MEMBER_COUNT PATH...
 
@@ -52,7 +52,7 @@ def bare_asgi(answer: Callable[[str], bytes]) -> ASGIFramework:
 
 
 async def serve_bare(app: ASGIFramework, task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED) -> None:
-    """Serve an app with hypercorn as it comes; report the port."""
+    """Serve an app with Hypercorn's defaults; report the port."""
     config = hypercorn.Config()
     config.bind = ["127.0.0.1:0"]
     config.errorlog = None
@@ -63,7 +63,7 @@ async def serve_bare(app: ASGIFramework, task_status: trio.TaskStatus[int] = tri
 
 
 def fill(node: Node, count: int) -> None:
-    """Put so many members on the list, and stop the node's probes, which would find that none of them runs."""
+    """Add fake members, and stop the node's probes, which would declare them failed."""
     driver = node.driver
     authors = [replace(author, address=Address("127.0.0.1", 1)) for author in make_authors(driver.keyring, count - 1)]
     for begin in range(0, len(authors), CLAIMS_AT_ONCE):

@@ -1,4 +1,4 @@
-"""For how long one large answer keeps a node from its members: the longest turn of any task, in CPU time.
+"""How long a large response blocks the event loop: the longest step of any task, in CPU time.
 
 Python's collector stops the process for a time that grows with all it holds, whatever it does. So it is off in the
 measured rounds, and one full collection is measured separately.
@@ -46,7 +46,7 @@ class _LongestTurn(trio.abc.Instrument):
 
 
 def measure_turns(member_count: int, rounds: int) -> list[Figure]:
-    """Have a node build each answer anew in each round."""
+    """Rebuild every response in each round."""
     with TemporaryDirectory(prefix="shoal-") as directory:
         return trio.run(_measure, Path(directory), member_count, rounds)
 

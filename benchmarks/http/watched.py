@@ -3,7 +3,7 @@
     python -m benchmarks.http.watched DATA_DIR KEY_FILE SEED
 
 It prints `ports http=PORT control=PORT`, and serves until it is killed. On the control port, GET /samples returns the
-lateness of each timer as a JSON list of seconds; GET /reset removes what there is of them.
+lateness of each timer as a JSON list of seconds; GET /reset clears them.
 """
 
 import sys
