@@ -15,7 +15,7 @@ COMMANDS = {
     "scale": ("shoal.benchmarks.scale.command:command", "Measure how cost and detection time grow with cluster size."),
     "http": ("shoal.benchmarks.http.command:command", "Measure HTTP throughput and failure detection under load."),
     "dns": ("shoal.benchmarks.dns.command:command", "Compare the cost of DNS queries with Consul's."),
-    "startup": ("shoal.benchmarks.startup:command", "Compare start-up time with that of an earlier release."),
+    "startup": ("shoal.benchmarks.startup:command", "Compare startup and HTTP costs with an earlier release."),
     "micro": ("shoal.benchmarks.micro.command:command", "Measure individual components of a node."),
     "check": ("shoal.benchmarks.check.command:command", "Check for performance regressions against a baseline."),
 }

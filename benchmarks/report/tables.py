@@ -31,10 +31,6 @@ HOGS = (
     ("hog_suspect", "Healthy nodes suspected", ""),
     ("hog_failed", "Healthy nodes declared failed", ""),
 )
-STARTUP = (
-    ("agent", "CPU time of `shoal agent` until its first HTTP response", "s"),
-    ("members", "`shoal members`, from exec to exit", "s"),
-)
 IDLE = (
     ("cpu", "Idle CPU", "ms/s"),
     ("switches", "Context switches", "/s"),
@@ -91,7 +87,6 @@ TARGETS = {
     "shoal: kill_suspect": 0.05,
     "shoal: false_failed": 0.0,
     "shoal: hog_failed": 0.0,
-    "shoal: pss_http": 38.0,
     "shoal: watch_cpu_ratio": 1.05,
     "shoal: watch_bytes_ratio": 1.05,
     "200 real: cpu": 0.7,
@@ -195,11 +190,13 @@ def _startup(part: PartResult) -> Table:
     """Make the comparison with the release, or list this tree's figures alone if the release was not measured."""
     has_release = startup.RELEASE in part.groups()
     table = Table(part, ["", "Shoal", *([f"Release {startup.RELEASE}", "Target"] if has_release else [])])
-    for key, label, unit in STARTUP:
+    for key, label, unit in startup.ROWS:
         cells = [table.cell(f"shoal: {key}", label, unit, with_range=True)]
         if has_release:
             cells.append(table.cell(f"{startup.RELEASE}: {key}", label, unit, with_range=True))
-            cells.append(f"{startup.TARGETS[key]:.2g} times the release's")
+            ratio, extra = startup.TARGETS.get(key, (None, 0))
+            relative = f"{extra} {unit} more" if extra else f"{ratio} times the release's"
+            cells.append("" if ratio is None else relative if ratio else "0")
         table.rows.append([label, *cells])
     return table
 
@@ -276,6 +273,13 @@ def _headlines(results: Results) -> str:
     return _markdown([f"{NODE_COUNT} nodes, encrypted, `lan` profile", *products], rows)
 
 
+def _memory(results: Results) -> str:
+    memory = format_reading(results["startup"].readings.get("shoal: memory") if "startup" in results else None, "MiB")
+    return (
+        f"An agent that has served the dashboard, `/metrics` and Consul's API uses {memory} of resident memory (RSS).\n"
+    )
+
+
 def _environment(results: Results) -> str:
     """Name the machine and the commit: once if all parts share them, and otherwise for each part."""
     places: dict[str, list[str]] = {}
@@ -315,6 +319,7 @@ def render_blocks(results: Results) -> dict[str, str]:
         | {name: table.render(name) for name, table in tables.items()}
         | {
             "headlines": _headlines(results),
+            "memory": _memory(results),
             "environment": _environment(results),
             "misses": _bullets(misses or ["Every target in the tables above is met."]),
         }

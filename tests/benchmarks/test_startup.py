@@ -16,5 +16,5 @@ def test_release_that_git_does_not_have_is_left_out(capsys, monkeypatch):
     monkeypatch.setattr(startup, "RELEASE", "0" * 40)
     assert main(["startup", "--tiny", "--json"]) == 0
     figures = json.loads(capsys.readouterr().out)["figures"]
-    assert [one["name"] for one in figures] == ["shoal: agent", "shoal: members"]
-    assert all(one["median"] > 0 and one["at_most"] is None for one in figures)
+    assert [one["name"] for one in figures] == [f"shoal: {key}" for key, _, _ in startup.ROWS]
+    assert all((one["median"] > 0) != (one["name"] == "shoal: failed") and one["at_most"] is None for one in figures)
