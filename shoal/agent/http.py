@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from importlib import import_module
 from ipaddress import ip_address
+from math import inf
 from typing import Any
 
 import trio
@@ -19,7 +20,9 @@ from shoal.agent.offering import offer_metrics
 from shoal.agent.reload import PrepareTls
 from shoal.agent.tls import certificate_expiry, open_tls
 from shoal.api.facade import Facade
-from shoal.api.http.pipeline import RequestCounter
+from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
+from shoal.api.http.request import Request
+from shoal.api.http.responses import Problem
 from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, ListenFailed, TlsSlot, serve
 from shoal.node.config.config import Config
 from shoal.node.runtime.scheduler import yield_if_busy
@@ -52,7 +55,11 @@ class _PendingApp:
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         if not self._is_built.is_set():
-            await self._is_built.wait()
+            if not await wait_unless_closing(self._is_built.wait, Request(scope).closing, inf):
+                response = Problem(503, "NOT_READY", "the agent is shutting down").response(scope["path"])
+                await send({"type": "http.response.start", "status": 503, "headers": response.header_list()})
+                await send({"type": "http.response.body", "body": response.body})
+                return
             await yield_if_busy()
         await self._app(scope, receive, send)
 

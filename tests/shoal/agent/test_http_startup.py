@@ -2,6 +2,7 @@
 
 import os
 import re
+import select
 import socket
 import sys
 from contextlib import closing
@@ -64,7 +65,11 @@ def test_requests_and_readiness_wait_for_the_import(agent):
 
 
 def test_sigterm_during_the_import_exits_cleanly(agent):
-    agent.process.terminate()
+    with closing(connect(re.search(r" http=(\S+)", agent.log.read_text())[1])) as connection:
+        connection.request("GET", "/livez")
+        assert not select.select([connection.sock], [], [], 1)[0]
+        agent.process.terminate()
+        assert connection.getresponse().status == 503
     assert b"STOPPING=1" in agent.manager.recv(1024)
     agent.gate.send(b"y")
     assert agent.process.wait(30) == 0
