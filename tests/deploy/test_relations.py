@@ -14,6 +14,7 @@ from shoal.api.http.server.connection import SUPERVISED
 from shoal.node.config.load import load_config
 from tests.deploy.manifest import DEPLOY, KUBERNETES, pod_container, pod_environ, read_kind, read_yaml
 from tests.support import ROOT
+from tests.support.programs import run
 
 DOCKERFILE = (DEPLOY / "Dockerfile").read_text()
 UNIT = (ROOT / "node" / "shoal.service").read_text()
@@ -128,10 +129,11 @@ def test_unit_reloads_with_the_shell_alone() -> None:
     assert main.returncode == -signal.SIGHUP
 
 
-def test_kustomize_builds_the_base() -> None:
+def test_kustomize_builds_the_base(closed_address: str) -> None:
     if shutil.which("kubectl") is None:
         pytest.skip("kubectl is not installed")
-    built = subprocess.run(["kubectl", "kustomize", KUBERNETES], capture_output=True, text=True, check=False)
+    # Some builds of kubectl request the version of the default server, even for a local command.
+    built = run("kubectl", "kustomize", f"--server=http://{closed_address}", KUBERNETES)
     assert built.returncode == 0, built.stderr
     assert set(re.findall(r"^kind: (\w+)$", built.stdout, re.MULTILINE)) == {
         "Service", "StatefulSet", "PodDisruptionBudget",

@@ -101,7 +101,7 @@ def test_start_without_join_after_a_leave_is_alone(three: Cluster) -> None:
     ready = leaver.ask("GET", "/readyz")
     assert (ready.status, ready.json()["warnings"]) == (
         200,
-        ["alone since it left: run `shoal join ADDRESS` to rejoin its former peers"],
+        ["this node has been alone since it left: run `shoal join ADDRESS` to rejoin its former peers"],
     )
     own = leaver.shoal("join", leaver.gossip)
     assert (own.returncode, own.stderr) == (

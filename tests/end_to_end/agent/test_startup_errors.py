@@ -201,4 +201,4 @@ def test_record_too_large_is_refused(agent: AgentProcess) -> None:
     tags = [part for number in range(8) for part in ("--tag", f"key{number}={'x' * 200}")]
     code, line = _refusal(agent, *tags)
     assert code == 1
-    assert "at most 640" in line
+    assert "the limit is 640" in line

@@ -71,7 +71,7 @@ def test_plaintext_refusal_fails_an_invitation_immediately(cluster: Cluster) -> 
             assert time.monotonic() - begun < ANSWERED_WITHIN_S
             assert (answer.status, answer.json()["code"]) == (422, "HANDSHAKE_FAILED")
             assert "does not have this cluster's key" in answer.json()["error"]
-            assert answer.json()["error"].endswith("or is not a Shoal node")
+            assert "or is not a Shoal node: start it with a copy" in answer.json()["error"]
             joined = node.shoal("join", address)
             assert joined.returncode == 1
             assert SAYS_BOTH in joined.stderr

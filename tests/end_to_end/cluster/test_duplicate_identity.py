@@ -55,7 +55,7 @@ def test_copy_of_a_running_node_is_refused(three: Cluster, joins: bool, starts: 
     for _ in range(starts):
         copy.spawn(join=[three.seed.gossip] if joins else [])
         assert copy.wait_end(20) == 1
-        assert "its data directory was copied" in copy.stderr()
+        assert "data directory was copied" in copy.stderr()
     assert not original.ended
     assert _shows(three, original)
     assert _seen(three, original) == before

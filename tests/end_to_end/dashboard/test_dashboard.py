@@ -115,7 +115,7 @@ def test_dashboard_requires_a_token_with_acl(page: Page, tmp_path: Path) -> None
         page.wait("document.getElementById('login').open")
         page.open("about:blank")
         page.open(address)
-        page.wait("document.getElementById('login-why').innerText.includes('used already')")
+        page.wait("document.getElementById('login-why').innerText.includes('already been used')")
     finally:
         cluster.take_down()
 

@@ -35,7 +35,10 @@ ANSWERED_WITHIN_S = 1.0
 """The limit for other requests meanwhile, which take some milliseconds on an idle machine."""
 
 BEHAVIOURS: dict[str, tuple[strange.Behaviour, str]] = {
-    "a later version": (strange.refuse(Refusal.VERSION, (2, 3)), "protocol versions 2 to 3, and this node version 1"),
+    "a later version": (
+        strange.refuse(Refusal.VERSION, (2, 3)),
+        "protocol versions 2 to 3, but this node supports version 1",
+    ),
     "silent": (strange.be_silent, "did not finish the handshake"),
     "deaf": (strange.be_deaf, "did not finish the handshake"),
     "garbage": (strange.send_garbage, "does not speak Shoal's protocol"),

@@ -172,9 +172,10 @@ async def test_exception_in_the_block_is_not_wrapped_in_a_group(tmp_path: Path) 
             raise ZeroDivisionError
 
 
-def test_documented_trio_program_exits_cleanly_on_ctrl_c(tmp_path: Path) -> None:
+def test_documented_trio_program_exits_cleanly_on_ctrl_c(tmp_path: Path, closed_address: str) -> None:
     page = (ROOT / "docs" / "embedding.md").read_text()
     (program,) = (block for block in re.findall(r"```python\n(.*?)```", page, re.DOTALL) if "trio.run(main)" in block)
+    program = program.replace("127.0.0.1:7946", closed_address)
     write_key_file(tmp_path / "cluster.key")
     with running(
         [sys.executable, "-u", "-c", program], cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True

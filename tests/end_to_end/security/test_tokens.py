@@ -175,12 +175,12 @@ def test_http_beyond_loopback_needs_acl_or_a_setting(agent: AgentProcess, tmp_pa
     assert "--http-allow-open" in agent.stderr()
 
     agent.start("--acl")
-    assert "tokens can be read on their way" in agent.messages()
+    assert "tokens are sent in cleartext" in agent.messages()
     agent.kill()
     config = tmp_path / "shoal.toml"
     config.write_text("http.allow_open = true\n")
     agent.start("--config", str(config))
-    assert "tokens can be read on their way" not in agent.messages()
+    assert "tokens are sent in cleartext" not in agent.messages()
 
 
 # --- secrets ----------------------------------------------------------------------------------------

@@ -28,7 +28,7 @@ def test_restored_node_is_the_same_member(tmp_path: Path) -> None:
 
         restored.spawn()
         assert restored.wait_end(20) == 1
-        assert "its data directory was copied" in restored.stderr()
+        assert "data directory was copied" in restored.stderr()
         assert not former.ended
 
         former.kill()
