@@ -75,8 +75,8 @@ class ConnectionLimit:
         self._limit = limit
         self.connections: set[Closable] = set()
         self._new, self._idle, self._sending, self._reserved = _Queue(), _Queue(), _Queue(), _Queue()
-        self._unsent: dict[Closable, tuple[int, int]] = {}
-        """The identity and size of the response that each connection is sending, oldest first."""
+        self._unsent: dict[Closable, list[tuple[int, int]]] = {}
+        """The identity and size of the responses that each connection is sending, oldest first."""
         self._reader_counts: Counter[tuple[int, int]] = Counter()
         self._unsent_size = 0
         self._next_sweep = inf
@@ -141,7 +141,8 @@ class ConnectionLimit:
         if connection not in self.connections:
             return
         self.record_progress(connection)
-        unsent = self._unsent[connection] = (id(data), len(data))
+        unsent = (id(data), len(data))
+        self._unsent.setdefault(connection, []).append(unsent)
         if not self._reader_counts[unsent]:
             self._unsent_size += len(data)
         self._reader_counts[unsent] += 1
@@ -152,10 +153,15 @@ class ConnectionLimit:
         """Record that the client has read part of its response."""
         self._enqueue(self._sending, connection, inf)
 
-    def end_sending(self, connection: Closable) -> None:
-        """Record that the response has been sent."""
-        self._sending.pop(connection, None)
-        if (unsent := self._unsent.pop(connection, None)) is not None:
+    def end_sending(self, connection: Closable, data: bytes | None = None) -> None:
+        """Record that a connection has sent `data`, or all its responses. HTTP/2 sends several at a time."""
+        if data is not None and len(self._unsent.get(connection, ())) > 1:
+            ended = [(id(data), len(data))]
+            self._unsent[connection].remove(ended[0])
+        else:
+            ended = self._unsent.pop(connection, [])
+            self._sending.pop(connection, None)
+        for unsent in ended:
             self._reader_counts[unsent] -= 1
             if not self._reader_counts[unsent]:
                 del self._reader_counts[unsent]

@@ -78,7 +78,6 @@ class HypercornConnection:
         self._handlers_done = trio.Event()
         self._handlers_done.set()
         self._is_reserved = False
-        self._large_body = trio.Lock()
         self._ending = trio.Event()
         self._relaying = trio.CancelScope()
 
@@ -186,16 +185,15 @@ class HypercornConnection:
 
     async def _send_in_chunks(self, send: Any, message: dict[str, Any]) -> None:
         if len(body := message.get("body", b"")) > CHUNK_SIZE:
-            async with self._large_body:
-                self._limit.begin_sending(self, body)
-                try:
-                    for start in range(0, len(body), CHUNK_SIZE):
-                        await yield_if_busy()
-                        self._limit.record_progress(self)
-                        with trio.fail_after(SEND_S):
-                            await send({**message, "body": body[start : start + CHUNK_SIZE], "more_body": True})
-                finally:
-                    self._limit.end_sending(self)
+            self._limit.begin_sending(self, body)
+            try:
+                for start in range(0, len(body), CHUNK_SIZE):
+                    await yield_if_busy()
+                    self._limit.record_progress(self)
+                    with trio.fail_after(SEND_S):
+                        await send({**message, "body": body[start : start + CHUNK_SIZE], "more_body": True})
+            finally:
+                self._limit.end_sending(self, body)
             message = {**message, "body": b""}
         with trio.fail_after(SEND_S):
             await send(message)

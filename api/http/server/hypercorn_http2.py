@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Any
 
 import hypercorn.protocol
+import trio
 from h2.errors import ErrorCodes
 from h2.exceptions import ProtocolError
 from hypercorn.events import Event, RawData
@@ -37,15 +38,19 @@ class _Protocol(H2Protocol):
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self.streams = _Streams()
+        self._has_input = trio.Event()
 
     async def handle(self, event: Event) -> None:
         """Handle the client's input, then release the senders of streams that it has closed."""
+        self._has_input.set()
         await super().handle(event)
         for stream_id in self.stream_buffers.keys() - self.streams.keys():
             await self._discard_output(stream_id)
 
     async def stream_send(self, event: StreamEvent) -> None:
         """Handle the app's output. Sending data blocks until flow control has let it through."""
+        if isinstance(event, Body) and not self._has_input.is_set():
+            await self._has_input.wait()  # curl fails if more than 32 KiB directly follow the 101 of an upgrade
         buffer = self.stream_buffers.get(event.stream_id)
         if isinstance(event, StreamClosed) and buffer is not None and not buffer.complete:
             with suppress(ProtocolError):  # the stream or the connection is closed already

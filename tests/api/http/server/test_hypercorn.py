@@ -158,13 +158,16 @@ async def test_large_responses_arrive_whole():
         assert [(await client.response(number)).body == body for number in numbers] == [True] * 3
 
 
-async def test_canceled_download_does_not_delay_the_next_one():
+@pytest.mark.parametrize("is_canceled", [True, False], ids=["canceled", "stalled"])
+async def test_abandoned_download_does_not_delay_the_next_one(is_canceled):
     app, body = make_app(MemoryNode()), bytes(300_000)
     add_routes(app, [("/large", GET, lambda _: Response(body))])
     async with serving(app) as address, connect(address) as client:
         number = await client.send("GET", "/large")
         await wait_all_tasks_blocked(0.05)
-        await client.cancel(number)
+        client.stalled.add(number)
+        if is_canceled:
+            await client.cancel(number)
         await wait_all_tasks_blocked(0.05)
         with trio.fail_after(SEND_S / 2):
             assert (await client.fetch("GET", "/large")).body == body
