@@ -16,6 +16,7 @@ import json
 import os
 import resource
 import select
+import shlex
 import signal
 import socket
 import sys
@@ -61,9 +62,12 @@ class StartRequest:
 
 def show_command_line(words: Iterable[str]) -> None:
     """Set the command line that `ps` shows. It has to fit into the space of the original one, hence the padding."""
-    from setproctitle import setproctitle
+    os.environ["SPT_NOENV"] = "1"  # otherwise the library also overwrites /proc/PID/environ
+    from setproctitle import setproctitle, setthreadtitle
 
-    setproctitle(" ".join(words).encode(errors="replace").decode())
+    setproctitle(shlex.join(words).encode(errors="replace").decode())
+    setthreadtitle("shoal")  # the short name that `top` shows
+    del os.environ["SPT_NOENV"]
 
 
 def serve(control: socket.socket) -> StartRequest | None:
