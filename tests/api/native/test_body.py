@@ -50,11 +50,11 @@ async def test_body_errors_use_json_type_names(method: str, path: str, body: Any
 @pytest.mark.parametrize(
     ("body", "sentence"),
     [
-        (b"[]", "the body is not what this route reads: expected `object`, got `array`"),
-        (b"null", "the body is not what this route reads: expected `object`, got `null`"),
-        (b'{"address": 7}', "the body is not what this route reads: expected `string`, got `number` - at `$.address`"),
-        (b'{"address": {}}', "the body is not what this route reads: expected `string`, got `object` - at `$.address`"),
-        (b"{}", "the body is not what this route reads: object missing required field `address`"),
+        (b"[]", "invalid request body: expected `object`, got `array`"),
+        (b"null", "invalid request body: expected `object`, got `null`"),
+        (b'{"address": 7}', "invalid request body: expected `string`, got `number` - at `$.address`"),
+        (b'{"address": {}}', "invalid request body: expected `string`, got `object` - at `$.address`"),
+        (b"{}", "invalid request body: object missing required field `address`"),
     ],
 )
 async def test_body_error_names_the_field_and_both_types(body: bytes, sentence: str) -> None:

@@ -98,7 +98,7 @@ async def test_members_are_filtered(query: str, shown: list[str]) -> None:
         ("status=", "unknown status '': use one of alive, suspect, failed, left"),
         ("&".join(["name=n1"] * 9 + ["tag=a"] * 8), "too many name and tag filters: 17 (the limit is 16)"),
         ("name=" + "[" * 161, "the name filter is too long: 161 characters (the limit is 160)"),
-        ("name=%zz", "the query has a % that is no escape in name"),
+        ("name=%zz", "invalid percent escape in query parameter name"),
     ],
 )
 async def test_misspelled_filter_is_rejected(query: str, sentence: str) -> None:
@@ -220,15 +220,15 @@ async def test_invalid_tags_body_changes_nothing(body: bytes) -> None:
 @pytest.mark.parametrize(
     ("body", "sentence"),
     [
-        (b"", "the body is empty, and this route reads JSON"),
+        (b"", "the body is empty: expected JSON"),
         (b"{", "the body is not JSON"),
         (b'{"set":{"a":"\\ud800"}}', "the body is not JSON"),
         (b'{"set":{"a":"\xff"}}', "the body is not UTF-8"),
         (
             b'{"set":' + b"[" * 100_000,
-            "the body is not what this route reads: expected `object`, got `array` - at `$.set`",
+            "invalid request body: expected `object`, got `array` - at `$.set`",
         ),
-        (b'{"sett":{"a":"b"}}', "the body is not what this route reads: object contains unknown field `sett`"),
+        (b'{"sett":{"a":"b"}}', "invalid request body: object contains unknown field `sett`"),
     ],
 )
 async def test_tags_errors_do_not_expose_parser_jargon(body: bytes, sentence: str) -> None:

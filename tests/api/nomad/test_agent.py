@@ -124,7 +124,7 @@ async def test_pretty(path: str, query: str, indented: bool) -> None:
         ("stale=perhaps", "Expect `true` or `false` for `stale`, got 'perhaps'"),
         ("wait=15", "Invalid wait time"),
         ("index=x", "Invalid index"),
-        ("index=%ff", "the query is not percent-encoded UTF-8 in index"),
+        ("index=%ff", "invalid UTF-8 in query parameter index"),
     ],
 )
 async def test_malformed_query_options_return_a_plain_text_400(path: str, query: str, sentence: str) -> None:

@@ -251,7 +251,7 @@ async def test_root_and_unknown_paths() -> None:
     assert (await fetch_consul(MemoryNode(), "GET", "/")).text == "Consul Agent"
     for path in ("/v1/jobs", "/v1/catalog/nodes/", "/v1/agent", "/x"):
         answer = await fetch_consul(MemoryNode(), "GET", path)
-        assert (answer.status, answer.text.startswith(("there is no", "no jobs run here"))) == (404, True)
+        assert (answer.status, answer.text.startswith(("no such path", "Shoal runs no jobs"))) == (404, True)
         assert int(answer.headers["x-consul-index"]) > 0
 
 
@@ -265,7 +265,7 @@ async def test_root_and_unknown_paths() -> None:
 async def test_prefix_without_slash_is_redirected_with_its_query(path: str) -> None:
     answer = await fetch_consul(MemoryNode(), "PUT", f"{path}?wan=1&x=%20")
     assert (answer.status, answer.headers["location"]) == (301, f"{path}/?wan=1&x=%20")
-    assert ("this is Nomad's API" in answer.text) is (path == "/v1/agent/join")
+    assert ("Nomad's API is not served" in answer.text) is (path == "/v1/agent/join")
 
 
 async def test_wrong_method_is_rejected_with_the_allowed_methods() -> None:
