@@ -22,7 +22,10 @@ def read_yaml(file: Path) -> Any:
 
 def find_errors(schema_name: str, document: Any) -> list[str]:
     """Return what a schema refuses in a document, each with its place."""
-    validator = jsonschema_rs.validator_for(json.loads((SCHEMAS / schema_name).read_text()))
+    # The validator bundles draft 7 under its http URL, and would download the https one.
+    text = (SCHEMAS / schema_name).read_text()
+    text = text.replace("https://json-schema.org/draft-07", "http://json-schema.org/draft-07")
+    validator = jsonschema_rs.validator_for(json.loads(text))
     return [f"{'/'.join(map(str, error.instance_path))}: {error.message}" for error in validator.iter_errors(document)]
 
 

@@ -32,8 +32,8 @@ def imported_packages(folder):
     ("folder", "extras"),
     [
         ("protocol", ()),
-        ("node", ()),
-        ("shoal", ("fastapi", "matches")),
+        ("node", ("matches",)),
+        ("shoal", ("fastapi",)),
         ("api", ("matches",)),
         ("simulations", ("simulations", "dask")),
         ("benchmarks", ("simulations",)),

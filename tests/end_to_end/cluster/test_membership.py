@@ -148,7 +148,8 @@ def test_sigterm_ends_without_leaving(five: Cluster) -> None:
     stopped = five.agent("n5")
     stopped.send_signal(signal.SIGTERM)
     assert stopped.wait_end() == 0
-    assert "leaving" not in stopped.messages()
+    about_leaving = [line for line in stopped.messages().splitlines() if "leaving" in line]
+    assert about_leaving == ["exiting without leaving the cluster: SIGTERM"]
     five.wait_seen("n5", "failed", timeout_s=FAILED_WITHIN_S)
 
     stopped.start()
