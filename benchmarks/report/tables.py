@@ -119,7 +119,7 @@ class Table:
         target = TARGETS.get(key, reading.at_most)
         if target is not None and reading.median > target:
             self.misses.append(
-                f"{label}: the target is {_with_unit(f'{target:,.3g}' if target < 1 else f'{target:,g}', unit)}."
+                f"{label}: the target is {_with_unit(f'{target:,.3g}' if target < 100 else f'{target:,g}', unit)}."
             )
             text = f"**{text}**"
         if with_range and reading.low is not None and reading.high is not None:
