@@ -65,7 +65,6 @@ class Components:
         self.context = context = Context(profile.id, settings, rng, publish, shared_view)
         self.membership = context.membership
         self.counters = context.counters
-        self.stall_detector = StallDetector(context)
         self.gossip = gossip = Gossiper(context, capacity or default_capacity, credit)
         self.local = local = OwnRecord(context, gossip, profile, incarnation, sign)
         self.pinger = pinger = Pinger(context, gossip)
@@ -75,6 +74,7 @@ class Components:
         self.coordinates = CoordinateTracker(context, gossip, facts)
         measure = self.coordinates.measure
         self.suspicions = suspicions = SuspicionTable(context, gossip, pinger, sign)
+        self.stall_detector = StallDetector(context, suspicions.postpone)
         self.relayed_acks = relayed_acks = RelayedAckCheck(context, gossip, pinger, suspicions.accuse)
         self.prober = prober = Prober(context, gossip, relayed_acks, suspicions.accuse, measure)
         self.corroborator = corroborator = Corroborator(context, gossip, pinger, suspicions)

@@ -33,6 +33,7 @@ def start(node: Components, now: float, contacts: Sequence[Contact], *, left: bo
         node.membership.admission.record_restart()
     node.keys.restore(contacts)
     if contacts and not node.context.silent and not left:
+        node.local.greet_contacts()
         node.reconnector.seek(now)
 
 

@@ -174,6 +174,16 @@ class OwnRecord:
             else:
                 context.emit(Send(id, address, Packet((), claims)))
 
+    def greet_contacts(self) -> None:
+        """Send the record of a restarted node directly to a sample of its former peers.
+
+        Their final probes go to the old address, and gossip may bring a new one too late.
+        """
+        context, ids = self._context, list(self._context.book.ids())
+        for id in ids if len(ids) <= ANNOUNCE_FANOUT else context.rng.sample(ids, ANNOUNCE_FANOUT):
+            if id != context.own_id and (address := context.address(id)) is not None:
+                context.emit(Send(id, address, Packet((), ()), introduce=True))
+
     def _publish(self, now: float, profile: Profile, incarnation: int, *, has_left: bool) -> None:
         if incarnation > INCARNATION_MAX:
             raise InvalidRequest("this identity has used up its incarnations: start with a new data directory")

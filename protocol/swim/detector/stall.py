@@ -5,6 +5,8 @@ the length of the stall. They also get a grace period of one probe timeout, so t
 Grace periods are rate-limited, or a process that is paused half the time would never run a timer.
 """
 
+from collections.abc import Callable
+
 from shoal.protocol.swim.context import Context
 
 STALL_SHARE = 0.1
@@ -21,7 +23,9 @@ GRACE_PAUSE = 2
 class StallDetector:
     """Consulted whenever an engine input finds a timer overdue, before any timeout is acted on."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, postpone: Callable[[float], None]) -> None:
+        """`postpone` gets the length of each stall, to move the deadlines that are kept outside the timer queue."""
+        self._postpone = postpone
         self._context = context
         self._shortest_s = context.settings.probe_timeout_s * STALL_SHARE
         self._last_grace_at = float("-inf")
@@ -44,4 +48,5 @@ class StallDetector:
         if now - self._last_grace_at > GRACE_PAUSE * settings.probe_interval_s:
             self._last_grace_at, grace_s = now, settings.probe_timeout_s
         context.timers.postpone(context.stall_s, now + grace_s)
+        self._postpone(context.stall_s)
         return is_long

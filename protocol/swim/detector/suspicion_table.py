@@ -142,6 +142,11 @@ class SuspicionTable:
         if self._suspicions.pop(id, None) is not None:
             self._context.timers.disarm(Timer.SUSPICION, id)
 
+    def postpone(self, stall_s: float) -> None:
+        """Exclude a stall of this process from every suspicion, so that a timer that is set again stays postponed."""
+        for suspicion in self._suspicions.values():
+            suspicion.started_at += stall_s
+
     def handle_timer(self, now: float, id: MemberId) -> None:
         """Start a suspect's final probe, or declare it failed if final probes are disabled."""
         suspicion = self._suspicions.get(id)
@@ -183,7 +188,7 @@ class SuspicionTable:
         This bypasses the broadcast queues. A responsive member is therefore never declared failed, even if a flood of
         accusations or fake identities delays its refutation.
         """
-        context, deadline = self._context, suspicion.deadline
+        context, timeout_s = self._context, suspicion.timeout_s
 
         def done(at: float, answered: bool) -> None:
             self._final_probe_count -= 1
@@ -193,22 +198,23 @@ class SuspicionTable:
                 suspicion.seen_gone = False
                 self._gossip.request_refutation(at, id)
                 context.timers.arm(at + context.settings.probe_interval_s, Timer.SUSPICION, id)
-            elif suspicion.seen_refused and suspicion.deadline > max(at, deadline):  # the grace period began to apply
-                self._arm(at, id, suspicion)
+            elif suspicion.seen_refused and suspicion.timeout_s > timeout_s and suspicion.deadline > at:
+                self._arm(at, id, suspicion)  # the grace period began to apply
             else:
                 self._declare_failed(at, id)
 
-        left_s = deadline - now
+        left_s = suspicion.deadline - now
         fits = left_s >= context.settings.probe_timeout_s and not suspicion.seen_gone
         wait_s = left_s if fits else self._final_probe_s(id, suspicion)
         if self._pinger.is_busy or self._final_probe_count >= FINAL_PROBES_MAX:
             context.timers.arm(now + wait_s, Timer.SUSPICION, id)
         else:
             self._final_probe_count += 1
-            accusations = self._gossip.accusations_against(now, id)
-            self._pinger.ask(
-                now, id, wait_s, done, claims=accusations, introduce=True, is_brief=True, times=FINAL_PINGS
-            )
+            claims = self._gossip.accusations_against(now, id)
+            if suspicion.seen_refused and (member := context.membership.get(id)) is not None:
+                # The acks of a process that restarted below this incarnation look like replays until it learns of it.
+                claims = (Claim(member.record), *claims)
+            self._pinger.ask(now, id, wait_s, done, claims=claims, introduce=True, is_brief=True, times=FINAL_PINGS)
 
     def _declare_failed(self, now: float, id: MemberId) -> None:
         suspicion = self._suspicions.pop(id, None)

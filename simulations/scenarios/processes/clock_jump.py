@@ -16,10 +16,6 @@ from shoal.simulations.scenarios.environment import settle
 from shoal.simulations.scenarios.observations import accused, faults_of, not_renewed
 
 WALL_DAYS_MAX = 30.0
-JUMPS_S = 15.0
-"""The restarts follow all the jumps. To an observer whose clock jumps, any downtime exceeds the grace period."""
-DOWNTIME_S, DISKLESS_DOWNTIME_S = 2.0, 1.4
-"""A node that returns below its old incarnation is ignored until its join has synced, one probe timeout later."""
 
 
 def draw(draft: Draft) -> None:
@@ -28,7 +24,7 @@ def draw(draft: Draft) -> None:
     count = draft.rng.choice((2, max(2, draft.nodes // 3), draft.nodes))
     restart_count = 0
     for place, node in enumerate(draft.choose(count)):
-        at = draft.between(0.0, JUMPS_S)
+        at = draft.between(0.0, 15.0)
         wall_s = round(draft.between(-WALL_DAYS_MAX, WALL_DAYS_MAX) * DAY_S)
         suspended_s = draft.between(2.0 * interval_s, 3_600.0)
         monotonic_s = draft.rng.choice((0.0, 0.0, draft.between(0.05, 5.0), suspended_s)) if place else suspended_s
@@ -36,11 +32,9 @@ def draw(draft: Draft) -> None:
         if place and restart_count < max(1, draft.nodes // 4) and (place == 1 or draft.rng.random() < 0.5):
             restart_count += 1
             keep_disk = draft.rng.random() < 0.8
-            crashed_at = JUMPS_S + draft.between(1.0, 6.0)
-            draft.at(crashed_at, Crash(node))
+            draft.at(at + 1.0, Crash(node))
             seed = None if keep_disk else draft.one(node)
-            downtime_s = draft.between(0.1, DOWNTIME_S if keep_disk else DISKLESS_DOWNTIME_S)
-            draft.at(crashed_at + downtime_s, Restart(node, keep_disk=keep_disk, seed=seed))
+            draft.at(at + 1.0 + draft.between(0.1, 2.0), Restart(node, keep_disk=keep_disk, seed=seed))
     draft.lasts_s = 25.0
 
 

@@ -19,8 +19,6 @@ LEAVE_S = 6.0
 """A leave takes 5 s at most."""
 GRACE_S = 2.0
 """The shortest default restart grace period of any profile."""
-SPREAD_S = 0.8
-"""A final probe goes to the old address, so a new address must spread by gossip before the grace period ends."""
 LEARN_S = 5.0
 """A node that has just started may first see a member after that member has left and rejoined."""
 
@@ -41,7 +39,7 @@ def draw(draft: Draft) -> None:
             draft.at(at, Restart(node, address=address, seed=seed))
         else:
             draft.at(at, Crash(node))
-            at += draft.between(0.1, GRACE_S - SPREAD_S if moves else GRACE_S)
+            at += draft.between(0.1, GRACE_S)
             draft.at(at, Restart(node, address=address, seed=seed if draft.rng.random() < 0.5 else None))
         at += pause_s
     draft.lasts_s = at
