@@ -149,10 +149,12 @@ class UpdateHandler:
             self._context.publish(now, MemberEvent.SEATS_CHANGED, self._context.own_id)
 
     def _announce_unaccused(self, now: float) -> None:
-        """Announce the new members whose accusations were all rejected."""
+        """Announce the new members that are not accused after all, unless a newer record has announced them."""
         for id in self._unannounced:
             member = self._context.membership.get(id)
-            if member is not None and member.status is Status.ALIVE:
+            if member is None or member.listed_accused_incarnation != member.incarnation:
+                continue
+            if member.status is Status.ALIVE:
                 member.listed_accused_incarnation = NEVER
                 self._context.change(now, ChangeKind.JOIN, member, by=id)
                 self._check_name_conflict(now, member)

@@ -144,3 +144,8 @@ def test_earlier_accusation_does_not_suppress_a_join_event() -> None:
     deliver_claim(engine, 0.0, PEER.accuse(SUBJECT.id, 5))
     engine.updates.accept(0.0, SUBJECT.id, Claim(SUBJECT.record(5)))
     assert kinds(engine.context.drain()) == [ChangeKind.JOIN]
+
+
+def test_member_that_is_accused_and_refutes_in_one_message_joins_once() -> None:
+    engine = started(ME, None, PEER.record())
+    assert kinds(meet(engine, 0, PEER.accuse(SUBJECT.id, 5), SUBJECT.record(5), SUBJECT.record(6))) == [ChangeKind.JOIN]
