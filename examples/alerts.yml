@@ -4,16 +4,26 @@ groups:
   - name: shoal
     rules:
       - alert: ShoalMemberFailed
-        expr: max by (job, cluster) (shoal_members{status="failed"}) > 0
+        expr: >
+          max by (job, cluster) (
+            shoal_members{status="failed"} unless on (job, cluster, instance) shoal_view_partial == 1
+          ) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "Failed members: {{ $value }}"
           runbook: "List them with `shoal members --status failed`, and see the evidence with `shoal explain NODE`. Restart the node, or remove it with `shoal force-leave NODE`."
+      - alert: ShoalNodeIsolated
+        expr: shoal_isolated == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is isolated from its cluster"
+          runbook: "Check the node's network and firewall. If its peers are gone for good, run `shoal force-leave NODE` on it for each of them."
       - alert: ShoalPartition
         expr: >
-          min by (job, cluster) (shoal_members{status="alive"})
-          < on (job, cluster) count by (job, cluster) (shoal_awareness)
+          min by (job, cluster) (shoal_members{status="alive"} unless on (job, cluster, instance) shoal_isolated == 1)
+          < on (job, cluster) count by (job, cluster) (shoal_awareness unless on (job, cluster, instance) shoal_isolated == 1)
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -30,14 +40,16 @@ groups:
           summary: "Nodes have disagreed about the cluster's state for ten minutes"
           runbook: "Compare `shoal members` on several nodes. If one node always differs, check that it can open and accept TCP connections, which state sync needs."
       - alert: ShoalAlone
-        expr: shoal_members{status="alive"} == 1 and max_over_time(shoal_members{status="alive"}[1d]) > 1
+        expr: >
+          shoal_members{status="alive"} == 1 and max_over_time(shoal_members{status="alive"}[1d]) > 1
+          unless on (job, cluster, instance) shoal_isolated == 1
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} sees no other member as alive"
           runbook: "Check the node's network first. If its former peers are gone for good, run `shoal join ADDRESS` on it with the address of a live member."
       - alert: ShoalNodeDoubtsItself
-        expr: shoal_awareness >= 3
+        expr: shoal_awareness >= 3 unless on (job, cluster, instance) shoal_isolated == 1
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -65,7 +77,7 @@ groups:
           summary: "{{ $labels.instance }} is losing datagrams because its receive buffer is full"
           runbook: "Give the node more CPU, or raise `net.core.rmem_max` and restart it."
       - alert: ShoalDatagramSendErrors
-        expr: rate(shoal_datagram_send_errors_total[5m]) > 0.1
+        expr: rate(shoal_datagram_send_errors_total[5m]) > 0.1 unless on (job, cluster, instance) shoal_isolated == 1
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -29,6 +29,21 @@ tests:
       - {eval_time: 10m, alertname: ShoalPartition, exp_alerts: []}
       - {eval_time: 10m, alertname: ShoalViewsDiffer, exp_alerts: []}
 
+  # A node that is cut off raises one alert, about itself
+  - interval: 15s
+    input_series:
+      - {series: 'shoal_members{job="shoal", instance="a", status="alive"}', values: '3x4 1x40'}
+      - {series: 'shoal_members{job="shoal", instance="a", status="failed"}', values: '0x4 2x40'}
+      - {series: 'shoal_isolated{job="shoal", instance="a"}', values: '0x4 1x40'}
+      - {series: 'shoal_view_partial{job="shoal", instance="a"}', values: '0x4 1x40'}
+      - {series: 'shoal_awareness{job="shoal", instance="a"}', values: '0x4 8x40'}
+      - {series: 'shoal_members{job="shoal", instance="b", status="alive"}', values: '3x4 2x40'}
+      - {series: 'shoal_awareness{job="shoal", instance="b"}', values: '0x45'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS)
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="ShoalNodeIsolated", instance="a"}', value: 1}]
+
   # Four nodes are partitioned into two halves, and Prometheus reaches both
   - interval: 15s
     input_series:

@@ -13,6 +13,9 @@ because a leave empties its catalog.
 A sync counts once the facts have arrived, not just the members. It proves little if the peer has just started too, as
 the peer may lack the same facts. In that case the node also waits a few seconds for the other members that it
 remembers.
+
+A node can also lose its cluster later, or sync only with nodes that have lost it too. `isolation.py` detects both.
+While `cut_off_reason` is set, front ends serve what they have, and return an error in place of an empty result.
 """
 
 import logging
@@ -24,6 +27,7 @@ from typing import Final
 import trio
 
 from shoal.node.clock import unix_ms
+from shoal.node.isolation import Connectivity, Isolation
 from shoal.protocol.swim.context import Context
 from shoal.protocol.ulid import MemberId
 
@@ -69,6 +73,7 @@ class CatalogSync:
     def __init__(self, context: Context, on_change: Callable[[], None]) -> None:
         """`on_change` is called after each change of `state`, which is SYNCED until `expect_peers`."""
         self.state = SyncState.SYNCED
+        self.isolation = Isolation(context, self._notify)
         self._context = context
         self._on_change = on_change
         self._remembered = context.awaited
@@ -86,7 +91,17 @@ class CatalogSync:
     @property
     def is_partial(self) -> bool:
         """Whether the catalog may lack whole nodes."""
-        return self.state is not SyncState.SYNCED
+        return self.state is not SyncState.SYNCED or bool(self.cut_off_reason)
+
+    @property
+    def is_isolated(self) -> bool:
+        """Whether this node has lost all of two or more peers to silence."""
+        return self.isolation.state is Connectivity.ISOLATED
+
+    @property
+    def cut_off_reason(self) -> str:
+        """Why an empty result must be reported as an error; empty if it can be trusted."""
+        return self.isolation.state.value
 
     @property
     def unreadable_reason(self) -> str:
@@ -105,6 +120,10 @@ class CatalogSync:
         while self.state is SyncState.WAITING:
             await self._changed.wait()
 
+    async def wait_changed(self) -> None:
+        """Wait for the next change of the sync state or the connectivity."""
+        await self._changed.wait()
+
     async def require_readable(self, timeout_s: float = READ_WAIT_S) -> None:
         """Wait until cluster-wide reads may be served.
 
@@ -122,12 +141,16 @@ class CatalogSync:
         """Start waiting for a sync: the node has seeds or remembered members, or returns after a leave."""
         self._remembered.update(remembered)
         self._give_up_at, self._first_sync_at = trio.current_time() + GIVE_UP_S, inf
+        self.isolation.expect(self._remembered, self._give_up_at)
         self._enter(SyncState.WAITING)
 
     def handle_synced(self, peer: MemberId) -> None:
         """Record that this node holds every fact that a peer held."""
         member = self._context.membership.get(peer)
         if member is None or not member.is_live:  # a node that has left knows nobody else
+            return
+        self.isolation.handle_synced(peer)
+        if self.state is SyncState.SYNCED:
             return
         self._remembered.discard(peer)
         self._first_sync_at = min(self._first_sync_at, trio.current_time())
@@ -144,7 +167,16 @@ class CatalogSync:
 
     def handle_alone(self) -> None:
         """Stop waiting: the node is alone by design."""
+        self.isolation.reset()
         self._enter(SyncState.SYNCED)
+
+    def dismiss(self, node: str) -> bool:
+        """Stop waiting for a member that is not on the list, given its name or ID. Return False if there is none."""
+        ids = self.isolation.find_missing(node)
+        self.isolation.dismiss(ids)
+        if ids and len(self._context.membership) == 1 and not self.isolation.missing():
+            self.handle_alone()
+        return bool(ids)
 
     def stop(self) -> None:
         """Fail all reads from now on."""
@@ -154,10 +186,12 @@ class CatalogSync:
 
     async def run(self) -> None:
         """Serve the timeouts until canceled."""
-        while True:
-            deadline = self._advance()
-            with trio.CancelScope(deadline=deadline) as self._timer:
-                await trio.sleep_forever()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.isolation.run)
+            while True:
+                deadline = self._advance()
+                with trio.CancelScope(deadline=deadline) as self._timer:
+                    await trio.sleep_forever()
 
     def _advance(self) -> float:
         """Enter the state that is due; return the time of the next check."""
@@ -191,10 +225,14 @@ class CatalogSync:
         if self.state in (state, SyncState.STOPPING):
             return
         self.state = state
-        self._context.reports_syncs = state in (SyncState.WAITING, SyncState.LOCAL)
         if state is SyncState.SYNCED:
             self._remembered.clear()
             self._first_sync_at = inf
+        self.isolation.set_paused(not self.is_readable)
+        self._notify()
+
+    def _notify(self) -> None:
+        self._context.reports_syncs = self.is_partial and self.state is not SyncState.STOPPING
         self._changed.set()
         self._changed = trio.Event()
         self._on_change()

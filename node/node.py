@@ -54,6 +54,7 @@ from shoal.protocol.swim.effects import (
     Cloned,
     FactDropped,
     FactMerged,
+    ForgetContact,
     KeyChangeReceived,
     OthersDropped,
     Synced,
@@ -165,6 +166,13 @@ class Node:
         on_event(lambda _: self.catalog_sync.handle_member_change(), *STATUS_CHANGES)
         on_effect(lambda effect: self.catalog_sync.handle_synced(effect.peer), Synced)
 
+        isolation = self.catalog_sync.isolation
+        isolation.dismissed = self._state.store.load_dismissed() & {contact.id for contact in self._state.contacts}
+        isolation.save, isolation.publish = self._state.put_dismissed, self.driver.publish
+        on_event(isolation.handle_change, *STATUS_CHANGES)
+        on_effect(lambda _: isolation.handle_members_changed(), MembersChanged)
+        on_effect(lambda effect: isolation.handle_forgotten(effect.id), ForgetContact)
+
     def _persist(self, effect: PersistEffect) -> None:
         self._changes += 1
         self._state.put(effect)
@@ -260,6 +268,16 @@ class Node:
     def is_waiting(self) -> bool:
         """True if this node left in an earlier run, and stays alone until it joins or is invited."""
         return self.engine.reconnector.waits
+
+    @property
+    def is_isolated(self) -> bool:
+        """True if this node has lost all of two or more peers to silence, and is probably cut off from them."""
+        return self.catalog_sync.is_isolated
+
+    @property
+    def is_partial(self) -> bool:
+        """True if this node may be missing live members and their services: it has not synced yet, or is cut off."""
+        return self.catalog_sync.is_partial
 
     @property
     def knows_anybody(self) -> bool:

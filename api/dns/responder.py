@@ -67,6 +67,8 @@ class Responder:
 
     def _pack(self, query: Query, answer: Answer, is_tcp: bool, flags: int) -> bytes:
         size_max = TCP_SIZE_MAX if is_tcp else udp_size(query)
+        if answer.rcode is Rcode.SERVFAIL:
+            flags &= ~AA
         response, is_cut = pack_response(query, answer, size_max, flags=flags, truncate=self._truncate)
         self.stats.responses[_RCODE_NAMES[answer.rcode]] += 1
         self.stats.truncated += is_cut

@@ -109,6 +109,8 @@ class Zone:
             return self._answer_apex(lookup)
         found = yield from self._find(name, lookup)
         if found is None:
+            if self._catalog.sync.cut_off_reason:
+                return Answer(Rcode.SERVFAIL)
             return Answer(Rcode.NXDOMAIN, authority=(self._soa(lookup.domain),))
         aliases: list[Record] = []
         end, visited = HEADER.size + len(wire_name) + 4, {name}
@@ -120,7 +122,10 @@ class Zone:
                 return Answer(aliases=tuple(aliases))
             visited.add(name)
             lookup = replace(lookup, domain=self.domain_of(name), owner=pointer(end - len(target)))
-            found = (yield from self._find(name, lookup)) or _Found()
+            found = yield from self._find(name, lookup)
+            if found is None and self._catalog.sync.cut_off_reason:
+                return Answer(Rcode.SERVFAIL)
+            found = found or _Found()
         authority = () if found.records else (self._soa(lookup.domain),)
         return Answer(Rcode.NOERROR, tuple(aliases), found.records, authority, found.limit)
 
@@ -213,7 +218,7 @@ class Zone:
             yield
         if not located:
             return _Found() if is_branch else None
-        ttl = self._options.service_ttl(name.service)
+        ttl = 0 if self._catalog.sync.cut_off_reason else self._options.service_ttl(name.service)
         if lookup.type == SRV:
             return _Found((yield from self._srv_records(located, ttl, lookup)))
         addresses: list[bytes] = []

@@ -227,6 +227,14 @@ class CatalogView:
         """Return whether the catalog has synced and any member is alive."""
         return not self.sync.is_partial and any(member.serf_status is Status.ALIVE for member in self._node.membership)
 
+    def is_unconfirmed(self, member_id: str) -> bool:
+        """Return whether a member may only seem failed because this node is cut off."""
+        return self.sync.isolation.is_unconfirmed(MemberId(parse_ulid(member_id)))
+
+    def missing(self) -> dict[str, str]:
+        """Return the names of the members that this node waits for but does not list, by ID."""
+        return {format_ulid(contact.id): contact.name for contact in self.sync.isolation.missing()}
+
     def alive_addresses(self, datacenter: str) -> Sequence[str]:
         """Return the addresses of all alive members in a datacenter, sorted."""
         return sorted(self._addresses(self._catalog.alive_in(datacenter)))

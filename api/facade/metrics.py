@@ -198,6 +198,12 @@ def _membership(node: Node) -> tuple[Metric, ...]:
         counts[member.status.value] += 1
     return (
         _gauge_by("shoal_members", "Members known to this node, by status.", "status", counts),
+        _gauge("shoal_isolated", "1 if this node has lost all of two or more peers to silence.", node.is_isolated),
+        _gauge(
+            "shoal_view_partial",
+            "1 if this node has not synced yet, is isolated, or is losing or regaining contact with its cluster.",
+            node.is_partial,
+        ),
         _gauge(
             "shoal_members_agreeing",
             "Live members, including this node, whose view of the cluster is not known to differ from this node's.",

@@ -55,9 +55,23 @@ def require_sync(request: Request, catalog: CatalogView) -> None:
         return
     if request.waited_s < SYNC_WAIT_S:
         raise MustWait(partial(_wait_for_sync, request, catalog), SYNC_WAIT_S - request.waited_s)
+    raise _unavailable(request, reason)
+
+
+def require_contact(request: Request, catalog: CatalogView) -> None:
+    """Return if an empty result can be trusted. Call it before reporting that something does not exist.
+
+    Raises:
+        Problem: the node is cut off from its cluster: 503 on the native routes, 500 in the dialects.
+    """
+    if reason := catalog.sync.cut_off_reason:
+        raise _unavailable(request, f"{reason}, and nothing in its partial view matches")
+
+
+def _unavailable(request: Request, reason: str) -> Problem:
     if is_native(request.path):
-        raise Problem(503, "CATALOG_UNAVAILABLE", reason, {"Retry-After": "1"})
-    raise Problem(500, "CATALOG_UNAVAILABLE", NO_LEADER)
+        return Problem(503, "CATALOG_UNAVAILABLE", reason, {"Retry-After": "1"})
+    return Problem(500, "CATALOG_UNAVAILABLE", NO_LEADER)
 
 
 async def _wait_for_sync(request: Request, catalog: CatalogView) -> None:

@@ -97,6 +97,12 @@ class ClusterRoutes(Handlers):
             "is_leaving": facade.is_leaving,
             "awareness": facade.awareness,
         }
+        if facade.catalog.sync.is_partial:
+            fields |= {
+                "partial": True,
+                "isolated": facade.catalog.sync.is_isolated,
+                "missing": facade.catalog.missing(),
+            }
         members = yield from self._members.choose(is_wanted, query.is_pretty)
         fields |= {"agreeing": self._members.agreeing, "members": members}
         whole = JsonObject(fields.items()) if isinstance(members, JsonList) else fields
@@ -130,6 +136,10 @@ class ClusterRoutes(Handlers):
         """Mark a failed member as left. The request is rejected if the member is alive."""
         self._access.require(Scope.ADMIN, request)
         body = read_body(request, EvictionRequest)
+        if self._facade.members.find(body.node) is None and self._facade.catalog.sync.isolation.find_missing(body.node):
+            with trio.CancelScope(shield=True):
+                await self._facade.cluster.force_leave(body.node, body.prune)
+            return json_response(request, {"evicted": body.node})
         found = self._find(body.node)
         if found.status is Status.ALIVE:
             message = f"{self._facade.members.describe(found.member_id)} is alive and would rejoin: stop or revoke it"

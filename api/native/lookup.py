@@ -6,6 +6,7 @@ from shoal.api.facade.members import MemberView
 from shoal.api.facade.rendezvous import read_weight, score
 from shoal.api.facade.round_trip import estimate_round_trip
 from shoal.api.facade.tokens import Scope
+from shoal.api.http.blocking import require_contact
 from shoal.api.http.body import json_response
 from shoal.api.http.operation import Parameter, operation
 from shoal.api.http.request import Request
@@ -75,6 +76,7 @@ class LookupRoutes(Handlers):
                     best, best_score = member, own
             yield
         if best is None:
+            require_contact(request, self._facade.catalog)
             wanted = " ".join(sorted(map("=".join, tags)))
             message = f"no live member has {quote_input(wanted)}" if wanted else "no member is alive"
             raise Problem(404, "NO_OWNER", message)

@@ -20,7 +20,14 @@ from shoal.api.facade.service_health import (
 )
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.blocking import bound_wait_s, build_with_backoff, index_of, require_change, require_sync
+from shoal.api.http.blocking import (
+    bound_wait_s,
+    build_with_backoff,
+    index_of,
+    require_change,
+    require_contact,
+    require_sync,
+)
 from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Query, Request, parse_index
@@ -48,6 +55,8 @@ LIST_WATCHES: Final = (TopicWatch("services"), TopicWatch("checks"))
 NODE_WATCHES: Final = (TopicWatch("nodes"), *LIST_WATCHES)
 REASONS_MAX: Final = 8
 """Maintenance reasons in the summary of one service."""
+NOTHING: Final = JsonList(())
+"""The list of a response in which nothing matches."""
 
 Fields = dict[str, object]
 """The fields of a response, except its index."""
@@ -102,6 +111,7 @@ class ServiceListRoutes(Handlers):
         require_sync(request, catalog)
         found = catalog.node(node)
         if found is None:
+            require_contact(request, catalog)
             raise Problem(404, "NOT_FOUND", f"the node {quote_input(node)} is not in the catalog")
         watches = (TopicWatch("node", found.name),)
         return self._build(request, watches, self._index_when_due(request, watches), show_node(catalog, found))
@@ -127,13 +137,16 @@ class ServiceListRoutes(Handlers):
             MustWait: it was slow to build a short while ago.
         """
         known, wait_s = _read_wait(request.query())
-        steps = _write(index, build, self._facade.catalog.sync.is_partial, request.query().is_pretty)
+        steps = _write(request, self._facade.catalog, index, build)
         return build_with_backoff(request, self._backoff, watches, index, wait_s if known else 0.0, steps)
 
 
-def _write(index: int, build: Steps[Fields], is_partial: bool, is_pretty: bool) -> Steps[Response]:
+def _write(request: Request, catalog: CatalogView, index: int, build: Steps[Fields]) -> Steps[Response]:
+    was_partial, is_pretty = catalog.sync.is_partial, request.query().is_pretty
     fields = {"index": index, **(yield from build)}
-    if is_partial:
+    if NOTHING in fields.values():
+        require_contact(request, catalog)
+    if was_partial or catalog.sync.is_partial:
         fields["partial"] = True
     return (yield from write_response(JsonObject(fields.items()), is_pretty))
 
@@ -153,6 +166,8 @@ def list_services(catalog: CatalogView) -> Steps[Fields]:
             if maintenance := checks.maintenance(service):
                 reasons[service.name].append(maintenance_reason(maintenance.notes))
             yield
+    if not counts:
+        return {"services": NOTHING}
     named = yield from tags.in_order()
     return {"services": JsonList(_service_answer(name, held, counts[name], reasons[name]) for name, held in named)}
 
@@ -179,6 +194,8 @@ def list_instances(catalog: CatalogView, name: str, tags: frozenset[str], is_pas
     yield from limit_repeats([one.node_checks for one in instances])
     if is_passing:
         instances = yield from gather(instances, lambda one: one.status is CheckStatus.PASSING)
+    if not instances:
+        return {"service": name, "instances": NOTHING}
     return {"service": name, "instances": JsonList(instance_answer(one, one.checks) for one in instances)}
 
 

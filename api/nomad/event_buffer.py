@@ -118,7 +118,7 @@ class EventBuffer:
     def _read(self, node: CatalogNode, before: _Reported) -> _Reported:
         catalog = self._facade.catalog
         index = catalog.index(TopicWatch("node", node.name))
-        if index == before.index:
+        if index == before.index or (node.is_failed and catalog.is_unconfirmed(node.member_id)):
             return before
         rows = (registration(node, service) for service in available(catalog, node, catalog.services_of(node)))
         member = None if node.is_external else self._facade.members.named(node.name)

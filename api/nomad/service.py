@@ -15,7 +15,7 @@ from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch
 from shoal.api.facade.service_health import TagsByService
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.blocking import build_with_backoff, index_of, require_change, require_sync
+from shoal.api.http.blocking import build_with_backoff, index_of, require_change, require_contact, require_sync
 from shoal.api.http.cache import ResponseCache
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
 from shoal.api.http.operation import operation
@@ -146,6 +146,8 @@ class ServiceRoutes:
             body, next_token = yield from build_with_backoff(
                 request, self._backoff, watches, version, wait_s if index else 0.0, steps
             )
+            if body.rstrip() == b"[]":
+                require_contact(request, catalog)
             headers = [
                 ("X-Nomad-Index", str(version[0])),
                 ("X-Nomad-LastContact", "0"),

@@ -105,9 +105,10 @@ class Presence:
     async def force_leave(self, node: str, *, prune: bool) -> bool:
         """Mark a failed member as left, or remove it. Returns False if there is no such member."""
         member = self._membership.find(node)
-        if member is None:
+        if member is not None:
+            self._driver.perform(self._engine.force_leave(self._driver.now, member.id, prune=prune))
+        elif not self._catalog_sync.dismiss(node):
             return False
-        self._driver.perform(self._engine.force_leave(self._driver.now, member.id, prune=prune))
         await self._state.flush("the member was removed from the list" if prune else "the member was marked as left")
         return True
 

@@ -7,7 +7,7 @@ The engine's persistence effects are queued and written in batches by one task. 
 import logging
 import os
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
@@ -72,7 +72,7 @@ class State:
         self._revocations: dict[MemberId, RevocationMerged | None] = {}
         self._forgotten_names: dict[MemberId, None] = {}
         self._cursors: dict[RunKey, Cursor | None] = {}
-        self._meta: dict[MetaKey, int] = {}
+        self._meta: dict[MetaKey, int | bytes] = {}
         self._keyring_changed = False
         self._is_keyring_new = is_keyring_new
         self._queued = 0
@@ -109,6 +109,11 @@ class State:
                 self._revocations[revocation.subject] = effect
             case RevocationDropped(id):
                 self._revocations[id] = None
+        self._wake()
+
+    def put_dismissed(self, ids: Iterable[MemberId]) -> None:
+        """Queue the IDs of the contacts that the node does not wait for after a restart."""
+        self._meta["dismissed"] = b"".join(ids)
         self._wake()
 
     def put_forgotten_name(self, id: MemberId) -> None:

@@ -27,7 +27,7 @@ DISPLAY_NAMES_MAX = CONTACTS_MAX
 TRIM_EVERY = 1_024
 """Contacts saved between two trims of the table, each of which scans an index."""
 
-MetaKey = Literal["reserve", "left", "lone", "tags", "display_name", "license"]
+MetaKey = Literal["reserve", "left", "lone", "dismissed", "tags", "display_name", "license"]
 RunKey = tuple[MemberId, int]
 """A sender of user events, and one start of its process."""
 T = TypeVar("T")
@@ -94,6 +94,11 @@ class Store(Database):
     async def save_meta(self, values: Mapping[MetaKey, int | str | bytes]) -> None:
         """Store values of the node's own state."""
         await self._save(*(("INSERT OR REPLACE INTO meta VALUES (?, ?)", row) for row in values.items()))
+
+    def load_dismissed(self) -> set[MemberId]:
+        """Read the IDs of the contacts that the node does not wait for after a restart."""
+        raw = self._load_meta("dismissed", bytes) or b""
+        return {MemberId(raw[at : at + 16]) for at in range(0, len(raw), 16)}
 
     def load_display_name(self) -> str | None:
         """Read the display name that was set for this node at runtime, if any."""

@@ -2,14 +2,17 @@
 
 import re
 import time
+from typing import Any
 
 import click
 
 from shoal.cli.completion import complete_members
-from shoal.cli.output import NO_REASON, UNKNOWN, format_duration, print_json, print_table, read_time
+from shoal.cli.output import NO_REASON, UNKNOWN, format_duration, print_json, print_table, print_text, read_time
 from shoal.cli.parameter import TagParam
 from shoal.cli.session import Session, agent_command
 from shoal.client.members import MEMBERS_PATH, MemberProtocol, MemberRow, read_members
+from shoal.client.response import expect
+from shoal.protocol.escape import escape
 from shoal.protocol.status import Status
 
 
@@ -42,7 +45,11 @@ def members(
     """
     name = _compile(pattern)
     wanted = dict(tags)
-    received = session.fetch_rows(MEMBERS_PATH, "members")
+    response = session.client.get(MEMBERS_PATH)
+    is_object = isinstance(response, dict)
+    received = expect(response, list[dict[str, Any]], "a list of members", "members" if is_object else "")
+    if is_object and response.get("partial"):
+        _warn_partial(response)
     found = [
         (raw, row)
         for raw, row in zip(received, read_members(received), strict=True)
@@ -60,6 +67,13 @@ def members(
     else:
         headings = ("Name", "Address", "Status", "Since", "RTT", "Tags")
         _print_members(headings, [_cells(row, now) for row in rows], rows)
+
+
+def _warn_partial(response: dict[str, Any]) -> None:
+    state = "is isolated from" if response.get("isolated") else "is not in sync with"
+    print_text(f"shoal: the agent {state} its cluster: members that are failed or missing may be running", err=True)
+    if missing := expect(response, dict[str, str], "the missing members", "missing"):
+        print_text(f"shoal: missing: {escape(', '.join(sorted(missing.values())))}", err=True)
 
 
 def _print_members(headings: tuple[str, ...], cells: list[list[str]], rows: list[MemberRow]) -> None:

@@ -88,6 +88,8 @@ def force_leave(session: Session, node: str, prune: bool) -> None:
     session.client.call("PUT", "/v1/agent/force-leave", {"node": node} | ({"prune": "true"} if prune else {}))
     if session.as_json:
         print_json({"node": node, "status_before": status, "prune": prune})
+    elif status == "missing":
+        print_text(f"the agent no longer waits for {escape(shown)}")
     elif status in ("alive", "suspect"):
         print_text(f"{escape(shown)} is {status}; if it is still running, it will refute this and stay in the cluster")
     else:
@@ -97,15 +99,19 @@ def force_leave(session: Session, node: str, prune: bool) -> None:
 def _look_up(session: Session, node: str) -> tuple[str, str]:
     """Return a member's status and an unambiguous label. Raises Failure if it is unknown, which the route accepts."""
     try:
-        rows = read_members(session.client.get(MEMBERS_PATH))
+        response = session.client.get(MEMBERS_PATH)
     except RefusedError as error:
         if error.status in (401, 403):
             return "", node
         raise
+    rows = read_members(response)
     for row in rows:
         if node in (row.name, f"{row.name}.{row.region}") or node.upper() == row.id:
             is_shared = sum(one.name.partition("~")[0] == row.name.partition("~")[0] for one in rows) > 1
             return row.status, f"{row.name} ({row.id} at {row.address})" if is_shared else node
+    missing = response.get("missing", {}) if isinstance(response, dict) else {}
+    if node.upper() in missing or node in missing.values():
+        return "missing", node
     raise Failure(f"no member is named {node!r}: `shoal members` lists them")
 
 

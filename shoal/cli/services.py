@@ -36,7 +36,7 @@ OUTPUT_LENGTH_MAX = 160
 """Longer check output is truncated, except with --json."""
 UNAVAILABLE = "CATALOG_UNAVAILABLE"
 """The error code of an agent that is starting or shutting down."""
-PARTIAL = "this list may be incomplete: the agent has not synced its catalog with another member"
+PARTIAL = "this list may be incomplete: the agent has not synced its catalog, or is cut off from its cluster"
 
 SERVICE_HEADINGS = ("Service", "Instances", "Passing", "Warning", "Critical", "Tags")
 INSTANCE_HEADINGS = ("Node", "Address", "Id", "Tags", "Status", "Output")

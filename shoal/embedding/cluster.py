@@ -52,6 +52,16 @@ class BaseCluster:
         return self._engine.node.http_url
 
     @property
+    def is_isolated(self) -> bool:
+        """Whether this node has lost all of two or more peers to silence. Raises as `members`."""
+        return self._engine.node.is_isolated
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether live members and their services may be missing from this node's view. Raises as `members`."""
+        return self._engine.node.is_partial
+
+    @property
     def _facade(self) -> Facade:
         return self._engine.facade
 

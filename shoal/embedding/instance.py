@@ -43,7 +43,7 @@ async def list_instances(facade: Facade, name: str, passing: bool = False) -> li
     """Return the instances of a service on live members, ordered by member name.
 
     Raises:
-        CatalogUnavailable: the node is leaving in order to exit.
+        CatalogUnavailable: the node is leaving in order to exit, or is cut off and knows no such instance.
     """
     await facade.catalog.sync.require_readable(inf)
     found = []
@@ -54,13 +54,17 @@ async def list_instances(facade: Facade, name: str, passing: bool = False) -> li
             found += [
                 Instance(member, one.value, checks.status(one.value)) for one in services if one.value.name == name
             ]
-    return [one for one in found if not passing or one.status is CheckStatus.PASSING]
+    found = [one for one in found if not passing or one.status is CheckStatus.PASSING]
+    if not found and (reason := facade.catalog.sync.cut_off_reason):
+        raise CatalogUnavailable(f"{reason}, so it cannot tell whether {name!r} has instances")
+    return found
 
 
 class InstanceWatch:
     """An async iterator that yields a service's instances at once, and again whenever they differ.
 
     Nothing is buffered: a slow reader skips to the latest list, and a canceled read loses nothing.
+    While the node is cut off, an empty list is withheld.
     """
 
     def __init__(self, facade: Facade, name: str, passing: bool) -> None:
@@ -80,7 +84,10 @@ class InstanceWatch:
             try:
                 instances = await list_instances(self._facade, self._topic.name, self._passing)
             except CatalogUnavailable:
-                raise StopAsyncIteration from None
+                if not catalog.sync.is_readable:
+                    raise StopAsyncIteration from None
+                self._index = catalog.index(self._topic)
+                continue
             self._index = catalog.index(self._topic)
             # A suspicion or a refutation changes the member's snapshot, but not where requests should go.
             seen = [(one.member.id, one.host, one.service, one.status) for one in instances]

@@ -8,6 +8,7 @@ A list of 5,000 nodes takes a tenth of a second to build, and members may change
 therefore share the previous body for a while, or wait, instead of each causing a rebuild.
 """
 
+import re
 from collections.abc import Callable, Generator, Hashable
 from dataclasses import dataclass
 from functools import wraps
@@ -23,7 +24,14 @@ from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.blocking import build_with_backoff, index_of, require_change, require_delay, require_sync
+from shoal.api.http.blocking import (
+    build_with_backoff,
+    index_of,
+    require_change,
+    require_contact,
+    require_delay,
+    require_sync,
+)
 from shoal.api.http.cache import RECENT_S, ResponseCache
 from shoal.api.http.encoding import write_json
 from shoal.api.http.pipeline import Read
@@ -37,6 +45,9 @@ LARGE_SIZE: Final = 64 * 1_024
 """Bytes from which watchers share a body after it has become outdated."""
 REUSE_S_PER_BYTE: Final = 1e-6
 """For how long they share it: about ten times as long as it takes to build."""
+
+EMPTY_BODY: Final = re.compile(rb'(\[\s*]|{\s*}|null|{\s*"Node":\s*null,.*)\s*', re.DOTALL)
+"""The ways in which a listing says that nothing matches. Filters run during encoding, so only the body tells."""
 
 CACHE_HEADERS: Final = (("X-Cache", "HIT"), ("Age", "0"))
 """For `?cached`. Every response comes from local state, which gossip keeps current."""
@@ -97,6 +108,11 @@ class Content:
             return cls(404, TEXT_TYPE, built.message.encode(), index)
         return cls(200, JSON_TYPE, (yield from write_json(built, is_pretty)), index)
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether the result is that nothing matches."""
+        return self.content_type != JSON_TYPE or EMPTY_BODY.fullmatch(self.body) is not None
+
     def response(self, known_leader: str, is_cached: bool) -> Response:
         """Return the response with Consul's headers."""
         if self._response is None or self._header_values != (known_leader, is_cached):
@@ -144,6 +160,8 @@ class Lister(Handlers):
             content = yield from Content.of(listing.hidden, index, options.is_pretty)
         elif listing.key:
             content = yield from self._find_or_build(request, listing, options, index)
+            if content.is_empty:
+                require_contact(request, self._facade.catalog)
         else:
             content = yield from self._build(listing, options, index)
         is_cached = listing.may_be_cached and options.query.first("cached") is not None

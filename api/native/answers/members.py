@@ -99,6 +99,12 @@ class MembersAnswer(TypedDict):
     agreeing: int
     """Number of live members whose state matches this node's, including this node."""
     members: Sequence[MemberAnswer]
+    partial: NotRequired[bool]
+    """Present and true while the node has not synced or is cut off. Members that it lists as failed may be running."""
+    isolated: NotRequired[bool]
+    """Present with `partial`: whether the node has lost all of two or more peers to silence."""
+    missing: NotRequired[Mapping[str, str]]
+    """Present with `partial`: the names of former members that the node waits for but does not list, by ID."""
 
 
 class IdentityAnswer(TypedDict):

@@ -28,7 +28,7 @@ class ServicesAnswer(TypedDict):
     index: int
     services: Sequence[ServiceAnswer]
     partial: NotRequired[bool]
-    """Present and true while the node serves its local view, because no other member has responded."""
+    """Present and true while the node serves its local view, because it has not synced or is cut off."""
 
 
 class InstanceCheckAnswer(TypedDict):
@@ -83,7 +83,7 @@ class NodesAnswer(TypedDict):
     index: int
     nodes: Sequence[NodeHealthAnswer]
     partial: NotRequired[bool]
-    """Present and true while the node serves its local view, because no other member has responded."""
+    """Present and true while the node serves its local view, because it has not synced or is cut off."""
 
 
 class NodeAnswer(NodeHealthAnswer):
@@ -95,7 +95,7 @@ class NodeAnswer(NodeHealthAnswer):
     instances: Sequence[InstanceAnswer]
     """Each instance lists only its own checks, but its status also reflects the node's."""
     partial: NotRequired[bool]
-    """Present and true while the node serves its local view, because no other member has responded."""
+    """Present and true while the node serves its local view, because it has not synced or is cut off."""
 
 
 class RegistrationAnswer(TypedDict):
@@ -136,4 +136,4 @@ class InstancesAnswer(TypedDict):
     service: str
     instances: Sequence[InstanceAnswer]
     partial: NotRequired[bool]
-    """Present and true while the node serves its local view, because no other member has responded."""
+    """Present and true while the node serves its local view, because it has not synced or is cut off."""

@@ -80,7 +80,7 @@ export class Cluster extends EventTarget {
     for (const event of this.events) if (event.index > about.index) this.#apply(event); // newer than the list
     this.#changed();
     clearTimeout(this.#refreshTimer);
-    const pause = this.members.size > LARGE ? REFRESH_LARGE_MS : REFRESH_MS;
+    const pause = this.members.size > LARGE ? REFRESH_LARGE_MS : about.partial ? RETRY_MS : REFRESH_MS;
     this.#refreshTimer = setTimeout(() => this.#refresh(), pause);
   }
 
@@ -110,7 +110,7 @@ export class Cluster extends EventTarget {
     }
     if (event.index <= this.about.index) return; // the list is newer
     const member = this.#apply(event);
-    if (!member || ["member-update", "member-restart", "member-join"].includes(kind)) this.#listSoon();
+    if (!member || ["member-update", "member-restart", "member-join", "member-failed"].includes(kind)) this.#listSoon();
     this.#changed();
   }
 

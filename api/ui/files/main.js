@@ -98,7 +98,11 @@ function showFacts() {
       ["awareness", about.awareness ? `${about.awareness} (degraded)` : "0 (healthy)"],
     ]),
   ]);
-  document.title = `${counts.failed ? `${counts.failed} failed, ` : ""}${live} live: Shoal`;
+  place("partial").hidden = !about.partial;
+  redraw(place("partial"), [about.isolated], () => [
+    `This node is ${about.isolated ? "isolated from" : "not in sync with"} its cluster. Members that are failed or missing here may be running.`,
+  ]);
+  document.title = about.isolated ? "Isolated: Shoal" : `${counts.failed ? `${counts.failed} failed, ` : ""}${live} live: Shoal`;
 }
 
 function show(name) {

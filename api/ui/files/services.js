@@ -51,7 +51,7 @@ export class ServicesView {
       this.#count.textContent = "";
       if (response.error) return [empty(response.error)];
       return [
-        response.partial ? make("p", { class: "notice" }, "No other member has responded yet, so this list may be incomplete.") : null,
+        response.partial ? make("p", { class: "notice" }, "This node is not in sync with its cluster, so this list may be incomplete.") : null,
         name ? this.#instances(response.instances) : this.#services(response.services),
       ].flat();
     });

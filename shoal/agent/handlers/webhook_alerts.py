@@ -1,4 +1,4 @@
-"""The Alertmanager format: one alert for each failed member.
+"""The Alertmanager format: one alert for each failed member, or one for this node while it is isolated.
 
 Alertmanager expects state, not events. It merges alerts with equal labels, and resolves one that is not repeated before
 its `endsAt`. The queue therefore holds one entry for each member, and the whole queue is sent on every change and every
@@ -26,6 +26,9 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.members.name_index import SUFFIX_LENGTH
 
 ALERT_NAME = "ShoalMemberFailed"
+ISOLATED_ALERT_NAME = "ShoalNodeIsolated"
+ISOLATED_KEY = "isolated"
+"""The queue key of that alert."""
 RESEND_S = 30.0
 LIFETIME_S = 300.0
 """How long Alertmanager keeps an alert that is not repeated. It covers a restart of the agent."""
@@ -88,6 +91,17 @@ class AlertCourier(Courier):
         super().__init__(spec, facade)
         self._alone_at = trio.current_time()
         """When this node was last seen without peers."""
+        self._is_stale = False
+        """Whether the connectivity has changed since the last reconciliation began."""
+
+    async def run(self) -> None:
+        """Deliver until canceled. No member event marks the start or end of isolation, so watch for those too."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(super().run)
+            while True:
+                await self._facade.catalog.sync.wait_changed()
+                self._is_stale = True
+                self._queued.set()
 
     def offer(self, event: HandlerEvent) -> None:
         """Raise or resolve the alerts of an event's members."""
@@ -98,13 +112,27 @@ class AlertCourier(Courier):
                 self._update(member)
 
     def _update(self, member: MemberView) -> None:
-        """Follow a member's status. The alert of a suspect stays as it is."""
+        """Follow a member's status. A suspicion or an unconfirmed failure changes nothing."""
         if member.status in (Status.ALIVE, Status.LEFT):
             self._resolve(member.id)
         elif (
-            member.status is Status.FAILED and self._spec.accepts_tags(all_tags(member)) and not self._firing(member.id)
+            member.status is Status.FAILED
+            and self._spec.accepts_tags(all_tags(member))
+            and not self._firing(member.id)
+            and not self._facade.catalog.is_unconfirmed(member.id)
         ):
             self._put(member.id, msgspec.json.encode(Alert.of(member, self._facade.cluster_id)))
+
+    def _update_isolation(self) -> None:
+        """Follow this node's isolation. After a restart, a stored alert keeps firing until the view is complete."""
+        sync = self._facade.catalog.sync
+        if sync.is_isolated and not self._firing(ISOLATED_KEY):
+            alert = Alert.of(self._facade.members.local(), self._facade.cluster_id)
+            alert.labels["alertname"] = ISOLATED_ALERT_NAME
+            alert.annotations["summary"] = f"Member {alert.labels['member']} is isolated from its cluster"
+            self._put(ISOLATED_KEY, msgspec.json.encode(alert))
+        elif sync.is_readable and not sync.cut_off_reason:
+            self._resolve(ISOLATED_KEY)
 
     def _firing(self, id: str) -> Alert | None:
         body = self._queue.entries.get(id)
@@ -117,12 +145,14 @@ class AlertCourier(Courier):
 
     async def _reconcile(self) -> None:
         """Catch up with what no event reports, such as changes while the agent was not running."""
-        facade, unlisted = self._facade, set(self._queue.entries)
+        facade, unlisted = self._facade, set(self._queue.entries) - {ISOLATED_KEY}
+        self._is_stale = False
+        self._update_isolation()
         for member in facade.members.all():
             unlisted.discard(member.id)
             self._update(member)
             await yield_if_busy()
-        if facade.members.overview().counts[Status.ALIVE] <= 1:
+        if facade.members.overview().counts[Status.ALIVE] <= 1 or facade.catalog.sync.is_partial:
             self._alone_at = trio.current_time()
         has_synced = trio.current_time() - self._alone_at >= SYNC_WAIT_S
         for id in unlisted:
@@ -143,5 +173,5 @@ class AlertCourier(Courier):
             for id, sent in batch.items():
                 if self._queue.entries[id] == sent and not self._firing(id):
                     self._remove(id)
-        with trio.move_on_after(RESEND_S):
+        with trio.move_on_after(0 if self._is_stale else RESEND_S):
             await self._queued.wait()

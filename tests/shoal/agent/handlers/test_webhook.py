@@ -19,6 +19,7 @@ from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 from tests.api.memory_node import MemoryNode, member_id
+from tests.node.cut_off import lose, regain
 from tests.support.polling import until
 
 SECRET = "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
@@ -212,6 +213,20 @@ async def test_an_alert_is_raised_and_resolved(receiver, tmp_path, kind, status)
         await emptied(sink)
     assert (headers["target"], raised["labels"]["member"]) == ("/api/v2/alerts", "n2")
     assert (is_firing(raised), is_firing(resolved), resolved["labels"]) == (True, False, raised["labels"])
+
+
+async def test_an_isolated_node_raises_one_alert_about_itself(receiver, tmp_path):
+    node = MemoryNode(data_dir=tmp_path)
+    lose(node, 2)
+    async with running(alert_sink(receiver, node)):
+        lose(node, 3)
+        alerts = await receiver.next_json()
+        regain(node, 2)
+        alerts += await receiver.next_json()
+        regain(node, 3)
+        while is_firing(alerts[-1]):
+            alerts += await receiver.next_json()
+    assert {(one["labels"]["alertname"], one["labels"]["member"]) for one in alerts} == {("ShoalNodeIsolated", "n1")}
 
 
 @pytest.mark.parametrize(("tag", "field"), [("dc", "datacenter"), ("region", "region")])
