@@ -22,7 +22,7 @@ RUN ln -s /opt/shoal/bin/shoal /usr/local/bin/shoal \
     && groupadd --gid 10001 shoal \
     && useradd --uid 10001 --gid shoal --home-dir /data --no-create-home --shell /usr/sbin/nologin shoal \
     && install --directory --owner shoal --group shoal --mode 700 /data /keys
-ENV SHOAL_DATA_DIR=/data SHOAL_JOIN_REQUIRES_TOKEN=true
+ENV SHOAL_DATA_DIR=/data SHOAL_JOIN_REQUIRES_TOKEN=true SHOAL_STOP_GRACE=30s
 USER 10001:10001
 VOLUME /data
 EXPOSE 7946/tcp 7946/udp 4646/tcp

@@ -17,6 +17,7 @@ x-node: &node
   environment:
     SHOAL_KEY_FILE: /keys/cluster.key
     SHOAL_JOIN: n1,n2,n3
+    SHOAL_STOP_GRACE: 30s # time to recreate a container
     SHOAL_JOIN_REQUIRES_TOKEN: "true" # takes effect with SHOAL_ACL
 
 services:

@@ -72,6 +72,7 @@ KINDS: dict[type[Effect], int] = {
     delivery.QueryAcked: 34,
     delivery.QueryResponded: 35,
     delivery.QueryEnded: 36,
+    effects.RestartAnnounced: 37,
 }
 """A stable number for each effect type, which survives renaming the class."""
 

@@ -25,6 +25,7 @@ from shoal.protocol.swim.effects import (
     PersistPresence,
     PersistReserve,
     Refuted,
+    RestartAnnounced,
     RevocationDropped,
     RevocationMerged,
     Send,
@@ -72,6 +73,7 @@ OUT_WIDTH = 44
 
 OF_ITSELF: dict[type[Effect], str] = {
     LeaveEnded: "left",
+    RestartAnnounced: "announced its restart",
     OthersDropped: "lists only itself",
     Cloned: "cloned",
     DuplicateFound: "twin found",
@@ -243,6 +245,7 @@ class Tracer:
                     yield f"joined {self._name(peer)}" if peer else f"join failed: {effect.reason}"
                 case (
                     LeaveEnded()
+                    | RestartAnnounced()
                     | OthersDropped()
                     | Cloned()
                     | DuplicateFound()

@@ -20,6 +20,8 @@ _TEXTS = {
     "member-leave": "left",
     "member-reap": "was removed from the member list",
     "member-conflict": "has the same name as another live member",
+    "restarting": "announced a restart",
+    "overdue": "did not return within its stop grace period",
     "watch-closed": "was probed because this node's watch connection to it closed",
     "probe-failed": "did not respond to a probe from this node",
     "hearsay": "was reported alive only by a relay: it neither responded to this node nor signed a new record",
@@ -67,12 +69,13 @@ class Explanation:
     is_watched: bool = False
     """Whether this node has an open watch connection to the member."""
     fails_in_s: float | None = None
-    """For a suspect, the time that is left of the suspicion timeout."""
+    """For a suspect, the time that is left of the suspicion timeout; for a restarting member, of its grace period."""
 
 
 def explain(node: Node, member: Member) -> Explanation:
     """Return the evidence about a member, oldest first."""
     suspicion = node.engine.suspicions.suspicion(member.id)
+    deadline = node.engine.restarts.deadline(member.id) if suspicion is None else suspicion.deadline
     return Explanation(
         member_id=format_ulid(member.id),
         name=node.membership.shown_name(member),
@@ -80,7 +83,7 @@ def explain(node: Node, member: Member) -> Explanation:
         entries=tuple(_entry(node, member, evidence) for evidence in member.evidence),
         forgotten=member.evidence.dropped,
         is_watched=member.id in node.engine.watches.watched,
-        fails_in_s=None if suspicion is None else max(0.0, suspicion.deadline - node.driver.now),
+        fails_in_s=None if deadline is None else max(0.0, deadline - node.driver.now),
     )
 
 
@@ -102,6 +105,8 @@ def _entry(node: Node, member: Member, evidence: Evidence) -> ExplainedChange:
 
 def _describe(node: Node, member: Member, evidence: Evidence) -> str:
     if evidence.event == "member-failed" and evidence.note == GONE:
+        if any(one.event == "overdue" and one.incarnation == evidence.incarnation for one in member.evidence):
+            return "did not return from its announced restart: its port still refuses connections"
         grace = show_value(Kind.GRACE, float(restart_grace_s(node.engine.context.settings)))
         return f"did not refute in time: its port refuses connections, so the restart grace period of {grace} applied"
     text = _TEXTS.get(evidence.event, evidence.event)

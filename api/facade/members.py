@@ -55,6 +55,8 @@ class MemberView:
     """The timestamp in the ID, in Unix ms."""
     coordinate: Coordinate | None = None
     """None if the member has published none, as is usual when all members are close together."""
+    restarting_until: float | None = None
+    """When the member must be back, if it has announced a restart."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +139,7 @@ class Members:
 
     def _view(self, member: Member) -> MemberView:
         node, record = self._node, member.record
+        back_by = node.engine.restarts.deadline(member.id)
         return MemberView(
             id=format_ulid(member.id),
             name=node.membership.shown_name(member),
@@ -159,6 +162,7 @@ class Members:
             rtt_s=node.engine.round_trip_s(member.id),
             created_at=ulid_time_ms(member.id),
             coordinate=node.catalog.of(member.id).coordinate,
+            restarting_until=None if back_by is None else node.unix_time(back_by),
         )
 
 

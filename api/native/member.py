@@ -74,6 +74,7 @@ def member_answer(member: MemberView, maintenance: Check | None) -> MemberAnswer
         "rtt_s": member.rtt_s,
         "coordinate": None if member.coordinate is None else _coordinate_answer(member.coordinate),
         "maintenance": maintenance_answer(maintenance),
+        "restarting_until": None if member.restarting_until is None else format_moment(member.restarting_until),
         "since": member.since,
         "first_seen": member.first_seen,
         "created_at_ms": member.created_at,

@@ -51,6 +51,8 @@ spec:
                   fieldPath: metadata.name
             - name: SHOAL_JOIN
               value: shoal # the headless service, which resolves to all pods
+            - name: SHOAL_STOP_GRACE
+              value: 60s # time to reschedule a pod and pull its image
             - name: SHOAL_KEY_FILE
               value: /keys/cluster.key
             # Listen beyond loopback for the kubelet's probes. With ACLs on, most routes need a token, but the probes

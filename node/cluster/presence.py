@@ -18,7 +18,7 @@ from shoal.node.config.seed_source import parse_source
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.protocol.address import Address
-from shoal.protocol.swim.effects import Expelled, LeaveEnded, PersistPresence, SteppedDown
+from shoal.protocol.swim.effects import Expelled, LeaveEnded, PersistPresence, RestartAnnounced, SteppedDown
 
 JOIN_TIMEOUT_S = 10.0
 JOINS_AT_ONCE_MAX = 8
@@ -41,10 +41,12 @@ class Presence:
         self._dialer = dialer
         self._catalog_sync = catalog_sync
         self._leave_ended = trio.Event()
+        self._restart_announced = trio.Event()
         # A failed member counts as known, so that a node keeps running through a network outage.
         self.seeds = Seeds(dialer, self._live_addresses, lambda: len(self._membership) > 1, self._resolve_seed)
         self.seeds.on_first = self._on_only_own_seeds
         driver.subscribe(lambda _: self._leave_ended.set(), LeaveEnded)
+        driver.subscribe(lambda _: self._restart_announced.set(), RestartAnnounced)
         driver.subscribe(self._on_presence, PersistPresence)
         driver.subscribe(self._on_excluded, Expelled, SteppedDown)
 
@@ -101,6 +103,15 @@ class Presence:
             self._catalog_sync.stop()
         self._driver.perform(self._engine.leave(self._driver.now))
         await self._leave_ended.wait()
+
+    async def announce_restart(self, grace_s: float) -> None:
+        """Announce a restart, and wait until the members have acknowledged it."""
+        if self._restart_announced.is_set():  # otherwise concurrent callers share the event
+            self._restart_announced = trio.Event()
+        self._driver.perform(self._engine.announce_restart(self._driver.now, grace_s))
+        await self._restart_announced.wait()
+        if announced_s := self._engine.local.record.stop_grace_s:
+            _log.info("announced a restart: members expect this node back within %d s", announced_s)
 
     async def force_leave(self, node: str, *, prune: bool) -> bool:
         """Mark a failed member as left, or remove it. Returns False if there is no such member."""

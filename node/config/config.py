@@ -135,6 +135,7 @@ class Given(TypedDict, total=False):
     piggyback_probe: bool
     watch_connections: bool
     restart_grace: str | float | None
+    stop_grace: str | float
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -292,9 +293,13 @@ class Config:
         "crashed process immediately.")] = True
     restart_grace: Annotated[float | None, Setting(Kind.GRACE,
         "How long a member whose port refuses connections may take to restart before it is declared failed, up to "
-        "10m. 0 gives the fastest failover. Use the same value on all members.", "2s, or 15s with --profile wan",
-        )] = None
+        "10m. 0 gives the fastest failover. Use the same value on all members.",
+        "3s; 2s with --profile local, 15s with wan")] = None
     """Seconds. None selects the profile's default."""
+    stop_grace: Annotated[float, Setting(Kind.GRACE,
+        "On SIGTERM, announce that this node will be back within this time, up to 10m. Until then, members keep it "
+        "alive and list its services. It is at least --restart-grace; 0 announces nothing.")] = 10.0
+    """Seconds. An embedded node announces it only in `announce_restart`."""
     definitions: Definitions = Definitions()
     """Not a setting. The node registers these at startup and on each reload."""
     handlers: tuple[HandlerSpec, ...] = ()

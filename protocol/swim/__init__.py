@@ -10,6 +10,7 @@ Read in this order:
     updates             merging claims into the member list; dispatch handles the other messages
     reaper              removing members; revocation_handler applies revocations
     lifecycle, leave    starting, rejoining and leaving
+    stop                announcing a restart
     reconnect           retrying failed members, which heals partitions
     duplicate_identity  two processes with one identity
     seat_conflict       two new members competing for a license's last seat

@@ -12,6 +12,7 @@ from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.detector.corroboration import Corroborator
 from shoal.protocol.swim.detector.datagram_check import DatagramCheck
 from shoal.protocol.swim.detector.ping import Pinger
+from shoal.protocol.swim.detector.planned_restart import PlannedRestarts
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.detector.relayed_ack import RelayedAckCheck
 from shoal.protocol.swim.detector.stall import StallDetector
@@ -39,6 +40,7 @@ from shoal.protocol.swim.reconnect import Reconnector
 from shoal.protocol.swim.revocation_handler import RevocationHandler
 from shoal.protocol.swim.seat_conflict import SeatConflict
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.stop import StopSequence
 from shoal.protocol.swim.sync.join_check import JoinCheck
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.protocol.swim.updates import UpdateHandler
@@ -79,11 +81,13 @@ class Components:
         self.prober = prober = Prober(context, gossip, relayed_acks, suspicions.accuse, measure)
         self.corroborator = corroborator = Corroborator(context, gossip, pinger, suspicions)
         self.watches = Watches(context, corroborator)
+        self.restarts = PlannedRestarts(context, prober, corroborator, self.watches)
+        self.stop_sequence = StopSequence(context, local, pinger, self.watches)
         self.datagram_check = check = DatagramCheck(context, pinger)
         self.reaper = reaper = Reaper(context, gossip, facts, keys, suspicions)
         self.revocation_handler = RevocationHandler(context, gossip, keys, reaper)
         self.updates = updates = UpdateHandler(
-            context, gossip, local, facts, suspicions, reaper, self.revocation_handler
+            context, gossip, local, facts, suspicions, reaper, self.revocation_handler, self.restarts
         )
         self.streams = streams = Streams(context, gossip, local, pinger, prober, corroborator, check, updates, keys)
         facts.push = streams.push.record_fact

@@ -106,6 +106,8 @@ class DuplicateCheck:
         held = member.record
         if held.start == process.start or held.address == address:
             return False
+        if held.stop_grace_s and process > held.process:  # the announced restart
+            return False
         return held.twin != process.start or held.process > process
 
     def is_held_back(self, record: Record) -> bool:

@@ -261,6 +261,11 @@ class LeaveEnded:
 
 
 @dataclass(frozen=True, slots=True)
+class RestartAnnounced:
+    """The announcement of a restart has been acknowledged or has timed out, so the process may exit."""
+
+
+@dataclass(frozen=True, slots=True)
 class StartRaised:
     """Restart the datagram counter under this incarnation, because peers remember a later run of this node."""
 
@@ -305,6 +310,7 @@ Effect = (
     | KeyChangeReceived
     | OthersDropped
     | LeaveEnded
+    | RestartAnnounced
     | StartRaised
     | RevocationMerged
     | RevocationDropped

@@ -104,6 +104,8 @@ class Engine(Components):
             Timer.SUSPICION: self.suspicions.handle_timer,
             Timer.CORROBORATION: self.corroborator.handle_timer,
             Timer.WATCH: self.watches.handle_timer,
+            Timer.RESTART: self.restarts.expire,
+            Timer.STOP: self.stop_sequence.republish,
             Timer.RELAYED_ACK: self.relayed_acks.handle_timer,
             Timer.REAP: self.reaper.handle_timer,
             Timer.PROBE: self.prober.handle_timer,
@@ -195,6 +197,19 @@ class Engine(Components):
         self.streams.cancel_joins(now)
         self.events.leave(now)
         self.leave_sequence.begin(now)
+        return self.context.drain()
+
+    def announce_restart(self, now: float, grace_s: float) -> list[Effect]:
+        """Announce that this node stops and will be back within `grace_s`. `RestartAnnounced` follows within 1 s.
+
+        The period is raised to the restart grace period. Nothing is announced if it is 0, or if this node has left.
+
+        Raises:
+            InvalidRequest: the period is out of range. Nothing is announced.
+        """
+        self.check_stall(now)
+        self.events.writer.flush(now)
+        self.stop_sequence.begin(now, grace_s)
         return self.context.drain()
 
     # --- local changes --------------------------------------------------------------------------

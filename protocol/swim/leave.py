@@ -89,7 +89,7 @@ class LeaveSequence:
         context = self._context
         context.persist_first(PersistPresence(left=True))
         self._prober.stop()
-        for timer in (Timer.SYNC, Timer.RETRY, Timer.WATCH):
+        for timer in (Timer.SYNC, Timer.RETRY, Timer.WATCH, Timer.STOP):
             context.timers.disarm(timer)
         for member in list(context.membership):
             self._suspicion_table.clear(member.id)

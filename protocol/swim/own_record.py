@@ -187,14 +187,16 @@ class OwnRecord:
     def _publish(self, now: float, profile: Profile, incarnation: int, *, has_left: bool) -> None:
         if incarnation > INCARNATION_MAX:
             raise InvalidRequest("this identity has used up its incarnations: start with a new data directory")
-        record = self._compose(profile, incarnation, has_left=has_left)
+        back_by = self._context.timers.deadline(Timer.STOP)
+        grace_s = 0 if back_by is None else max(0, round(back_by - now))
+        record = self._compose(profile, incarnation, has_left=has_left, stop_grace_s=grace_s)
         self.profile, self.incarnation, self.has_left, self.record = profile, incarnation, has_left, record
         if incarnation + RESERVE_STEP // 2 > self._reserve:
             self._reserve = incarnation + RESERVE_STEP
             self._context.persist_first(PersistReserve(self._reserve))
         self.enter(now)
 
-    def _compose(self, profile: Profile, incarnation: int, *, has_left: bool) -> Record:
+    def _compose(self, profile: Profile, incarnation: int, *, has_left: bool, stop_grace_s: int = 0) -> Record:
         try:
             check_name(profile.name)
             check_tags(tuple(sorted(profile.tags.items())))
@@ -224,11 +226,12 @@ class OwnRecord:
                     f"the name, tags and display name make the member record too large: {size} bytes (the limit is "
                     f"{RECORD_SIZE_MAX}); shorten the tags"
                 )
-            # The capabilities take 3 of the reserved bytes, so that they do not reduce the space for tags. They only
-            # fail to fit in a full record that has a twin and whose incarnation has risen by more than 32 bits.
+            # The capabilities and the stop grace take 3 of the reserved bytes each, so that they do not reduce the
+            # space for tags. They only fail to fit in a full record that has a twin and a much higher incarnation.
             unused = 0 if self._context.settings.watch_connections else CAN_WATCH
             capabilities = profile.capabilities & ~unused
-            if SIGNATURE_SIZE + len(announcing := encode(capabilities=capabilities)) <= RECORD_SIZE_MAX:
+            announcing = encode(capabilities=capabilities, stop_grace_s=stop_grace_s)
+            if SIGNATURE_SIZE + len(announcing) <= RECORD_SIZE_MAX:
                 body = announcing
             record = decode_statement(self._sign(body) + body)
         except MalformedMessage as error:

@@ -66,7 +66,7 @@ class Settings:
     watches nor is watched. This is Shoal's extension; see `swim.detector.watch`."""
     restart_grace_s: float | None = None
     """How long a process that has provably exited may take to return before it is declared failed. None selects
-    max(2, alpha / 2) probe intervals: 2 s in the lan and local profiles, and 15 s in wan."""
+    two or three probe intervals: 3 s in the lan profile, 2 s in local, and 15 s in wan."""
 
     piggyback_probe: bool = True
     """Start this interval's probe when answering a ping, so that an idle process wakes up once for both. This is

@@ -63,6 +63,10 @@ class Timer(IntEnum):
     """Forget the received queries whose deadline has passed."""
     WATCH = auto()
     """Choose the members to watch, and dial those that are not connected."""
+    RESTART = auto()
+    """Probe a member that announced a restart and has not returned."""
+    STOP = auto()
+    """This node's stop grace period is over and it is still running: withdraw the announcement."""
 
 
 TimerKey = tuple[Timer, MemberId | int | None]

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from shoal.protocol.budget import Budget
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.detector.planned_restart import PlannedRestarts
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.effects import ChangeKind, KeyChangeReceived
 from shoal.protocol.swim.facts.publisher import FactPublisher
@@ -60,6 +61,7 @@ class UpdateHandler:
         suspicions: SuspicionTable,
         reaper: Reaper,
         revocations: RevocationHandler,
+        restarts: PlannedRestarts,
     ) -> None:
         self._context = context
         self._gossip = gossip
@@ -68,14 +70,15 @@ class UpdateHandler:
         self._suspicions = suspicions
         self._reaper = reaper
         self._revocations = revocations
+        self._restarts = restarts
         self._accusations = Budget(context.settings.probe_interval_s, ACCUSATIONS_BURST)
         self._records = Budget(context.settings.probe_interval_s * RECORDS_PERIOD, RECORDS_BURST)
         self._relays_revocation = True
         """Whether the revocation that is being merged should be gossiped."""
         self._corrections = Budget(context.settings.probe_interval_s, CORRECTIONS_BURST)
         self._replies: list[Claim] = []
-        self._accused: frozenset[tuple[MemberId, int]] = frozenset()
-        """The subjects and incarnations that the current message accuses."""
+        self._accused: dict[tuple[MemberId, int], int] = {}
+        """The subjects and incarnations that the current message accuses, with the age of the accusation."""
         self._unannounced: list[MemberId] = []
         """New members that arrived in the current message together with accusations."""
         self._is_merging = self._has_newcomers = False
@@ -139,11 +142,11 @@ class UpdateHandler:
         kinds = {type(claim.statement) for claim in claims}
         if Fact in kinds:
             self._facts.begin_message()
-        self._accused = _accused_in(claims) if Accusation in kinds else frozenset()
+        self._accused = _accused_in(claims) if Accusation in kinds else {}
         self._is_merging, self._has_newcomers = True, False
 
     def _end(self, now: float) -> None:
-        self._is_merging, self._accused = False, frozenset()
+        self._is_merging, self._accused = False, {}
         self._announce_unaccused(now)
         if self._has_newcomers:
             self._context.publish(now, MemberEvent.SEATS_CHANGED, self._context.own_id)
@@ -169,6 +172,8 @@ class UpdateHandler:
             return True
         if context.silent or statement_subject(statement) == context.own_id:
             self._answer_claim(now, sender, claim)
+            return True
+        if isinstance(statement, Accusation) and self._is_excused(statement):
             return True
         if isinstance(statement, Accusation) and not self._allows_accusation(now, statement):
             context.counters.accusations_over_budget += 1
@@ -224,6 +229,12 @@ class UpdateHandler:
         """Send this node's leave to a peer that introduces itself, using the key from its introduction."""
         if self._may_correct(now, record.id, self._context.own_id):
             self._gossip.send_to_former(record.id, record.public_key, record.address, Claim(self._local.record))
+
+    def _is_excused(self, accusation: Accusation) -> bool:
+        """Return whether an accusation is about the record with which a restarting member announced its stop."""
+        membership = self._context.membership
+        member = membership.get(accusation.subject) if accusation.subject in membership.restarting else None
+        return member is not None and member.incarnation == accusation.incarnation
 
     def _allows_accusation(self, now: float, accusation: Accusation) -> bool:
         """Charge an accusation to its accuser if it changes the entry. Anyone can replay one that does not."""
@@ -298,6 +309,7 @@ class UpdateHandler:
         before = applied.status_before
         if isinstance(statement, Record):
             self._handle_record(now, member, applied, claim)
+            self._track_restart(now, member, applied.record_before, claim.age_s)
         elif isinstance(statement, Accusation):
             if before is not None:
                 self._suspicions.handle_accused(now, member, claim, before)
@@ -306,6 +318,7 @@ class UpdateHandler:
             self._context.record_evidence(now, member, "evicted", by=statement.issuer)
             if before is Status.FAILED:
                 self._context.change(now, ChangeKind.LEAVE, member, by=statement.issuer)
+            self._restarts.expire(now, member.id)
             self._reaper.prune_if_requested(now, member)
 
     def _handle_record(self, now: float, member: Member, applied: MergeResult, claim: Claim) -> None:
@@ -336,6 +349,15 @@ class UpdateHandler:
             if not self._is_merging:
                 self._context.publish(now, MemberEvent.SEATS_CHANGED, self._context.own_id)
 
+    def _track_restart(self, now: float, member: Member, before: Record | None, age_s: int) -> None:
+        """Start or end a stop grace period after a new record."""
+        if member.record.stop_grace_s and member.status is Status.ALIVE and self._context.membership.is_live(member.id):
+            # Older releases relay the record without its age, but they accuse the member as soon as it exits.
+            age_s = max(age_s, self._accused.get((member.id, member.incarnation), 0))
+            self._restarts.handle_announced(now, member, age_s)
+        elif before is not None and before.stop_grace_s:
+            self._restarts.end(now, member.id)
+
     def _is_routine_update(self, member: Member, applied: MergeResult) -> bool:
         """Return whether a record only updates a member that stays alive, so that no component needs to react."""
         before, record = applied.record_before, member.record
@@ -363,10 +385,10 @@ class UpdateHandler:
             self._context.change(now, ChangeKind.CONFLICT, member, note="another live member has this name")
 
 
-def _accused_in(claims: Sequence[Claim]) -> frozenset[tuple[MemberId, int]]:
-    """Return the subjects and incarnations that the claims accuse."""
-    statements = [claim.statement for claim in claims]
-    return frozenset((one.subject, one.incarnation) for one in statements if type(one) is Accusation)
+def _accused_in(claims: Sequence[Claim]) -> dict[tuple[MemberId, int], int]:
+    """Return the subjects and incarnations that the claims accuse, with the age of the accusation."""
+    statements = [(claim.statement, claim.age_s) for claim in claims]
+    return {(one.subject, one.incarnation): age_s for one, age_s in statements if type(one) is Accusation}
 
 
 def _record_changes(before: Record | None, record: Record, status: Status | None) -> list[ChangeKind]:

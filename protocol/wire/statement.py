@@ -85,8 +85,10 @@ CAN_WATCH = 4
 """The capability bit for accepting watch connections."""
 CAPABILITIES = CAN_EVENTS | CAN_TRANSFERS | CAN_WATCH
 """The capabilities of this release."""
+STOP_GRACE_MAX_S = 600
+"""The longest restart that a record can announce. A larger value is read as this."""
 _RECORD_FIELD_COUNT = 15
-"""The fields that every record has. The capabilities follow them."""
+"""The fields that every record has. The capabilities and the stop grace period follow them."""
 
 
 class UnknownStatement(MalformedMessage):
@@ -130,6 +132,8 @@ class Record:
     """Sorted by key. The keys `region` and `dc` are set by the node."""
     capabilities: int = 0
     """A bit set of the optional message kinds that the member understands. It is 0 if the record lacks the field."""
+    stop_grace_s: int = 0
+    """If not 0, the process is stopping, and the member expects to be back within this many seconds."""
 
     @property
     def process(self) -> Process:
@@ -236,11 +240,14 @@ def encode_record(
     display_name: str,
     tags: dict[str, str],
     capabilities: int = 0,
+    stop_grace_s: int = 0,
     later_fields: tuple[object, ...] = (),
 ) -> bytes:
     """Return the kind and body of a record, ready to be signed. Tags are sorted by key."""
     flat_tags = [part for key in sorted(tags) for part in (key, tags[key])]
     added = (capabilities, *later_fields) if capabilities else later_fields
+    if stop_grace_s:
+        added = (capabilities, stop_grace_s, *later_fields)
     body = (
         id, public_key, name, address.packed_host(), address.port, incarnation, has_left,
         incarnation - process.begun, process.start, twin,
@@ -358,7 +365,8 @@ def _read_record(raw: bytes, body: Any) -> Record:
         id_, public_key, name, host, port, incarnation, has_left, risen, start, twin,
         protocol_range, version, license_id, display_name, flat_tags,
     ) = expect_fields(body, "record", _RECORD_FIELD_COUNT)  # fmt: skip
-    capabilities = body[_RECORD_FIELD_COUNT] if len(body) > _RECORD_FIELD_COUNT else 0
+    capabilities, grace_s = (*body[_RECORD_FIELD_COUNT:], 0, 0)[:2]
+    is_stopping = type(capabilities) is int and type(grace_s) is int and grace_s > 0 and not has_left
     if type(name) is not str:
         raise MalformedMessage("name must be a string")
     if type(flat_tags) is not tuple or len(flat_tags) % 2:
@@ -388,6 +396,7 @@ def _read_record(raw: bytes, body: Any) -> Record:
             tuple((_tag_text(k), _tag_text(v)) for k, v in zip(flat_tags[::2], flat_tags[1::2], strict=True))
         ),
         capabilities=capabilities if type(capabilities) is int and capabilities > 0 else 0,
+        stop_grace_s=min(grace_s, STOP_GRACE_MAX_S) if is_stopping else 0,
     )
 
 

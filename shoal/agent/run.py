@@ -81,6 +81,7 @@ class _Agent:
         self._reloader = Reloader(node, config, reload, self._notifier)
         self._facade = Facade(node, self._reloader.reload)
         self._shutdown = trio.Event()
+        self._is_restarting = False
         self._load_apps: Callable[[], Awaitable[None]] | None = None
 
     async def run(self) -> None:
@@ -108,6 +109,8 @@ class _Agent:
                 await node.ending.wait()
                 self._notifier.stopping()
                 await handlers.drain()  # first, because a script may call the agent
+                if self._is_restarting:  # after the handlers, so that they do not use up the grace period
+                    await node.announce_restart()
                 self._shutdown.set()
                 with trio.CancelScope(shield=True):
                     await trio.sleep(RESPONSE_GRACE_S if urls else 0)
@@ -211,6 +214,7 @@ class _Agent:
             await self._node.leave(why=received.name)
         else:
             _log.info("exiting without leaving the cluster: %s", received.name)
+            self._is_restarting = True
         self._node.ending.set()
 
     async def _reload(self) -> None:

@@ -140,7 +140,9 @@ def _format_heading(history: MemberHistory) -> list[str]:
     if history.namesakes:
         others = ", ".join(f"{one.name} at {one.address} ({one.status})" for one in history.namesakes[:2])
         lines.append(f"  not to be confused with {escape(others)}{' and others' if history.namesakes[2:] else ''}")
-    if history.fails_in_s is not None:
+    if history.fails_in_s is not None and history.status == "alive":
+        lines.append(f"  it is restarting, and has {format_duration(history.fails_in_s)} left to return")
+    elif history.fails_in_s is not None:
         lines.append(f"  it will be declared failed in {format_duration(history.fails_in_s)} unless it responds")
     if history.watched:
         lines.append("  this agent has a watch connection to it, which closes if the process exits")

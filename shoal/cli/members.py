@@ -77,11 +77,16 @@ def _warn_partial(response: dict[str, Any]) -> None:
 
 
 def _print_members(headings: tuple[str, ...], cells: list[list[str]], rows: list[MemberRow]) -> None:
-    """Print the table, with a column of reasons if any member is in maintenance."""
+    """Print the table, with extra columns if any member is in maintenance or restarting."""
     if any(row.maintenance for row in rows):
         headings = (*headings, "Maintenance")
         for line, row in zip(cells, rows, strict=True):
             line.append((row.maintenance.reason or NO_REASON) if row.maintenance else "")
+    if any(row.restarting_until for row in rows):
+        headings = (*headings, "Note")
+        for line, row in zip(cells, rows, strict=True):
+            until = read_time(row.restarting_until or "")
+            line.append("" if until is None else f"restarting, {format_duration(max(0.0, until - time.time()))} left")
     print_table(headings, cells)
 
 

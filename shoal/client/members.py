@@ -39,6 +39,7 @@ class MemberRow(msgspec.Struct, frozen=True):
     rtt_s: float | None = None
     is_local: bool = False
     maintenance: Maintenance | None = None
+    restarting_until: str | None = None
 
 
 def read_members(response: object) -> list[MemberRow]:

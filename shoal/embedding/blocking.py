@@ -80,6 +80,17 @@ class Cluster(BaseCluster):
         """Announce a leave; return when it has spread, after 5 s at most. `join` brings the node back."""
         self.ask(lambda _: self._facade.cluster.leave(stay=True))
 
+    def close_for_restart(self, grace_s: float | None = None) -> None:
+        """Announce a restart, and stop the node without leaving.
+
+        Members keep it alive and list its services for `grace_s` seconds, by default the `stop_grace` setting.
+
+        Raises:
+            InvalidRequest: `grace_s` is not between 0 and 600; the node keeps running.
+        """
+        self.ask(lambda node: node.announce_restart(grace_s))
+        self.close()
+
     def set_tags(self, changed: Mapping[str, str], deleted: Sequence[str] = ()) -> dict[str, str]:
         """Change this node's tags, which all members see; return all of them.
 

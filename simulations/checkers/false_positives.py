@@ -18,7 +18,7 @@ class Outage:
     incarnation: int
     """The last incarnation of the process that exited."""
     exceeded_grace: bool
-    """Whether it outlasted the restart grace period. A shorter outage must not be a failure anywhere."""
+    """Whether it outlasted the restart or stop grace period. A shorter outage must not be a failure anywhere."""
     over_at: float
 
     def explains(self, change: Change, at: float, news_s: float) -> bool:
@@ -57,7 +57,8 @@ class FalsePositives(Checker):
             self._down_since[node.index] = at
         elif kind == "restart" and node is not None:  # the node still has its old engine
             lasted_s = at - self._down_since.get(node.index, at)
-            self._outages[node.index] = Outage(node.engine.local.incarnation, lasted_s > grace_s(node.settings), at)
+            allowed_s = grace_s(node.settings) and max(grace_s(node.settings), node.engine.local.record.stop_grace_s)
+            self._outages[node.index] = Outage(node.engine.local.incarnation, lasted_s > allowed_s, at)
 
     def see_fault(self, fault: Fault) -> None:
         """Mark a fault's nodes as unhealthy until the fault and any suspicion that it caused have ended."""

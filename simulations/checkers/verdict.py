@@ -37,7 +37,8 @@ class OpenSuspicion:
 class VerdictInTime(Checker):
     """No member is declared failed before the minimum suspicion timeout; no dead one is suspect past the maximum.
 
-    A process that has exited gets the restart grace period instead, but a silent host does not. The formulas are
+    A process that has exited gets the restart grace period instead, but a silent host does not. A member that announced
+    a restart is not suspected during its stop grace period, and gets no second one. The formulas are
     deliberately duplicated here to catch mistakes in the engine.
     """
 
@@ -46,6 +47,8 @@ class VerdictInTime(Checker):
     def __init__(self, world: World, report: Report) -> None:
         super().__init__(world, report)
         self._opened: dict[tuple[int, int], dict[MemberId, OpenSuspicion]] = {}
+        self._back_by: dict[tuple[MemberId, int], float] = {}
+        """The announced deadlines in virtual time, by member and incarnation."""
         self._died_at: dict[MemberId, float] = {}
         self._returned_at: dict[MemberId, float] = {}
 
@@ -59,6 +62,8 @@ class VerdictInTime(Checker):
 
     def see_own_record(self, step: Step, before: Record | None, now: Record) -> None:
         """Record leaves and rejoins. Leaving drops a node's suspicions, and a probe round raises them again."""
+        if now.stop_grace_s:
+            self._back_by[now.id, now.incarnation] = step.at + now.stop_grace_s
         if now.has_left or (before is not None and before.has_left):
             node = step.node
             live_count = node.engine.membership.live_count
@@ -69,7 +74,10 @@ class VerdictInTime(Checker):
 
     def see_change(self, step: Step, change: Change) -> None:
         """Store the start of a suspicion, and check its end."""
+        back_by = self._back_by.get((change.id, change.incarnation))
         if change.kind is ChangeKind.SUSPECT:
+            if back_by is not None and step.at < back_by - ROUNDING_S and _honors_announcement(step.node, change.id):
+                self.violate(step.at, step.node, f"{change.name} was suspected during its stop grace period")
             key = (step.node.index, step.node.life)
             self._opened.setdefault(key, {})[change.id] = self._open(step, change)
         elif change.kind is ChangeKind.FAILED or (change.kind is ChangeKind.LEAVE and not _is_leave(change)):
@@ -80,7 +88,8 @@ class VerdictInTime(Checker):
                 return
             waited_s, least_s = change.at - opened.at, opened.least_s
             if step.node.settings.corroborate and self._was_down(change.id, opened.since):
-                least_s = min(least_s, gone_s(step.node.settings))
+                spent_s = 0.0 if back_by is None else grace_s(step.node.settings)
+                least_s = min(least_s, gone_s(step.node.settings) - spent_s)
             if waited_s < least_s - ROUNDING_S:
                 text = (
                     f"{change.name} was declared failed {waited_s:.3f} s after it was suspected (the minimum is "
@@ -224,15 +233,20 @@ def shortest_s(settings: Settings, live_count: int) -> float:
 
 
 def grace_s(settings: Settings) -> float:
-    """Return the restart grace period: the setting, or else max(2, alpha / 2) probe intervals."""
+    """Return the restart grace period: the setting, or else alpha - 1 probe intervals, from two to three."""
     if settings.restart_grace_s is not None:
         return settings.restart_grace_s
-    return max(2.0, settings.suspicion_alpha / 2) * settings.probe_interval_s
+    return max(2.0, min(3.0, settings.suspicion_alpha - 1)) * settings.probe_interval_s
 
 
 def gone_s(settings: Settings) -> float:
     """Return the timeout for a process that has exited: the grace period plus a tenth, at most one probe timeout."""
     return min(1.1 * grace_s(settings), grace_s(settings) + settings.probe_timeout_s)
+
+
+def _honors_announcement(node: Node, id: MemberId) -> bool:
+    member = node.engine.membership.get(id)
+    return grace_s(node.settings) > 0 and member is not None and member.entry.eviction is None
 
 
 def _longest_probe_s(node: Node) -> float:

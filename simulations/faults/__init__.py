@@ -22,6 +22,7 @@ from shoal.simulations.faults.process import (
     Restart,
     Retag,
     Start,
+    Stop,
     Stutter,
     Twin,
 )
@@ -45,6 +46,7 @@ AnyFault = (
     | Join
     | Jump
     | Leave
+    | Stop
     | Lose
     | Pause
     | PutFact
@@ -102,6 +104,7 @@ __all__ = [
     "Revoke",
     "SendMessage",
     "Start",
+    "Stop",
     "Stutter",
     "Twin",
     "UseKey",

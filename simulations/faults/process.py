@@ -6,6 +6,7 @@ from typing import ClassVar
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.leave import LEAVE_LONGEST_S
+from shoal.protocol.swim.stop import STOP_LONGEST_S
 from shoal.protocol.wire.statement import CAPABILITIES
 from shoal.simulations.faults.fault import Fault
 from shoal.simulations.faults.joining import keep_joining
@@ -15,6 +16,7 @@ from shoal.simulations.world.node import Node
 
 LEAVE_LOOK_S = 0.1
 """Seconds until a process notices that its leave has ended."""
+STOP_POLL_S = 0.005
 
 
 class NodeFault(Fault, frozen=True):
@@ -48,6 +50,36 @@ class Crash(NodeFault, frozen=True):
 
     def text(self) -> str:
         return f"n{self.node}'s host crashes" if self.host else f"n{self.node} crashes"
+
+
+class Stop(NodeFault, frozen=True):
+    """Announce a restart, and end the process as soon as the announcement is acknowledged."""
+
+    can_cause_false_positives: ClassVar[bool] = False
+    grace_s: float = 10.0
+    host: bool = False
+    """Whether the machine then goes silent, as a deleted pod does."""
+
+    def apply_to(self, world: World, node: Node) -> None:
+        if node.running:
+            world.perform(node, "stop", node.engine.announce_restart(node.now(world.now), self.grace_s))
+            self._end(world, node, node.life)
+
+    def _end(self, world: World, node: Node, life: int) -> None:
+        if node.life != life:
+            return
+        if node.engine.stop_sequence.under_way:
+            world.after(STOP_POLL_S, lambda: self._end(world, node, life))
+        else:
+            world.crash(node, host=self.host)
+
+    @property
+    def lasts_s(self) -> float:
+        """The time until the process has exited."""
+        return STOP_LONGEST_S + STOP_POLL_S
+
+    def text(self) -> str:
+        return f"n{self.node} stops for up to {self.grace_s:g} s" + (" with its host" if self.host else "")
 
 
 class Restart(NodeFault, frozen=True):

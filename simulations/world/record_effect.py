@@ -21,6 +21,7 @@ from shoal.protocol.swim.effects import (
     PersistPresence,
     PersistReserve,
     Refuted,
+    RestartAnnounced,
     RevocationDropped,
     RevocationMerged,
     Send,
@@ -44,7 +45,7 @@ from shoal.protocol.swim.messaging.event import CursorDropped, EventsDelivered, 
 from shoal.simulations.world.node import Disk, Node
 
 
-def record_effect(node: Node, effect: Effect) -> None:
+def record_effect(node: Node, effect: Effect) -> None:  # noqa: PLR0912  # one branch per kind
     """Store what a real node would write to disk or publish.
 
     Raises:
@@ -63,6 +64,8 @@ def record_effect(node: Node, effect: Effect) -> None:
             node.disk.contacts.pop(id, None)
         case PersistPresence(left):
             node.disk.left = left
+        case RestartAnnounced():
+            pass  # the Stop fault polls the engine
         case LeaveEnded():
             node.leave_ended = True
         case Cloned():

@@ -241,8 +241,8 @@ STATEMENTS: Final[Table] = {  # `id` is who signs: subject, accuser, issuer or o
         fields(
             "id:b16 public_key:b32 name:name host:host port:port incarnation:version left:flag rise:version start:u64 "
             "twin:u64 versions:versions software:software license:license display_name:display tags:tags "
-            "capabilities:u64",
-            defaults={"capabilities": 0},
+            "capabilities:u64 stop_grace:u64",
+            defaults={"capabilities": 0, "stop_grace": 0},
         ),
     ),
     2: ("accusation", fields("id:b16 subject:b16 incarnation:version")),

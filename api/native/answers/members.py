@@ -56,6 +56,8 @@ class MemberAnswer(TypedDict):
     address: str
     """Gossip address."""
     status: Status
+    restarting_until: NotRequired[Moment | None]
+    """When the member must be back, if it has announced a restart. Its status stays `alive` until then."""
     tags: Mapping[str, str]
     incarnation: int
     """Version of the member's record. It increases whenever the member changes the record."""
@@ -200,7 +202,7 @@ class ExplanationAnswer(TypedDict):
     watched: NotRequired[bool]
     """Whether this node has an open watch connection to the member."""
     fails_in_s: NotRequired[float | None]
-    """Seconds until a suspect is declared failed, unless it responds. New evidence can shorten this."""
+    """Seconds until a suspect or restarting member is declared failed, unless it responds. It is an estimate."""
     namesakes: NotRequired[Sequence[MemberRefAnswer]]
     """Up to eight other listed members with the same name, if there are any."""
 

@@ -121,6 +121,7 @@ function facts(member) {
   const tags = Object.entries(member.tags).map(([key, value]) => `${key}=${value}`);
   return terms([
     ["status", statusMark(member.status)],
+    ...(member.restarting_until && member.status === "alive" ? [["restarting until", clock(readTime(member.restarting_until))]] : []),
     ["last change", member.since ? `${ago(member.since)} ago` : ""],
     ["address", member.address],
     ["RTT", member.is_local ? "" : roundTrip(member.rtt_s)],

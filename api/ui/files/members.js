@@ -28,7 +28,8 @@ function worstCheck(checks) {
   return checks.critical ? "critical" : "warning";
 }
 
-function statusCell({ status, checks, health }) {
+function statusCell({ status, checks, health, restarting_until: until }) {
+  if (until && status === "alive") return make("div", { class: "chips" }, statusMark(status), badge("warning", "restarting"));
   if (!checks || status === "failed" || status === "left") return statusMark(status);
   const maintenance = checks.maintenance ? "maintenance" : "service maintenance";
   const text = health === "maintenance" ? maintenance : counted(checks.failing, "failing check");

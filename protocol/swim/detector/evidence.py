@@ -63,6 +63,7 @@ class Evidence:
     """The change's kind, or one of the steps that lead to a change.
 
     The steps are `watch-closed`, `probe-failed`, `accused`, `confirmed`, `hearsay`, `corroborated` and `evicted`.
+    `restarting` and `overdue` mark the start and the expiry of a stop grace period.
     `hearsay` means that the member responded only through a relay, and did not provide a fresh record.
     """
     incarnation: int

@@ -130,13 +130,14 @@ class Prober:
             return
         self._probe = None
         self._context.timers.disarm(Timer.PROBE_TIMEOUT)
-        if self._context.membership.is_live(probe.subject):
+        if self._context.membership.is_available(probe.subject):
             self._begin(now, probe.subject, probe.number, probe.early_s, is_retry=True)
         else:
             self._context.timers.arm(now, Timer.PROBE)
 
     def _begin_next(self, now: float, early_s: float = 0.0) -> None:
-        target = self._context.long_lived_peers.next_probe_target() or self._ring.next(self._context.membership.is_live)
+        context = self._context
+        target = context.long_lived_peers.next_probe_target() or self._ring.next(context.membership.is_available)
         if target is not None:
             self._begin(now, target, self._context.number(), early_s)
 
@@ -263,7 +264,7 @@ class Prober:
         member, times = self._context.membership.get(relay), self._context.times.find(relay)
         settings = self._context.settings
         others_answer = now - self._context.answered_at < ANSWERED_INTERVALS * settings.probe_interval_s
-        if member is None or (times is not None and times.is_silent and others_answer):
+        if member is None or member.record.stop_grace_s or (times is not None and times.is_silent and others_answer):
             return False
         live_count = self._context.membership.live_count
         shortest_s = suspicion_shortest_s(settings.suspicion_alpha, live_count, settings.probe_interval_s)
@@ -273,6 +274,8 @@ class Prober:
     def _fail(self, now: float, probe: Probe) -> None:
         context = self._context
         if context.membership.get(probe.subject) is None:  # revoked or reaped during the probe
+            return
+        if probe.subject in context.membership.restarting:  # announced during the probe
             return
         context.counters.probe_failures += 1
         context.trace("probe", probe.subject, result="no answer", relays=len(probe.relays), stream=probe.stream_detail)

@@ -12,6 +12,9 @@ gone     = grace + margin                                  margin = min(grace / 
 
 The margin is the wait for the final probe's last ping, which is sent once the restart grace period is over. A closed
 port without a relay's nack cannot shorten the timeout, but it does extend it to `gone` if the grace period is longer.
+
+A member that announced a restart is not accused until its stop grace period is over (`planned_restart`). That period
+replaces the restart grace period, so for such a member `gone` is the margin alone.
 """
 
 from dataclasses import dataclass, field
@@ -21,8 +24,8 @@ from shoal.protocol.swim.detector.evidence import PathTried
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 
-GRACE_INTERVALS_MIN = 2
-"""The default restart grace period is alpha / 2 probe intervals, and at least this many."""
+GRACE_INTERVALS_MIN, GRACE_INTERVALS_MAX = 2, 3
+"""The default restart grace period is alpha - 1 probe intervals, clamped to this range."""
 MARGIN_SHARE = 0.1
 
 
@@ -30,7 +33,7 @@ def restart_grace_s(settings: Settings) -> float:
     """Return how long an exited process may take to return: the setting, or else the profile's default."""
     if settings.restart_grace_s is not None:
         return settings.restart_grace_s
-    return max(GRACE_INTERVALS_MIN, settings.suspicion_alpha / 2) * settings.probe_interval_s
+    return max(GRACE_INTERVALS_MIN, min(GRACE_INTERVALS_MAX, settings.suspicion_alpha - 1)) * settings.probe_interval_s
 
 
 def grace_margin_s(settings: Settings) -> float:
@@ -82,10 +85,12 @@ class Suspicion:
     """The probe results behind `seen_gone`, which the verdict cites."""
 
     @classmethod
-    def begin(cls, now: float, incarnation: int, live_count: int, settings: Settings) -> "Suspicion":
+    def begin(
+        cls, now: float, incarnation: int, live_count: int, settings: Settings, *, is_overdue: bool = False
+    ) -> "Suspicion":
         """Start the clock; without Lifeguard's suspicion the wait is always the shortest."""
         shortest = suspicion_shortest_s(settings.suspicion_alpha, live_count, settings.probe_interval_s)
-        gone = gone_timeout_s(settings)
+        gone = grace_margin_s(settings) if is_overdue else gone_timeout_s(settings)
         if not settings.lha_suspicion:
             return cls(incarnation, now, shortest, shortest, 0, gone)
         expected = confirmations_expected(settings.suspicion_alpha, live_count)

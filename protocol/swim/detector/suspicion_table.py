@@ -109,8 +109,8 @@ class SuspicionTable:
         suspicion = self._suspicions.get(member.id)
         opened = suspicion is None or suspicion.incarnation != accusation.incarnation
         if suspicion is None or opened:
-            live = context.membership.live_count
-            suspicion = Suspicion.begin(now, accusation.incarnation, live, context.settings)
+            live, is_overdue = context.membership.live_count, member.record.stop_grace_s > 0
+            suspicion = Suspicion.begin(now, accusation.incarnation, live, context.settings, is_overdue=is_overdue)
             self._suspicions[member.id] = suspicion
         if not suspicion.confirm(accusation.accuser):
             return

@@ -91,6 +91,10 @@ class Watches:
         """Close the connections with a member that is no longer live."""
         if id in self.watchers:
             self._context.emit(StreamClose(self.watchers.pop(id)))
+        self.release(now, id)
+
+    def release(self, now: float, id: MemberId) -> None:
+        """Stop watching a member, and choose another in its place."""
         if id in self._watched:
             self._unwatch(id)
             self.wake(now)
@@ -126,11 +130,11 @@ class Watches:
                 self._arm(watch.dial_at)
 
     def _successors(self) -> list[MemberId]:
-        """Return the next live members on the ring that accept watch connections."""
-        context = self._context
+        """Return the next live members on the ring that accept watch connections and are not restarting."""
+        context, restarting = self._context, self._context.membership.restarting
         ring = sorted(context.membership.live_ids(), key=_position)
         after = bisect_right(ring, _position(context.own_id), key=_position)
-        others = (id for id in ring[after:] + ring[:after] if id != context.own_id)
+        others = (id for id in ring[after:] + ring[:after] if id != context.own_id and id not in restarting)
         return list(islice((id for id in others if context.is_capable(id, CAN_WATCH)), WATCHED_COUNT))
 
     def _distance(self, id: MemberId) -> tuple[bool, bytes]:

@@ -91,7 +91,7 @@ class LongLivedPeers:
         return self._book.get(id) is not None if member is None else member.status is not Status.LEFT
 
     def _live(self) -> list[MemberId]:
-        return [id for id in self._ids if self._membership.is_live(id)]
+        return [id for id in self._ids if self._membership.is_available(id)]
 
     def sample(self) -> MemberId | None:
         """Return a random live entry, or None if the sample is inactive or has no live entry."""

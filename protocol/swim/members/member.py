@@ -55,7 +55,7 @@ class Member:
     """The earliest known time of the accusation or leave, anywhere in the cluster."""
     first_seen: float
     record_at: float = 0.0
-    """When the record for the current incarnation arrived."""
+    """When the record for the current incarnation arrived, or was signed if it announces a restart."""
     failed_incarnation: int = NEVER
     """The incarnation at which this node's suspicion expired."""
     listed_accused_incarnation: int = NEVER
@@ -148,6 +148,8 @@ class Member:
     def claims(self, now: float) -> tuple[Claim, ...]:
         """Return every signed statement about the member, as sent in a sync."""
         age_s = self.age_s(now) if self.record.has_left else 0
+        if self.record.stop_grace_s:
+            age_s = bounded_age_s(now - self.record_at)
         return (Claim(self.record, age_s), *self.accusations_against(now))
 
     def age_s(self, now: float) -> int:

@@ -90,6 +90,8 @@ class Membership:
         """Look up a member by id. The mapping's own method, because this is the engine's most frequent call."""
         self.is_live: Callable[[MemberId], bool] = self._live.__contains__
         """Return whether a member is alive or suspect."""
+        self.restarting: set[MemberId] = set()
+        """Other alive members that are within the stop grace period that they announced."""
         self._gone: OrderedDict[MemberId, None] = OrderedDict()
         """Other members that have failed or left, in the order this node learned of it."""
         self._failed: set[MemberId] = set()
@@ -129,9 +131,13 @@ class Membership:
         """Return the IDs of all alive and suspect members, including this node."""
         return tuple(self._live)
 
+    def is_available(self, id: MemberId) -> bool:
+        """Return whether a member is expected to respond: it is live, and not restarting."""
+        return self.is_live(id) and id not in self.restarting
+
     def sample_live(self, rng: Random, count: int, without: frozenset[MemberId]) -> list[MemberId]:
-        """Sample up to `count` distinct live members, excluding those in `without`."""
-        return self._live.sample(rng, count, without)
+        """Sample up to `count` distinct live members, excluding those that are restarting or in `without`."""
+        return self._live.sample(rng, count, without | self.restarting if self.restarting else without)
 
     def surplus(self) -> Member | None:
         """Return the member that has been gone longest if the list is over its limit, and None otherwise."""
@@ -291,6 +297,12 @@ class Membership:
         member.since = now
         self._refresh(member)
 
+    def set_restarting(self, id: MemberId, *, restarting: bool) -> None:
+        """Start or end a member's stop grace period."""
+        if restarting != (id in self.restarting):
+            self.restarting ^= {id}
+            self._record_change(id)
+
     def set_gone_at(self, member: Member, at: float) -> None:
         """Move the time of a member's failure or leave earlier."""
         member = self.writable(member.id)
@@ -312,6 +324,7 @@ class Membership:
         self._set_live(id, live=False)
         self._gone.pop(id, None)
         self._failed.discard(id)
+        self.restarting.discard(id)
         self._evicted_suspects.discard(id)
         self.hash.replace(id, member.mark, NO_FINGERPRINT)
         self._discard_name(member.record.name, id, live=member.claims_name)
@@ -329,6 +342,8 @@ class Membership:
         self.hash.replace(member.id, member.mark, mark)
         member.mark = mark
         live = member.is_live
+        if member.entry.accusations or not member.record.stop_grace_s:
+            self.restarting.discard(member.id)
         if live and member.entry.eviction is not None and member.entry.accusations:
             self._evicted_suspects.add(member.id)
         else:

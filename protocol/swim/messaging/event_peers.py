@@ -79,6 +79,8 @@ class EventPeers:
         ring, own_id = self.ring, self._context.own_id
         start, stop = bisect_right(ring, own_id), bisect_left(ring, until)
         arc = ring[start:stop] if own_id < until else ring[start:] + ring[:stop]
+        if not self.is_direct and (restarting := self._context.membership.restarting):  # they would not relay it
+            arc = [id for id in arc if id not in restarting]
         step = 1 if self.is_direct else max(1, -(-len(arc) // RELAY_FANOUT))
         firsts = arc[::step]
         for to, following in zip(firsts, (*firsts[1:], until), strict=False):

@@ -40,7 +40,7 @@ def test_restart_grace_reaches_the_engine(given: str | float, seconds: float, tm
     assert restart_grace_s(Config.wan(data_dir=tmp_path, restart_grace=given).engine_settings()) == seconds
 
 
-@pytest.mark.parametrize(("profile", "seconds"), [("local", 2), ("lan", 2), ("wan", 15)])
+@pytest.mark.parametrize(("profile", "seconds"), [("local", 2), ("lan", 3), ("wan", 15)])
 def test_restart_grace_defaults_to_the_profile(profile: str, seconds: float, tmp_path: Path) -> None:
     """These are the defaults that --help states."""
     assert restart_grace_s(getattr(Config, profile)(data_dir=tmp_path).engine_settings()) == seconds

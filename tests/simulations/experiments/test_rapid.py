@@ -22,7 +22,7 @@ def test_crash_is_detected_by_all() -> None:
     assert found.faulty == 1
     assert found.first_seen_s is not None
     assert found.all_seen_s is not None
-    assert 2.2 <= found.first_seen_s <= found.all_seen_s
+    assert 3.3 <= found.first_seen_s <= found.all_seen_s
     assert (found.healthy_removed, found.faulty_removed) == (0, 99)
 
 

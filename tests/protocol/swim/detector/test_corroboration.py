@@ -17,7 +17,7 @@ from tests.protocol.swim.detector.effects import CROWD, pings, requests, verdict
 from tests.protocol.wire.sample import author
 
 SHORTEST_S = suspicion_shortest_s(4, 10, 1.0)
-GONE_S = 2.2
+GONE_S = 3.3
 
 
 def accused(*, accusers: int = 3, final_probe: bool = False, **settings) -> tuple[Engine, list[Effect]]:
@@ -69,9 +69,9 @@ def test_corroboration_pings_the_suspect_with_the_accusation() -> None:
 def test_corroboration_uses_relays_and_a_stream_after_a_timeout() -> None:
     """A suspect that does not answer is pinged again and dialed, and then pinged through relays."""
     engine, _ = accused()
-    direct = advance(engine, 0.3)
+    direct = advance(engine, 0.4)
     assert (len(pings(direct)), len(only(Dial, direct)), requests(direct)) == (1, 1, {})
-    indirect = advance(engine, 0.8)
+    indirect = advance(engine, 0.9)
     assert (len(pings(indirect)), only(Dial, indirect)) == (1, [])
     assert len(requests(indirect)) == engine.context.settings.indirect_probes
 
@@ -177,7 +177,7 @@ def test_refutation_during_a_corroboration_counts() -> None:
 def test_timeout_for_an_exited_process_is_independent_of_cluster_size() -> None:
     """The shortest suspicion grows with the cluster; that of a process seen to be gone is the same in any."""
     small, large = (Suspicion.begin(0.0, FIRST, count, Settings.lan()) for count in (5, 10_000))
-    assert small.gone_s == large.gone_s == pytest.approx(2.2)
+    assert small.gone_s == large.gone_s == pytest.approx(3.3)
     assert large.shortest_s == 4 * small.shortest_s
 
 
@@ -267,7 +267,7 @@ def test_large_cluster_has_few_corroborators() -> None:
 
 
 @pytest.mark.parametrize("final_probe", [False, True])
-@pytest.mark.parametrize(("grace_s", "earliest", "latest"), [(0, 0.04, 0.061), (None, 2.2, 2.2), (30, 30.5, 30.5)])
+@pytest.mark.parametrize(("grace_s", "earliest", "latest"), [(0, 0.04, 0.061), (None, 3.3, 3.3), (30, 30.5, 30.5)])
 def test_verdict_follows_the_grace_period(grace_s, earliest, latest, final_probe):
     engine, _ = accused(restart_grace_s=grace_s, final_probe=final_probe)
     run_corroboration(engine, nacks=True, refused=True)
@@ -307,7 +307,7 @@ def test_late_nack_completes_the_evidence():
 def test_other_relays_are_tried_while_all_are_silent():
     engine, _ = accused()
     run_corroboration(engine, nacks=False, refused=True)
-    nack_all(engine, 1.0, advance(engine, 1.0))
+    nack_all(engine, 1.2, advance(engine, 1.2))
     assert verdict_at(engine) == pytest.approx(GONE_S)
 
 

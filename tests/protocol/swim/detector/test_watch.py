@@ -199,7 +199,7 @@ def test_close_followed_by_a_refusal_accuses_without_waiting_for_the_probe_timeo
 
 
 @pytest.mark.parametrize("others", [(SUBJECT,), (SUBJECT, *CROWD)], ids=["two members", "ten members"])
-@pytest.mark.parametrize(("grace_s", "expected_s"), [(0, 0.04), (None, 2.22), (30, 30.52)])
+@pytest.mark.parametrize(("grace_s", "expected_s"), [(0, 0.04), (None, 3.32), (30, 30.52)])
 def test_exited_process_fails_after_the_grace_period(others, grace_s, expected_s):
     engine = exited(others=others, restart_grace_s=grace_s)
     assert verdict_at(engine) - CLOSED_AT == pytest.approx(expected_s)
@@ -234,7 +234,7 @@ def test_refusal_of_a_retried_dial_is_evidence():
     engine, _, stream = closed(others=(SUBJECT,))
     retry = dials(engine.handle_stream_closed(1.0, stream, None, "reset"), Purpose.PING)[SUBJECT.id]
     engine.handle_port_refused(1.0, retry.stream, "refused")
-    assert verdict_at(engine) == pytest.approx(3.22)
+    assert verdict_at(engine) == pytest.approx(4.32)
 
 
 @pytest.mark.parametrize("news", [{"start": 2}, {"has_left": True}])
