@@ -1,5 +1,6 @@
 """What a later version adds is ignored or carried: fields, kinds of messages, kinds of statements."""
 
+from dataclasses import replace
 from random import Random
 from typing import Any
 
@@ -27,7 +28,7 @@ from shoal.protocol.wire.message import (
     Unknown,
 )
 from shoal.protocol.wire.packet import decode_packet, encode_message, encode_packet
-from shoal.protocol.wire.statement import CAPABILITIES, SIGNATURE_SIZE, Statement, decode_statement
+from shoal.protocol.wire.statement import CAPABILITIES, SIGNATURE_SIZE, Record, Statement, decode_statement
 from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 from tests.protocol.swim.bench import ME, PEER, SUBJECT, started
 from tests.protocol.wire.sample import Author, open_any
@@ -60,8 +61,17 @@ statements = st.sampled_from(
 def extend(who: Author, statement: Statement, more: list[Any]) -> bytes:
     """Return the statement as a later version would sign it, with extra fields at the end of its body."""
     kind, body = statement.raw[SIGNATURE_SIZE : SIGNATURE_SIZE + 1], statement.raw[SIGNATURE_SIZE + 1 :]
-    text = kind + pack([*msgpack.unpackb(body), *more])
+    fields = msgpack.unpackb(body)
+    if isinstance(statement, Record):  # later fields follow the optional ones
+        fields[15:] = [statement.capabilities, statement.stop_grace_s]
+    text = kind + pack([*fields, *more])
     return who.sign(text) + text
+
+
+@pytest.mark.parametrize(("sent", "read"), [(10, 10), (2**40, 600), (-1, 0), (True, 0), ("soon", 0)])
+def test_stop_grace_is_capped_or_ignored(sent: Any, read: int) -> None:
+    raw = extend(ME, replace(ME.record(7), stop_grace_s=sent), [])
+    assert decode_statement(raw).stop_grace_s == read
 
 
 @given(messages, more_fields)

@@ -49,6 +49,24 @@ def seed(make_config: Callable[..., shoal.Config]) -> Iterator[blocking.Cluster]
         yield cluster
 
 
+def test_close_for_restart_announces_instead_of_leaving(make_config, seed: blocking.Cluster) -> None:
+    async def restarting(node) -> list[str]:
+        return [node.membership.get(id).name for id in node.membership.restarting]
+
+    async def main() -> None:
+        async with aio.Cluster(make_config("a")) as cluster:
+            await cluster.join([str(seed.local.address)])
+            await cluster.close_for_restart(60)
+
+    run(main)
+    with blocking.Cluster(make_config("b", stop_grace="1m")) as cluster:
+        cluster.join([str(seed.local.address)])
+        with pytest.raises(shoal.InvalidRequest, match="0 to 600"):
+            cluster.close_for_restart(601)
+        cluster.close_for_restart()
+    assert sorted(seed.ask(restarting)) == ["a", "b"]
+
+
 def test_asyncio_interface_end_to_end(seed: blocking.Cluster, make_config: Callable[..., shoal.Config]) -> None:
     """A program on asyncio joins, reads members, changes tags, offers a service, follows the changes, and leaves."""
 
