@@ -1,7 +1,7 @@
 """Detects that this node is cut off from its cluster, so that it does not report everyone else as dead.
 
-A node cannot tell a silent peer from its own broken link. It trusts a failure if the peer's port was closed, or if
-another member responded during the suspicion. Any other failure is *unconfirmed*.
+A node cannot tell a silent peer from its own broken link. It trusts a failure if the peer announced its stop, its
+port was closed, or another member responded during the suspicion. Any other failure is *unconfirmed*.
 
     CONNECTED --- an unconfirmed failure ---> UNCERTAIN --- no peer is left, or none responds for long ---> ISOLATED
         ^                                         |                                                            |
@@ -162,7 +162,7 @@ class Isolation:
     def _record_failure(self, change: Change) -> None:
         member = self._context.membership.get(change.id)
         paths = () if change.evidence is None else change.evidence.paths
-        if member is None or any(path.result is PathResult.REFUSED for path in paths):
+        if member is None or member.record.stop_grace_s or any(path.result is PathResult.REFUSED for path in paths):
             self._dismiss({change.id})
             return
         self._silent.add(change.id)
@@ -223,8 +223,8 @@ class Isolation:
         before, self.state = self.state, self._due_state(now)
         if self.state is Connectivity.CONNECTED:
             self._unconfirmed.clear()
-            if self._missing and self._context.membership.live_count > 1:
-                self._dismiss(set(self._missing))
+            if (self._missing or before is not self.state) and self._context.membership.live_count > 1:
+                self._dismiss(self._missing | {contact.id for contact in self.missing()})
         if self.state is before:
             return
         if self.state is Connectivity.RECOVERING:

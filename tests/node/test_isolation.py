@@ -1,6 +1,7 @@
 """A node that is cut off serves what it has, and never claims that the rest of its cluster is gone."""
 
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import pytest
 import trio
@@ -99,6 +100,14 @@ async def test_node_is_simply_alone(how):
     assert not view.node.is_partial
 
 
+async def test_peers_that_announced_their_stop_were_not_lost_to_silence():
+    view = MemoryNode()
+    for member in view.node.members()[1:]:
+        member.entry = replace(member.entry, record=replace(member.record, stop_grace_s=1))
+    lose(view, 2, 3)
+    assert (len(view.node.members(Status.FAILED)), view.node.is_partial) == (2, False)
+
+
 async def test_isolation_outlasts_reaping():
     view = MemoryNode()
     lose(view, 2, 3)
@@ -109,6 +118,19 @@ async def test_isolation_outlasts_reaping():
     assert view.node.is_isolated
     assert await view.cluster.force_leave("n2", False)
     assert not view.node.is_isolated
+
+
+async def test_member_reaped_during_isolation_is_dismissed_after_the_recovery(autojump_clock):
+    view = MemoryNode()
+    async with running(view):
+        lose(view, 2, 3)
+        engine = view.node.engine
+        engine.reaper.reap(0, engine.membership.get(identity(2).id), 0)
+        view.node.driver.perform(engine.context.drain())
+        await trio.sleep(1)
+        regain(view, 3)
+        await trio.sleep(60)
+        assert not view.catalog.missing()
 
 
 async def test_long_silence_is_isolation_before_every_peer_has_failed(autojump_clock):
