@@ -114,6 +114,7 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
                         state.store.abandon_start()
                     raise
                 finally:
+                    node.messaging.events.send_queued()
                     nursery.cancel_scope.cancel()
         finally:
             datagrams.close()

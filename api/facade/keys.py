@@ -79,6 +79,10 @@ class Keys:
             await self._keys.retire(found, force=force)
         return found is not None
 
+    async def confirm(self, timeout_s: float) -> int:
+        """Wait until all live members have the changes made so far; return how many have not confirmed them."""
+        return await self._keys.confirm(timeout_s)
+
     async def apply_statement(self, statement: bytes, force: bool) -> KeyView | str:
         """Apply a change signed with the operator key; return the key, or its ID if the change retired it."""
         key_id = (await self._keys.apply_statement(statement, force=force)).key_id

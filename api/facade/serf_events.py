@@ -3,11 +3,15 @@
 Serf's five kinds are coalesced: they are held until a second passes without one, or for three seconds at most, and
 then released as one event per kind. Only a member's last event counts, except that a join followed by an update is
 still a join. Shoal's own kinds, such as `member-suspect`, are never held.
+
+Serf knows members only by name, so coalesced events describe one holder of each name, without a `~last4` suffix. The
+holder keeps the name while it is alive, and its namesakes cause no events. A replacement is reported as the holder's
+failure or leave, followed by the successor's join, whichever came first.
 """
 
 import math
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 import trio
@@ -21,6 +25,7 @@ from shoal.node.events.event import Event
 from shoal.node.messaging.coalescer import HOLD_S_MAX, QUIET_S
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change
+from shoal.protocol.swim.members.name_index import SUFFIX_LENGTH
 from shoal.protocol.ulid import format_ulid, ulid_time_ms
 
 __all__ = ["MemberEvent", "MemberFeed", "Selector", "handler_specs", "parse_selector", "serf_tags"]
@@ -51,8 +56,12 @@ class MemberFeed:
         self._index = facade.events.last_index()
         self._known = {} if from_start else {member.id: member for member in facade.members.all()}
         """The latest snapshot of each member, because a reaped one is gone before its event is read."""
-        self._held: dict[str, tuple[MemberEvent, MemberView | None]] = {}
-        """Each member's pending event, and its snapshot from before the hold."""
+        self._holders = {one.name: one for one in self._known.values() if _is_alive(one) and one == _plain(one)}
+        """The live member that readers know under each name, as it was last reported."""
+        self._held: dict[str, dict[str, MemberEvent]] = {}
+        """The last pending event, by name and member ID."""
+        self._departures: dict[str, MemberEvent] = {}
+        """Each member's first failure or leave in this hold."""
         self._ready: list[MemberEvent] = []
         self._first_at = self._deadline = math.inf
         if from_start:
@@ -87,7 +96,7 @@ class MemberFeed:
         before = self._known.get(format_ulid(change.id))
         member = self._facade.members.get(change.id) or before or self._placeholder(change, entry.at)
         serf_status = Status.ALIVE if change.status is Status.SUSPECT else change.status
-        member = replace(member, status=change.status, serf_status=serf_status)
+        member = replace(member, name=change.name, status=change.status, serf_status=serf_status)
         event = MemberEvent(change.kind.value, (member,), entry.index, entry.at)
         if event.kind in SERF_MEMBER_KINDS:
             self._add(event)
@@ -112,6 +121,8 @@ class MemberFeed:
             if not self._facade.is_leaving:  # a node that leaves forgets the others, but nothing happened to them
                 gone = replace(member, status=Status.LEFT, serf_status=Status.LEFT)
                 self._add(MemberEvent(LEAVE if member.serf_status is Status.ALIVE else REAP, (gone,), *self._now()))
+            elif self._holders.get(name := _plain(member).name, member).id == member.id:
+                self._holders.pop(name, None)
             self._known.pop(member.id, None)
         for member in listed.values():
             self._compare(member)
@@ -136,24 +147,52 @@ class MemberFeed:
         if not self._coalesce:
             self._ready.append(event)
             return
-        held, before = self._held.pop(member.id, (None, before))
-        if held is not None and (held.kind, event.kind) == (JOIN, UPDATE):
-            event = replace(event, kind=JOIN)
-        self._held[member.id] = (event, before)
+        member = _plain(member)
+        event = replace(event, members=(member,))
+        if event.kind in (FAILED, LEAVE):
+            self._departures.setdefault(member.id, event)
+        if before is not None:
+            self._held.setdefault(_plain(before).name, {})  # a renamed member gives up its former name
+        self._held[member.name] = self._held.pop(member.name, {})
+        self._held[member.name][member.id] = event
         now = trio.current_time()
         self._first_at = min(self._first_at, now)
         self._deadline = min(now + QUIET_S, self._first_at + HOLD_S_MAX)
 
     def _release(self) -> None:
-        by_kind: dict[str, list[MemberEvent]] = {}
-        for event, before in self._held.values():
-            if kind := _net_kind(event, before):
-                by_kind.setdefault(kind, []).append(event)
+        live: dict[str, dict[str, MemberView]] = {name: {} for name in self._held}
+        for member in map(_plain, filter(_is_alive, self._known.values())):
+            if member.name in live:
+                live[member.name][member.id] = member
+        by_kind: dict[str, list[MemberEvent]] = {kind: [] for kind in (FAILED, LEAVE, REAP, JOIN, UPDATE)}
+        for name, held in self._held.items():
+            for event in self._net_events(name, held, live[name]):
+                by_kind[event.kind].append(event)
         self._held.clear()
+        self._departures.clear()
         self._first_at = self._deadline = math.inf
         for kind, events in by_kind.items():
-            members = tuple(event.members[0] for event in events)
-            self._ready.append(MemberEvent(kind, members, events[-1].index, events[-1].at))
+            if members := tuple(event.members[0] for event in events):
+                self._ready.append(MemberEvent(kind, members, events[-1].index, events[-1].at))
+
+    def _net_events(
+        self, name: str, held: dict[str, MemberEvent], live: dict[str, MemberView]
+    ) -> Iterator[MemberEvent]:
+        """Update the holder of a name, and yield what to report for it. `held` and `live` are keyed by member ID."""
+        holder = self._holders.pop(name, None)
+        if holder is not None and holder.id in live:  # if it went and came back within the hold, it did not join
+            self._holders[name] = live[holder.id]
+            if (event := held.get(holder.id)) and (event.kind == UPDATE or _differs(holder, live[holder.id])):
+                yield replace(event, kind=UPDATE)
+            return
+        if holder is not None and (live or held.keys() != {holder.id}):
+            gone = replace(holder, status=Status.LEFT, serf_status=Status.LEFT)
+            yield self._departures.get(holder.id) or MemberEvent(LEAVE, (gone,), *self._now())
+        elif held and not live:
+            yield held[max(held)]
+        if live:
+            successor = self._holders[name] = live[max(live)]  # IDs sort by age
+            yield replace(held.get(successor.id) or MemberEvent(JOIN, (successor,), *self._now()), kind=JOIN)
 
 
 def serf_tags(member: MemberView | Config) -> Mapping[str, str]:
@@ -162,11 +201,14 @@ def serf_tags(member: MemberView | Config) -> Mapping[str, str]:
     return {**member.tags, **{key: value for key, value, setting in places if value not in ("", setting.default)}}
 
 
-def _net_kind(event: MemberEvent, before: MemberView | None) -> str | None:
-    """Return what to report for a hold. A member that went and came back within it did not join."""
-    if event.kind != JOIN or before is None or before.serf_status is not Status.ALIVE:
-        return event.kind
-    return UPDATE if _differs(before, event.members[0]) else None
+def _plain(member: MemberView) -> MemberView:
+    """Return a member under its configured name."""
+    name = member.name.removesuffix(f"~{member.id[-SUFFIX_LENGTH:]}")
+    return member if name == member.name else replace(member, name=name)
+
+
+def _is_alive(member: MemberView) -> bool:
+    return member.serf_status is Status.ALIVE
 
 
 def _differs(one: MemberView, other: MemberView) -> bool:

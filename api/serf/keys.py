@@ -18,7 +18,7 @@ from shoal.api.serf.cluster import Rejected
 from shoal.api.serf.framing import Fields, Record
 
 CONFIRM_TIMEOUT_S: Final = 5.0
-"""How long `install-key` waits for all live members to confirm the key."""
+"""How long a command waits for all live members to confirm its change."""
 CONFIRM_POLL_S: Final = 0.05
 KEY_ID_LENGTH: Final = 8
 
@@ -38,30 +38,40 @@ async def install_key(facade: Facade, request: Fields) -> Record:
         while key.shown_count < key.member_count:
             await trio.sleep(CONFIRM_POLL_S)
             key = _find(facade, key.id) or key
-    report = {**_report(key.member_count), "NumResp": key.shown_count}
-    if key.shown_count < key.member_count:
-        raise Rejected(f"{key.shown_count}/{key.member_count} nodes reported success", report)
-    return report
+    return _require_all(key.shown_count, key.member_count)
 
 
 async def use_key(facade: Facade, request: Fields) -> Record:
-    """Make a key primary, once all live members have confirmed it."""
+    """Make a key primary, and wait until it is primary on all live members."""
     with _changing_keys(facade):
         key = await facade.keys.use(_read_id(request), force=False)
         if key is None:
             raise InvalidRequest("Requested key is not in the keyring")
-    return _report(key.member_count)
+    return await _confirm(facade)
 
 
 async def remove_key(facade: Facade, request: Fields) -> Record:
-    """Remove a key other than the primary. Removing an unknown key is not an error."""
+    """Remove a key other than the primary from all live members. Removing an unknown key is not an error."""
     with _changing_keys(facade):
         key = _find(facade, _read_id(request))
         if key is not None and key.state == "primary":
             raise InvalidRequest("Removing the primary key is not allowed")
         if key is not None:
             await facade.keys.retire(key.id, force=False)
-    return _report(facade.keys.list()[0].member_count)
+    return await _confirm(facade)
+
+
+async def _confirm(facade: Facade) -> Record:
+    behind_count = await facade.keys.confirm(CONFIRM_TIMEOUT_S)
+    member_count = facade.keys.list()[0].member_count
+    return _require_all(member_count - behind_count, member_count)
+
+
+def _require_all(confirmed_count: int, member_count: int) -> Record:
+    report = {**_report(member_count), "NumResp": confirmed_count}
+    if confirmed_count < member_count:
+        raise Rejected(f"{confirmed_count}/{member_count} nodes reported success", report)
+    return report
 
 
 @contextmanager

@@ -187,6 +187,17 @@ class ClusterKeys:
                 f"yet ({names}): try again in a few seconds (a minute if this node has just joined), or use --force"
             )
 
+    async def confirm(self, timeout_s: float) -> int:
+        """Wait until all live members report this node's key changes. Return how many have not when time is up."""
+        engine = self._driver.engine
+        deadline, turns = trio.current_time() + timeout_s, count()
+        behind = [id for id in engine.membership.live_ids() if id != engine.membership.own_id]
+        while behind and trio.current_time() < deadline:
+            self.send_keys(choose_batch(behind, next(turns)))
+            await trio.sleep(ASK_PAUSE_S)
+            behind = [id for id in behind if engine.membership.is_live(id) and engine.keys.is_behind(id)]
+        return len(behind)
+
     def send_keys(self, members: Sequence[MemberId]) -> None:
         """Send some members the keys that they may lack, and ask which ones they hold."""
         for id in members:

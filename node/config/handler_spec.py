@@ -31,6 +31,8 @@ class HandlerSpec:
     format: str = "json"
     timeout_s: float = SCRIPT_TIMEOUT_S
     queue_size: int = QUEUE_SIZE
+    is_serf_style: bool = False
+    """Whether this is a script in Serf's syntax. All such scripts run their member events in one order."""
 
     @property
     def target(self) -> str:
@@ -61,7 +63,7 @@ def parse_spec(text: str) -> HandlerSpec:
     spec = HandlerSpec("", selector, tuple(sorted(tags.items())))
     if _URL.match(target):
         return check_events(replace(spec, url=read_url(target), timeout_s=WEBHOOK_TIMEOUT_S))
-    return replace(spec, script=read_script(target))
+    return replace(spec, script=read_script(target), is_serf_style=True)
 
 
 def mask_spec(text: str) -> str:

@@ -5,7 +5,8 @@ during a write share the next one. If the disk is full or hangs, events are deli
 next successful write may repeat them.
 
 The cursor after a coalescing event is stored only on its release, so a node that restarts meanwhile fetches it again.
-A later plain event of the same sender cannot wait for that, and moves the cursor past both.
+A later plain event of the same sender cannot wait for that, and moves the cursor past both. A stopping agent
+therefore calls `close`, which releases the held events and leaves the cursors exactly after the last published event.
 
 A `Journal` gets the opposite guarantee: each event reaches its disk before the cursor does, so a restart may repeat an
 event but never skips one.
@@ -63,6 +64,8 @@ class UserEvents:
         self._services = services
         self._queue: list[Delivery] = []
         self._queued = trio.Event()
+        self._delivering = trio.Lock()
+        self._is_closed = False
         self._backlog = trio.StrictFIFOLock()
         """Held by the first caller that waits under backpressure, so that events keep the order of the calls."""
         self._first_numbers: dict[RunKey, int] = {}
@@ -111,14 +114,23 @@ class UserEvents:
         raise rejection
 
     def _fire_now(self, name: str, payload: bytes, filter: EventFilter, coalesce: bool) -> UserEvent:
+        if self._is_closed:
+            raise InvalidRequest("this node is stopping: fire the event at another member, or after the restart")
         event, effects = self._driver.engine.fire_event(self._driver.now, name, payload, filter, coalesce)
         self._driver.perform(effects)
         self.fired_count += 1
         return describe(event, *identify(self._driver.engine.membership, event.sender))
 
+    def send_queued(self) -> None:
+        """Send the fired events that are waiting for the rate limit."""
+        if self._driver.engine.events.writer.queued_size:
+            self._driver.perform(self._driver.engine.flush_events(self._driver.now))
+
     # --- delivering -----------------------------------------------------------------------------
 
     def _enqueue(self, delivery: Delivery) -> None:
+        if self._is_closed:
+            return
         if isinstance(delivery, engine.EventsDelivered) and delivery.events:
             first = delivery.events[0]
             self._first_numbers.setdefault((first.sender, first.run), first.number)
@@ -139,11 +151,26 @@ class UserEvents:
         while True:
             with trio.move_on_at(self.coalescer.deadline):
                 await self._queued.wait()
+            self._queued = trio.Event()
+            async with self._delivering:
+                await self.deliver()
+
+    async def flush(self) -> None:
+        """Publish every event that was fired or received so far, including the held ones."""
+        self.send_queued()
+        async with self._delivering:
             await self.deliver()
+            await self._release()
+
+    async def close(self) -> None:
+        """Flush for the last time. Later events move no cursor, so the next process fetches them from the cluster."""
+        self.send_queued()
+        self._is_closed = True
+        await self.flush()
 
     async def deliver(self) -> None:
         """Store the cursors of the queued deliveries, then publish their events and the coalesced ones that are due."""
-        deliveries, self._queue, self._queued = self._queue, [], trio.Event()
+        deliveries, self._queue = self._queue, []
         cursors: dict[RunKey, engine.Cursor] = {}
         for delivery in deliveries:
             run = (delivery.cursor.sender, delivery.cursor.run)
@@ -232,9 +259,12 @@ class UserEvents:
 
     async def _release_due(self) -> None:
         if self.coalescer.deadline <= self._driver.now:
-            await self._store(self._held_cursors)
-            for event in self.coalescer.release():
-                self._publish(event)
+            await self._release()
+
+    async def _release(self) -> None:
+        await self._store(self._held_cursors)
+        for event in self.coalescer.release():
+            self._publish(event)
 
     def _publish(self, event: UserEvent) -> None:
         self.delivered_count += 1

@@ -325,6 +325,11 @@ class Engine(Components):
         self.check_stall(now)
         return self.events.fire(now, name, payload, filter, coalesce=coalesce), self.context.drain()
 
+    def flush_events(self, now: float) -> list[Effect]:
+        """Send the queued events regardless of the rate limit, because this node is about to stop."""
+        self.events.writer.flush(now)
+        return self.context.drain()
+
     def replay_events(self, now: float) -> list[UserEvent]:
         """Return the events that are still in the window, including those from before this node joined."""
         return self.events.window.replay(now)

@@ -64,3 +64,15 @@ class Handlers:
         """Give the handlers a few seconds to finish before the agent exits."""
         if self._dispatcher is not None:
             await self._dispatcher.drain()
+
+    async def stop_scripts(self) -> None:
+        """Drain the scripts' queues, and then start no more scripts."""
+        await self.drain()
+        if self._dispatcher is not None:
+            await self._dispatcher.finish_scripts()
+
+    async def close(self) -> None:
+        """Queue the last user events and stop the webhooks. Canceling the nursery then saves the queues."""
+        await self._facade.messaging.events.close()
+        if self._dispatcher is not None:
+            await self._dispatcher.finish_webhooks()

@@ -19,6 +19,7 @@ from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.config import Config
 from shoal.node.node import Node, NodeEnded
 from shoal.node.process import log, log_queue
+from shoal.node.process.early_hangup import replay_hangup
 from shoal.node.process.shell import quote_path
 from shoal.node.process.startup_gc import resume_gc
 from shoal.node.process.stop_signal import EXIT_INTERRUPTED
@@ -103,17 +104,19 @@ class _Agent:
                 stack.enter_context(publish_url(node.config.data_dir, url))
                 self._announce(urls)
                 handlers.is_listening.set()
+                replay_hangup()
                 self._start_seeds(nursery)
                 nursery.start_soon(self._become_ready)
                 nursery.start_soon(self._ping_watchdog)
                 await node.ending.wait()
                 self._notifier.stopping()
-                await handlers.drain()  # first, because a script may call the agent
+                await handlers.stop_scripts()  # first, because a script may call the agent
                 if self._is_restarting:  # after the handlers, so that they do not use up the grace period
                     await node.announce_restart()
                 self._shutdown.set()
                 with trio.CancelScope(shield=True):
                     await trio.sleep(RESPONSE_GRACE_S if urls else 0)
+                await handlers.close()
                 nursery.cancel_scope.cancel()
         if node.ended is not None:
             raise node.ended

@@ -12,6 +12,10 @@ from typing import NoReturn
 def main() -> NoReturn:
     """Run the command line and exit: 0 done, 1 failed, 2 usage, 130 interrupted."""
     try:
+        if sys.argv[1:2] == ["agent"]:  # before the imports, which take most of the startup time
+            from shoal.node.process.early_hangup import defer_hangup
+
+            defer_hangup()
         from shoal.node.process.startup_gc import pause_gc
 
         pause_gc()

@@ -14,6 +14,7 @@ from shoal.node.config.flags import SettingsCommand, config_flags
 from shoal.node.config.load import load, load_config
 from shoal.node.config.parse import ConfigError
 from shoal.node.process import parent_death
+from shoal.node.process.early_hangup import defer_hangup
 from shoal.node.process.init import fork_if_init
 
 
@@ -42,6 +43,7 @@ def agent(**flags: object) -> None:
       shoal agent --name n2 --bind 10.0.0.2:7946 --key-file cluster.key \\
         --join 10.0.0.1:7946
     """
+    defer_hangup()
     parent_death.die_with_parent()
     fork_if_init()
 

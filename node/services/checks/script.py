@@ -6,10 +6,12 @@ writes endlessly just blocks on its pipe. Event handlers share this through `run
 """
 
 import os
+import select
 import signal
 import subprocess
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from typing import NamedTuple, cast
 
 import trio
 
@@ -27,6 +29,19 @@ REAP_MAX_S = 5.0
 """How long a killed program may take to exit."""
 
 
+class Policy(NamedTuple):
+    """How a program and its children are treated."""
+
+    is_nice: bool = True
+    keeps_output_open: bool = False
+    """Whether output after the run is discarded. Otherwise it raises SIGPIPE in the writer."""
+    survives_cancel: bool = False
+    """Whether only a timeout kills the program."""
+
+
+CHECK = Policy()
+
+
 async def check_script(definition: CheckDefinition) -> CheckResult:
     """Run the program once: exit code 0 passing, 1 warning, else critical."""
     tail = Tail(definition.output_size)
@@ -40,7 +55,12 @@ async def check_script(definition: CheckDefinition) -> CheckResult:
 
 
 async def run_program(
-    args: Sequence[str], timeout_s: float, tail: Tail, stdin: bytes = b"", environ: Mapping[str, str] | None = None
+    args: Sequence[str],
+    timeout_s: float,
+    tail: Tail,
+    stdin: bytes = b"",
+    environ: Mapping[str, str] | None = None,
+    policy: Policy = CHECK,
 ) -> int | None:
     """Run a program, and collect its output in `tail`. Return its exit code, or None if it timed out.
 
@@ -56,18 +76,37 @@ async def run_program(
         env=environ,
         start_new_session=True,
     )
+    timeout = trio.move_on_after(timeout_s)
     try:
-        with suppress(OSError):  # it has already exited, or the system forbids it
-            os.setpriority(os.PRIO_PGRP, process.pid, NICENESS)
-        with trio.move_on_after(timeout_s):
+        if policy.is_nice:
+            with suppress(OSError):  # it has already exited, or the system forbids it
+                os.setpriority(os.PRIO_PGRP, process.pid, NICENESS)
+        with timeout:
             await _finish(process, tail, stdin)
         return process.returncode
     finally:
         if process.returncode is None:  # its process and group IDs cannot have been reused yet
-            await _kill(process)
+            if policy.survives_cancel and not timeout.cancelled_caught:
+                trio.lowlevel.spawn_system_task(process.wait)
+            else:
+                await _kill(process)
         with trio.CancelScope(shield=True):
+            if policy.keeps_output_open:
+                await _discard_output(cast(trio.lowlevel.FdStream, process.stdout).fileno())
             for pipe in filter(None, (process.stdin, process.stdout)):
                 await pipe.aclose()
+
+
+async def _discard_output(pipe: int) -> None:
+    """If a pipe still has a writer, pass it to a `cat` that lives as long as the writer, even if this process exits."""
+    poll = select.poll()
+    poll.register(pipe, select.POLLIN)
+    if any(flags & select.POLLHUP for _, flags in poll.poll(0)):
+        return
+    os.set_blocking(pipe, True)
+    with suppress(OSError):  # out of processes or descriptors
+        command = ["/bin/sh", "-c", "exec 3<&0 >/dev/null 2>&1; command -p cat <&3 &"]
+        await trio.run_process(command, stdin=pipe, check=False, cwd="/", env={}, start_new_session=True)
 
 
 async def _finish(process: trio.Process, tail: Tail, stdin: bytes) -> None:

@@ -6,6 +6,10 @@
     script      the sink that runs a shell command
     script_input
                 a script's environment and standard input, in Serf's format
+    script_order
+                one order for the member events of Serf-style scripts
+    script_backlog
+                keeps queued user events across a restart
     webhook     the sink that posts to a URL
     sample      sample events for `shoal handlers test`
 

@@ -3,11 +3,14 @@
 Offering never blocks, and every handler has its own task, so a slow one delays only itself. Scripts get member events
 coalesced, as in Serf. Webhooks get them at once, so that they reach the disk before a crash can lose them.
 For the same reason, webhooks get user events through the node's `Journal` hook and not from the bus.
+
+A stopping agent calls `drain` and `finish_scripts` while scripts can still call it. It then closes its listeners and
+the node's user events, calls `finish_webhooks`, and cancels the tasks, which save what is still queued.
 """
 
 import logging
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import cast
 
@@ -15,6 +18,8 @@ import trio
 
 from shoal.agent.handlers.event import HandlerEvent, all_tags
 from shoal.agent.handlers.script import ScriptSink
+from shoal.agent.handlers.script_backlog import pop_backlog, save_backlog
+from shoal.agent.handlers.script_order import RunOrder
 from shoal.agent.handlers.sink import DurableSink, Sink
 from shoal.api.facade import Facade
 from shoal.api.facade.serf_events import MemberEvent, MemberFeed
@@ -25,7 +30,9 @@ from shoal.node.messaging.responding import Responder
 from shoal.protocol.ulid import MemberId, parse_ulid
 
 DRAIN_S = 3.0
-"""How long a stopping agent waits for its handlers."""
+"""How long a stopping agent keeps starting queued scripts."""
+FINISH_S = 2.0
+"""How long it then waits for the scripts that are running, and again for the webhook requests in flight."""
 
 _log = logging.getLogger("shoal.handler")
 
@@ -66,12 +73,15 @@ class Dispatcher:
         self._handlers: dict[str, _Handler] = {}
         self._last_ended: dict[str, trio.Event] = {}
         """For each name that is in use or winding down, the end of its latest handler."""
+        self._order = RunOrder()
+        self._is_restored = trio.Event()
         self._script_feed = MemberFeed(facade, from_start=from_start)
         self._webhook_feed = MemberFeed(facade, coalesce=False, from_start=from_start)
         self._index = facade.events.floor(EventKind.USER) if from_start else facade.events.last_index(USER | CATALOG)
         nursery.start_soon(self._follow_members, self._script_feed)
         nursery.start_soon(self._follow_members, self._webhook_feed)
         nursery.start_soon(self._follow_bus)
+        nursery.start_soon(self._keep_backlog)
         facade.messaging.events.journal = self
 
     # --- configuration --------------------------------------------------------------------------
@@ -101,22 +111,15 @@ class Dispatcher:
         self._facade.handler_stats = {name: handler.sink.stats for name, handler in self._handlers.items()}
         return changes
 
-    async def drain(self) -> None:
-        """Release the member events that are held, and give the handlers `DRAIN_S` to finish."""
-        self._read_bus()
-        for feed in (self._script_feed, self._webhook_feed):
-            self._offer_members(feed, feed.poll(flush=True))
-        with trio.move_on_after(DRAIN_S):
-            for handler in list(self._handlers.values()):
-                await handler.sink.drain()
-
     def _start(self, spec: HandlerSpec) -> _Handler:
-        make: Callable[[HandlerSpec, Facade], Sink] = ScriptSink
+        sink: Sink
         if spec.url:
             from shoal.agent.handlers.webhook import webhook_sink  # scripts need no HTTP client
 
-            make = webhook_sink
-        handler = self._handlers[spec.name] = _Handler(spec, make(spec, self._facade))
+            sink = webhook_sink(spec, self._facade)
+        else:
+            sink = ScriptSink(spec, self._facade, self._order)
+        handler = self._handlers[spec.name] = _Handler(spec, sink)
         self._nursery.start_soon(self._run, handler, self._last_ended.get(spec.name))
         self._last_ended[spec.name] = handler.ended
         return handler
@@ -135,12 +138,54 @@ class Dispatcher:
         if predecessor_ended is not None:
             await predecessor_ended.wait()
         if handler.spec.script:
+            await self._is_restored.wait()
             await self._is_listening.wait()
         with handler.scope:
             await handler.sink.run()
         handler.ended.set()
         if self._last_ended[handler.spec.name] is handler.ended:
             del self._last_ended[handler.spec.name]
+
+    # --- stopping and restarting ----------------------------------------------------------------
+
+    async def drain(self) -> None:
+        """Release the events that are held, and give the scripts `DRAIN_S` to empty their queues."""
+        await self._facade.messaging.events.flush()
+        self._read_bus()
+        for feed in (self._script_feed, self._webhook_feed):
+            self._offer_members(feed, feed.poll(flush=True))
+        with trio.move_on_after(DRAIN_S):
+            await self._is_restored.wait()
+            for sink in self._scripts().values():
+                await sink.drain()
+
+    async def finish_scripts(self) -> None:
+        """Start no more scripts, and give the running ones `FINISH_S`."""
+        await _finish(self._scripts().values())
+
+    async def finish_webhooks(self) -> None:
+        """Send no more requests, and give those in flight `FINISH_S`."""
+        await _finish(handler.sink for handler in self._handlers.values() if handler.spec.url)
+
+    def _scripts(self) -> dict[str, ScriptSink]:
+        return {name: one.sink for name, one in self._handlers.items() if isinstance(one.sink, ScriptSink)}
+
+    async def _keep_backlog(self) -> None:
+        """Restore the scripts' saved user events, and save the queued ones when canceled, even by a failed start."""
+        data_dir = self._facade.config.data_dir
+        for name, events in (await trio.to_thread.run_sync(pop_backlog, data_dir)).items():
+            if sink := self._scripts().get(name):
+                sink.restore(events)
+            else:
+                _log.warning("handler %s is no longer configured; saved user events discarded: %d", name, len(events))
+        self._is_restored.set()
+        try:
+            await trio.sleep_forever()
+        finally:
+            self._read_bus()
+            if backlog := {name: kept for name, one in self._scripts().items() if (kept := one.close(keep="user"))}:
+                with trio.CancelScope(shield=True):
+                    await trio.to_thread.run_sync(save_backlog, data_dir, backlog)
 
     # --- events ---------------------------------------------------------------------------------
 
@@ -209,6 +254,13 @@ class Dispatcher:
     def _tags_of(self, id: str) -> Mapping[str, str]:
         member = self._facade.members.get(MemberId(parse_ulid(id)))
         return {} if member is None else all_tags(member)
+
+
+async def _finish(sinks: Iterable[Sink]) -> None:
+    with trio.move_on_after(FINISH_S):
+        async with trio.open_nursery() as nursery:
+            for sink in sinks:
+                nursery.start_soon(sink.finish)
 
 
 def from_bus(entry: Event) -> HandlerEvent | None:

@@ -12,30 +12,39 @@ import trio
 
 from shoal.agent.handlers.event import HandlerEvent, Origin
 from shoal.agent.handlers.script_input import environment, standard_input
+from shoal.agent.handlers.script_order import Run, RunOrder
 from shoal.agent.handlers.sink import Stats, Trial
 from shoal.api.facade import Facade
 from shoal.api.facade.serf_events import serf_tags
 from shoal.node.config.config import Config
 from shoal.node.config.handlers import HandlerSpec
+from shoal.node.config.selector import SERF_MEMBER_KINDS
 from shoal.node.messaging.responding import Query
 from shoal.node.services.checks.result import Tail, reason_of
-from shoal.node.services.checks.script import run_program
+from shoal.node.services.checks.script import Policy, run_program
 from shoal.node.storage.http_url import local_url
 from shoal.protocol.error import InvalidRequest
 
 OUTPUT_SIZE_MAX = 65_536
 """The largest response to a query. Of longer output, the end is kept."""
 LOGGED_SIZE_MAX = 512
+TRIAL = Policy(is_nice=False, keeps_output_open=True)
+IN_AGENT = TRIAL._replace(survives_cancel=True)
+"""As in Serf. Killing a script at a stop would leave its event half handled, and running it again would repeat it."""
 
 _log = logging.getLogger("shoal.handler")
 
 
-async def run_script(spec: HandlerSpec, event: HandlerEvent, origin: Origin, inherited: Mapping[str, str]) -> Trial:
+async def run_script(
+    spec: HandlerSpec, event: HandlerEvent, origin: Origin, inherited: Mapping[str, str], policy: Policy = TRIAL
+) -> Trial:
     """Run a handler's script once. The output is standard output and standard error, merged."""
     tail = Tail(OUTPUT_SIZE_MAX)
     variables = environment(event, origin, inherited)
     try:
-        code = await run_program(["/bin/sh", "-c", spec.script], spec.timeout_s, tail, standard_input(event), variables)
+        code = await run_program(
+            ["/bin/sh", "-c", spec.script], spec.timeout_s, tail, standard_input(event), variables, policy
+        )
     except (OSError, ValueError) as error:  # ValueError: a NUL in the event's name
         return Trial(False, f"could not start: {reason_of(error)}")
     if code is None:
@@ -60,11 +69,12 @@ class ScriptSink:
         spec: A reload may replace it, which takes effect with the next run.
     """
 
-    def __init__(self, spec: HandlerSpec, facade: Facade) -> None:
+    def __init__(self, spec: HandlerSpec, facade: Facade, order: RunOrder) -> None:
         self.spec = spec
         self.stats = Stats()
         self._facade = facade
-        self._queue: deque[HandlerEvent] = deque()
+        self._order = order
+        self._queue: deque[Run] = deque()
         self._changed = trio.lowlevel.ParkingLot()
         self._is_closed = False
         self._is_overflowing = False
@@ -72,12 +82,14 @@ class ScriptSink:
     def offer(self, event: HandlerEvent) -> None:
         """Queue an event, or drop it if the queue is full. One warning covers all drops until the queue is empty."""
         if len(self._queue) < self.spec.queue_size:
-            self._queue.append(event)
+            run = Run(event, self.spec.is_serf_style and event.kind in SERF_MEMBER_KINDS)
+            self._queue.append(run)
+            self._order.add(run, self._changed)
             self.stats.queued += 1
             self._changed.unpark_all()
             return
         self.stats.dropped += 1
-        if event.query is not None and self._queue[-1] is not event:
+        if event.query is not None and self._queue[-1].event is not event:
             event.query.decline()
         if not self._is_overflowing:
             self._is_overflowing = True
@@ -89,28 +101,49 @@ class ScriptSink:
 
     async def run(self) -> None:
         """Run the script for each queued event, until canceled or closed."""
-        try:
-            while not self._is_closed:
-                if self._queue:
-                    await self._handle(self._queue.popleft())
-                    self.stats.queued -= 1
-                    self._changed.unpark_all()
-                else:
-                    self._end_overflow()
-                    await self._changed.park()
-        finally:
-            if self.stats.queued:
-                _log.warning("handler %s stopped with unfinished events: %d", self.spec.name, self.stats.queued)
+        while not self._is_closed:
+            if not self._queue:
+                self._end_overflow()
+            if not (self._queue and self._order.may_start(self._queue[0])):
+                await self._changed.park()
+                continue
+            run = self._queue.popleft()
+            try:
+                await self._handle(run.event)
+            except trio.Cancelled:
+                _log.warning("handler %s is still running; the agent exits without waiting for it", self.spec.name)
+                raise
+            self._order.remove(run)
+            self.stats.queued -= 1
+            self._changed.unpark_all()
+
+    def restore(self, events: list[HandlerEvent]) -> None:
+        """Put the user events that the previous process saved at the front of the queue."""
+        self._queue.extendleft(map(Run, reversed(events)))
+        self.stats.queued += len(events)
 
     async def drain(self) -> None:
         """Wait until the queue is empty and the script has exited."""
         while self.stats.queued:
             await self._changed.park()
 
-    def close(self) -> None:
-        """Make `run` return once the current script has exited."""
+    async def finish(self) -> None:
+        """Wait for the current run, and start no other."""
+        self._is_closed = True
+        while self.stats.queued > len(self._queue):
+            await self._changed.park()
+
+    def close(self, *, keep: str = "") -> list[HandlerEvent]:
+        """Empty the queue, and return its events of the kind `keep`. `run` returns once the current script exits."""
+        kept = [run.event for run in self._queue if run.event.kind == keep]
+        if discarded := len(self._queue) - len(kept):
+            _log.warning("handler %s stopped with unfinished events: %d", self.spec.name, discarded)
+        self._order.remove(*self._queue)
+        self.stats.queued -= len(self._queue)
+        self._queue.clear()
         self._is_closed = True
         self._changed.unpark_all()
+        return kept
 
     def _end_overflow(self) -> None:
         if self._is_overflowing:
@@ -120,7 +153,7 @@ class ScriptSink:
     async def _handle(self, event: HandlerEvent) -> None:
         local = self._facade.members.local()
         origin = Origin(local.name, local.id, serf_tags(local))
-        trial = await run_script(self.spec, event, origin, agent_environment(self._facade.config))
+        trial = await run_script(self.spec, event, origin, agent_environment(self._facade.config), IN_AGENT)
         subject = f"{event.kind}:{event.name}" if event.name else event.kind
         output = trial.output[-LOGGED_SIZE_MAX:].decode(errors="replace").strip()
         outcome = f"{trial.summary}: {output}" if output else trial.summary
@@ -135,7 +168,7 @@ class ScriptSink:
             return
         if trial.ok and trial.output:
             self._respond(event.query, trial.output)
-        elif not (self._queue and self._queue[0] is event):  # a filter that matches twice runs the script twice
+        elif not (self._queue and self._queue[0].event is event):  # a filter that matches twice runs the script twice
             event.query.decline()
 
     def _respond(self, query: Query, output: bytes) -> None:

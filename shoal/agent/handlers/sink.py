@@ -30,8 +30,8 @@ class Sink(Protocol):
     async def run(self) -> None:
         """Handle the queued events in order, until canceled."""
 
-    async def drain(self) -> None:
-        """Wait until canceling `run` would lose no event."""
+    async def finish(self) -> None:
+        """Wait for the current run or request, and start no other. Events can still be queued."""
 
 
 class DurableSink(Sink, Protocol):

@@ -30,6 +30,7 @@ class Courier:
         path = facade.config.data_dir / DIRECTORY_NAME / f"{spec.name}.{spec.format}.db"
         self._queue = DiskQueue(path, spec.queue_size)
         self._queued = trio.Event()
+        self._sending = trio.Semaphore(1)
         self._backoff_s = 0.0
         self._overflow_count = 0
         """Events dropped since the queue was last empty."""
@@ -43,9 +44,9 @@ class Courier:
         """Wait until the offered events are on disk. Raises StoreError if they cannot be written."""
         await self._queue.flush()
 
-    async def drain(self) -> None:
-        """Return at once: `run` stores the queue when it is canceled, and the next run delivers it."""
-        await trio.lowlevel.checkpoint()
+    async def finish(self) -> None:
+        """Wait for the current request, which would otherwise be repeated after a restart, and send no other."""
+        await self._sending.acquire()
 
     async def run(self) -> None:
         """Deliver until canceled, starting with what an earlier run has left."""
@@ -85,7 +86,8 @@ class Courier:
         """Send a request, and return whether it is finished. If not, this returns when the retry is due."""
         name, stats = self._spec.name, self.stats
         try:
-            await post(self._spec, id, body)
+            async with self._sending:
+                await post(self._spec, id, body)
         except DeliveryFailed as error:
             stats.failed += 1
             stats.last_error = str(error)

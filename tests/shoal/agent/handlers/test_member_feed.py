@@ -1,10 +1,11 @@
 """Member events are coalesced as in Serf, without repeating an update or losing a join."""
 
+import pytest
 import trio
 
 from shoal.api.facade.serf_events import MemberFeed
 from shoal.protocol.status import Status
-from tests.api.memory_node import MemoryNode
+from tests.api.memory_node import MemoryNode, member_address, member_id
 
 
 async def read(feed):
@@ -55,3 +56,29 @@ async def test_own_leave_names_only_this_node(autojump_clock):
     feed = MemberFeed(node)
     node.set_status(1, Status.LEFT)
     assert await read(feed) == [("member-leave", [("n1", {"rack": "r1"})])]
+
+
+@pytest.mark.parametrize("address", [2, 4])
+@pytest.mark.parametrize("is_one_hold", [False, True])
+@pytest.mark.parametrize("steps", ["fail join reap", "join fail reap", "leave join reap", "fail reap join"])
+async def test_replacement_is_one_departure_and_then_one_join(autojump_clock, steps, is_one_hold, address):
+    node = MemoryNode()
+    feed = MemberFeed(node)
+    events = []
+    for step in steps.split():
+        if step == "join":
+            node.add_member(4, name="n2", address=member_address(address))
+        elif node.members.find(member_id(2)) is None:  # already retired
+            continue
+        elif step == "reap":
+            node.reap(2)
+        else:
+            node.set_status(2, Status.FAILED if step == "fail" else Status.LEFT)
+        events += feed.poll(flush=not is_one_hold)
+    servers = [("n2", member_id(2))]
+    for event in events + feed.poll(flush=True):
+        if event.kind == "member-join":
+            servers += [(one.name, one.id) for one in event.members]
+        elif event.kind in ("member-leave", "member-failed", "member-reap"):
+            servers = [server for server in servers if server[0] not in {one.name for one in event.members}]
+    assert servers == [("n2", member_id(4))]

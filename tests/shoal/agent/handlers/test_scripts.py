@@ -160,3 +160,29 @@ def _has_no_writer(pipe):
         return os.read(pipe, 1) == b""
     except BlockingIOError:
         return False
+
+
+async def test_member_events_of_serf_style_scripts_share_one_order(tmp_path):
+    node = MemoryNode()
+    leave = spec("member-leave=for i in $(seq 400); do test -e go || sleep 0.05; done; echo leave >> out", "leave")
+    others = (spec("member-join=echo join >> out"), spec("user=touch go", "user"))
+    async with running(node, leave, spec("member-join=true", "removed"), *others) as dispatcher:
+        node.set_status(2, Status.LEFT)
+        node.add_member(4)
+        stats = node.handler_stats["h"]
+        await until(lambda: stats.queued or stats.succeeded, WAIT_S)
+        dispatcher.configure([leave, *others])
+        node.user_event(3, "e")
+        await ran(node, 1)
+    assert (tmp_path / "out").read_text().split() == ["leave", "join"]
+
+
+async def test_daemon_keeps_its_priority_and_can_write_after_the_agent_stops(tmp_path):
+    node = MemoryNode()
+    daemon = "for i in $(seq 400); do test -e go || sleep 0.05; done; head -c 200000 /dev/zero && nice > n; mv n out"
+    async with running(node, spec(f"user=({daemon}) &")):
+        node.user_event(2, "e")
+        await ran(node, 1)
+    (tmp_path / "go").touch()
+    await until((tmp_path / "out").exists, WAIT_S)
+    assert int((tmp_path / "out").read_text()) == os.nice(0)
