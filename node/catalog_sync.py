@@ -217,8 +217,9 @@ class CatalogSync:
         return self._first_sync_at + (ABSENT_WAIT_S if self._is_absent(id) else 0.0)
 
     def _is_absent(self, id: MemberId) -> bool:
-        """Return whether a remembered member is neither listed nor known to be gone."""
-        return self._context.membership.get(id) is None and self._context.book.get(id) is not None
+        """Return whether a remembered member is neither listed nor known to be gone or replaced."""
+        membership, contact = self._context.membership, self._context.book.get(id)
+        return membership.get(id) is None and contact is not None and membership.name_holder(contact.name) is None
 
     def _enter(self, state: SyncState) -> None:
         self._timer.cancel()

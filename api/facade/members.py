@@ -15,7 +15,7 @@ from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId, format_ulid, ulid_time_ms
 
 NAMESAKES_MAX = 8
-"""A host that loses its data directory at every start leaves one member behind each time."""
+"""Any number of live members can share a name."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,11 +1,15 @@
-"""Removal of members from the list: reaping after a timeout, pruning on request, and revocation.
+"""Removal of members from the list: reaping after a timeout, pruning on request, replacement and revocation.
 
 A failed or departed member stays on the list for `Settings.reap_after_s`. Reaping leaves a tombstone with its last
 incarnation, so that stale gossip cannot bring it back.
+
+A member whose name has passed to a successor is retired: it is reaped as soon as it has failed or left. Each node
+decides this from its own list. Unlike a prune, it keeps the contact, so a member that was only partitioned can return.
 """
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.detector.evidence import REPLACED
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.facts.publisher import FactPublisher
@@ -15,6 +19,9 @@ from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
+
+PREDECESSORS_MAX = 8
+"""Namesakes examined per change, since thousands of suspects can share a name. Each is also checked when it fails."""
 
 
 class Reaper:
@@ -30,14 +37,33 @@ class Reaper:
         self._suspicions = suspicions
 
     def handle_failed(self, now: float, id: MemberId) -> None:
-        """Schedule a failed member for reaping, or prune it now if that was requested."""
+        """Schedule a failed member for reaping, or remove it now if it was pruned or replaced."""
         member = self._context.membership.get(id)
         if member is None:
             return
         self.schedule(now, member)
         if not self.prune_if_requested(now, member):
             self._context.publish(now, MemberEvent.UNREACHABLE, id)
+            if not self._retire_if_replaced(now, member):
+                self.retire_predecessors(now, member)
         self.reap_surplus(now)
+
+    def retire_predecessors(self, now: float, member: Member) -> None:
+        """Remove the failed and departed members whose name this member has taken over."""
+        membership = self._context.membership
+        for id in membership.names.gone(member.name, PREDECESSORS_MAX):
+            other = membership.get(id)
+            if other is not None and membership.successor(other) is member:
+                if other.status is Status.FAILED:
+                    self._context.change(now, ChangeKind.LEAVE, other, status=Status.LEFT, by=member.id, note=REPLACED)
+                self._retire_if_replaced(now, other)
+
+    def _retire_if_replaced(self, now: float, member: Member) -> bool:
+        """Reap a member that has a successor. The tombstone is backdated, so that peers reap it when they sync."""
+        if self._context.membership.successor(member) is None:
+            return False
+        self.reap(now, member, now - self._context.settings.reap_after_s, status=Status.LEFT, note=REPLACED)
+        return True
 
     def reap_surplus(self, now: float) -> None:
         """Reap the longest-gone members early if there are too many, so that churn cannot exhaust memory."""
@@ -57,13 +83,14 @@ class Reaper:
         """Set the reap timer of a member that has failed or left."""
         if not member.is_live:
             at = max(now, member.gone_at + self._context.settings.reap_after_s)
-            self._context.timers.arm(at, Timer.REAP, member.id)
+            is_replaced = self._context.membership.successor(member) is not None
+            self._context.timers.arm(now if is_replaced else at, Timer.REAP, member.id)
 
-    def reap(self, now: float, member: Member, gone_at: float) -> None:
+    def reap(self, now: float, member: Member, gone_at: float, *, status: Status | None = None, note: str = "") -> None:
         """Remove a member, and leave a tombstone that dates from `gone_at`."""
         self._suspicions.clear(member.id)
         self._context.timers.disarm(Timer.REAP, member.id)
-        self._context.change(now, ChangeKind.REAP, member)
+        self._context.change(now, ChangeKind.REAP, member, status=status, note=note)
         self._facts.drop(member.id)
         self._context.membership.forget(member, gone_at)
         self._context.publish(now, MemberEvent.REMOVED, member.id)
@@ -82,7 +109,7 @@ class Reaper:
             return
         if now >= member.gone_at + self._context.settings.reap_after_s:
             self.reap(now, member, member.gone_at)
-        else:
+        elif not self._retire_if_replaced(now, member):
             self.schedule(now, member)
 
     def remove_revoked(self, now: float, member: Member, issuer: MemberId) -> None:

@@ -79,8 +79,10 @@ class UpdateHandler:
         self._replies: list[Claim] = []
         self._accused: dict[tuple[MemberId, int], int] = {}
         """The subjects and incarnations that the current message accuses, with the age of the accusation."""
+        self._evicted: set[tuple[MemberId, int]] = set()
+        """The subjects and incarnations that the current message evicts."""
         self._unannounced: list[MemberId] = []
-        """New members that arrived in the current message together with accusations."""
+        """New members that arrived in the current message together with accusations, or with a name that is in use."""
         self._is_merging = self._has_newcomers = False
         """Whether a message is being merged, and whether it has added members. Seats are counted at the end of the
         message, because a later claim in it may free one."""
@@ -143,10 +145,14 @@ class UpdateHandler:
         if Fact in kinds:
             self._facts.begin_message()
         self._accused = _accused_in(claims) if Accusation in kinds else {}
+        if Eviction in kinds:
+            statements = (claim.statement for claim in claims)
+            self._evicted = {(one.subject, one.incarnation) for one in statements if type(one) is Eviction}
         self._is_merging, self._has_newcomers = True, False
 
     def _end(self, now: float) -> None:
         self._is_merging, self._accused = False, {}
+        self._evicted.clear()
         self._announce_unaccused(now)
         if self._has_newcomers:
             self._context.publish(now, MemberEvent.SEATS_CHANGED, self._context.own_id)
@@ -159,6 +165,7 @@ class UpdateHandler:
                 continue
             if member.status is Status.ALIVE:
                 member.listed_accused_incarnation = NEVER
+                self._reaper.retire_predecessors(now, member)
                 self._context.change(now, ChangeKind.JOIN, member, by=id)
                 self._check_name_conflict(now, member)
         self._unannounced.clear()
@@ -173,6 +180,8 @@ class UpdateHandler:
         if context.silent or statement_subject(statement) == context.own_id:
             self._answer_claim(now, sender, claim)
             return True
+        if isinstance(statement, Accusation) and (statement.subject, statement.incarnation) in self._evicted:
+            self._end_grace(now, statement)
         if isinstance(statement, Accusation) and self._is_excused(statement):
             return True
         if isinstance(statement, Accusation) and not self._allows_accusation(now, statement):
@@ -229,6 +238,11 @@ class UpdateHandler:
         """Send this node's leave to a peer that introduces itself, using the key from its introduction."""
         if self._may_correct(now, record.id, self._context.own_id):
             self._gossip.send_to_former(record.id, record.public_key, record.address, Claim(self._local.record))
+
+    def _end_grace(self, now: float, accusation: Accusation) -> None:
+        """End a stop grace period for an eviction later in the message, so that this accusation is not dropped."""
+        if self._is_excused(accusation):
+            self._restarts.end(now, accusation.subject)
 
     def _is_excused(self, accusation: Accusation) -> bool:
         """Return whether an accusation is about the record with which a restarting member announced its stop."""
@@ -337,6 +351,7 @@ class UpdateHandler:
             self._reaper.schedule(now, member)
             if before is not None and applied.status_before is not Status.LEFT:
                 context.change(now, ChangeKind.LEAVE, member, by=member.id)
+            self._reaper.retire_predecessors(now, member)
             self._reaper.reap_surplus(now)
             return
         context.timers.disarm(Timer.REAP, member.id)
@@ -367,17 +382,23 @@ class UpdateHandler:
         return is_unmoved and member.id not in self._context.awaited  # an awaited member is synced with
 
     def _announce(self, now: float, member: Member, applied: MergeResult) -> None:
-        """Emit the changes that a new record causes. They are deferred for a new member that arrived accused."""
+        """Emit the changes that a new record causes.
+
+        They are deferred for a new member that arrived accused. They are also deferred if its name is in use, because
+        the rest of the message may evict its predecessor.
+        """
         before, record = applied.record_before, member.record
         was_announced = before is not None and before.incarnation != member.listed_accused_incarnation
         kinds = _record_changes(before, record, applied.status_before) if was_announced else [ChangeKind.JOIN]
-        if kinds == [ChangeKind.JOIN] and (member.id, record.incarnation) in self._accused:
+        is_disputed = before is None and self._is_merging and self._context.membership.names.is_disputed(record.name)
+        if is_disputed or (kinds == [ChangeKind.JOIN] and (member.id, record.incarnation) in self._accused):
             member.listed_accused_incarnation = record.incarnation
             self._unannounced.append(member.id)
             return
+        self._reaper.retire_predecessors(now, member)
         for kind in kinds:
             self._context.change(now, kind, member, by=member.id)
-        if before is None or before.name != record.name or ChangeKind.JOIN in kinds:
+        if before is None or before.name != record.name or ChangeKind.JOIN in kinds or applied.reclaims_name:
             self._check_name_conflict(now, member)
 
     def _check_name_conflict(self, now: float, member: Member) -> None:

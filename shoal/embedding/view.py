@@ -129,7 +129,9 @@ class MembersView:
     def _change(self, members: Members, change: Change) -> MemberChange:
         old, new = self._members.get(format_ulid(change.id)), _read(members, change.id)
         if new is None and old is not None and change.kind is not ChangeKind.REAP:  # it left and was removed at once
-            new = replace(old, status=Status.LEFT)
+            new = replace(old, name=change.name, status=Status.LEFT)
+        elif old is not None and change.kind is ChangeKind.REAP:  # a successor may have just taken its name
+            old = replace(old, name=change.name)
         self._put(change.id, new)
         return MemberChange(change.kind, old, new)
 

@@ -185,6 +185,8 @@ class EventConverter:
 
 def _convert_change(change: MemberChange) -> Iterator[Event]:
     member = convert_member(change.member)
+    if change.kind is ChangeKind.LEAVE and change.old is not None and change.old.status is Status.FAILED:
+        return  # a dead member that is replaced was already reported
     if change.kind in PLAIN:
         yield PLAIN[change.kind](member)
     elif change.kind is ChangeKind.UPDATE:

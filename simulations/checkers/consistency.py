@@ -164,7 +164,8 @@ def _names(node: Node, members: list[Member]) -> str:
     bearers: dict[str, list[tuple[bool, MemberId]]] = {}
     for member in members:
         record = member.entry.record
-        right = (not member.is_live or member.listed_accused, record.id)
+        is_evicted = member.entry.eviction is not None and bool(member.entry.accusations)
+        right = (not member.is_live or member.listed_accused or is_evicted, record.id)
         if record.name in bearers:
             bearers[record.name].append(right)
         else:

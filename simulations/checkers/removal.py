@@ -1,4 +1,4 @@
-"""Checks that a member is removed only by revocation, force-leave or reaping."""
+"""Checks that a member is removed only by revocation, force-leave, replacement or reaping."""
 
 from collections.abc import Iterator
 
@@ -27,6 +27,9 @@ class RemovedWithCause(Checker):
             return
         evictions = [before.entry.eviction, *self._received_evictions(step, transition)]
         if any(eviction is not None and eviction.prune for eviction in evictions):
+            return
+        is_replaced = membership.names.holder(before.record.name) is not None
+        if is_replaced and before.status is Status.SUSPECT and step.kind == "timer":  # its suspicion ended in this step
             return
         is_gone = before.status in (Status.FAILED, Status.LEFT) or self._has_left(step, transition)
         if not is_gone:

@@ -37,25 +37,25 @@ def test_node_keeps_its_name_after_restarting_at_a_new_address() -> None:
 
 
 def test_name_of_a_dead_member_can_be_reused_at_once() -> None:
-    """The previous owner does not answer, so it is superseded and marked as left."""
+    """The previous owner does not answer, so it is superseded and removed."""
     world, nodes = local_cluster(4)
     world.crash(nodes[3])
     newcomer = world.add("n3", address=ELSEWHERE)
     assert join(world, newcomer, nodes[0]) is None
     held = [*nodes[:3], newcomer]
-    assert world.run_until(lambda: all_see(held, nodes[3], Status.LEFT), 30.0) is not None
+    assert world.run_until(lambda: all_see(held, nodes[3], None), 30.0) is not None
     assert {shown(node, newcomer) for node in held} == {"n3"}
     assert not changes(nodes[0], ChangeKind.FAILED, nodes[3])
 
 
 def test_new_identity_with_the_same_name_and_address_supersedes_the_old() -> None:
-    """A machine that lost its data directory: the old id becomes left, the new one keeps the name."""
+    """A machine that lost its data directory: the old id is removed, the new one keeps the name."""
     world, nodes = local_cluster(4)
     world.crash(nodes[3])
     newcomer = world.add("n3", address=nodes[3].address)
     assert join(world, newcomer, nodes[0]) is None
     held = [*nodes[:3], newcomer]
-    assert world.run_until(lambda: all_see(held, nodes[3], Status.LEFT), 30.0) is not None
+    assert world.run_until(lambda: all_see(held, nodes[3], None), 30.0) is not None
     assert all_alive(held)
     assert {shown(node, newcomer) for node in held} == {"n3"}
 
@@ -82,7 +82,7 @@ def test_name_of_a_member_that_left_can_be_reused() -> None:
     newcomer = world.add("n2", address=ELSEWHERE)
     assert join(world, newcomer, nodes[0]) is None
     assert shown(nodes[1], newcomer) == "n2"
-    assert shown(nodes[1], nodes[2]) == f"n2~{format_ulid(nodes[2].id)[-4:]}"
+    assert status(nodes[1], nodes[2]) is None
 
 
 def test_address_of_a_dead_member_can_be_reused() -> None:
@@ -115,5 +115,5 @@ def test_older_id_keeps_a_duplicate_name_after_a_partition() -> None:
         assert shown(node, younger) == f"twin~{format_ulid(younger.id)[-4:]}"
         assert len(changes(node, ChangeKind.CONFLICT)) == 1
     world.crash(older)
-    assert world.run_until(lambda: status(nodes[0], older) is Status.FAILED, 30.0) is not None
+    assert world.run_until(lambda: status(nodes[0], older) is None, 30.0) is not None
     assert shown(nodes[0], younger) == "twin"

@@ -6,6 +6,7 @@ from enum import Enum
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import MemberId
 
+REPLACED = "another member has taken over its name"
 LISTED_ACCUSED = "it was already accused when this node learned of it"
 GONE = "connection refused: the process has exited"
 

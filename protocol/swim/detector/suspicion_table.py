@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context, Sign
-from shoal.protocol.swim.detector.evidence import GONE, LISTED_ACCUSED, PathResult, PathTried, is_gone
+from shoal.protocol.swim.detector.evidence import GONE, LISTED_ACCUSED, REPLACED, PathResult, PathTried, is_gone
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.suspicion import Suspicion, grace_margin_s
 from shoal.protocol.swim.effects import ChangeKind
@@ -233,9 +233,10 @@ class SuspicionTable:
         kind = ChangeKind.LEAVE if member.entry.eviction else ChangeKind.FAILED
         by = member.entry.eviction.issuer if member.entry.eviction else None
         note = GONE if suspicion.seen_gone else LISTED_ACCUSED if was_listed_accused else ""
-        context.change(
-            now, kind, member, by=by, paths=paths, confirmations=max(0, len(suspicion.accusers) - 1), note=note
-        )
+        status, confirmations = member.status, max(0, len(suspicion.accusers) - 1)
+        if (successor := context.membership.successor(member)) is not None:
+            kind, status, by, note = ChangeKind.LEAVE, Status.LEFT, by or successor.id, REPLACED
+        context.change(now, kind, member, status=status, by=by, paths=paths, confirmations=confirmations, note=note)
         context.publish(now, MemberEvent.FAILED, id)
 
     # --- old accusations ------------------------------------------------------------------------

@@ -169,15 +169,18 @@ class Admission:
             return Refusal.NODE_LIMIT
         return None
 
-    def admits(self, now: float, id: MemberId, license_id: str) -> bool:
-        """Return whether to accept the record of an id that has no seat yet, whoever sent it."""
+    def admits(self, now: float, id: MemberId, license_id: str, *, was_replaced: bool = False) -> bool:
+        """Return whether to accept the record of an id that has no seat yet, whoever sent it.
+
+        `was_replaced` means that a newer member has its name. Nodes that joined since have never met such a member.
+        """
         if self._is_revoked(id) or license_id != self.terms.license_id:
             return False
         if not self.is_full or self._is_healing(now) or self.was_met(id):
             return True
         if self.excess >= RACE_EXCESS_MAX:
             return False
-        return self.was_promised(now, id) or any(rival > id for rival in self.rivals(now))
+        return was_replaced or self.was_promised(now, id) or any(rival > id for rival in self.rivals(now))
 
     def was_promised(self, now: float, id: MemberId) -> bool:
         """Return whether an id passed the handshake so recently that its record may still be in transit."""

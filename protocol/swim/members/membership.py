@@ -64,6 +64,8 @@ class MergeResult:
     member: Member | None = None
     status_before: Status | None = None
     record_before: Record | None = None
+    reclaims_name: bool = False
+    """Whether the member ranked as gone in the name index, and now ranks as live."""
 
 
 class Membership:
@@ -255,7 +257,9 @@ class Membership:
             )
         if self.live_count >= self.settings.members_max:
             return True
-        return not self.admission.admits(now, record.id, record.license_id)
+        holder = self.names.holder(record.name)
+        was_replaced = holder is not None and record.id < holder and not self.names.is_disputed(record.name)
+        return not self.admission.admits(now, record.id, record.license_id, was_replaced=was_replaced)
 
     def _rejects_update(self, now: float, member: Member, record: Record) -> bool:
         """Return whether to reject a listed member's record: another license, or a return without a free seat."""
@@ -285,10 +289,11 @@ class Membership:
             began = now - age_s
             again = not was_accused or entry.record.incarnation != record.incarnation
             member.gone_at = began if again else min(member.gone_at, began)
+        claimed_name = member.claims_name
         self._refresh(member)
         if member.status is not status:
             member.since = now
-        return MergeResult(MergeOutcome.NEWS, member, status, record)
+        return MergeResult(MergeOutcome.NEWS, member, status, record, member.claims_name and not claimed_name)
 
     def mark_failed(self, now: float, member: Member) -> None:
         """Declare the member's current incarnation failed."""
@@ -371,8 +376,8 @@ class Membership:
     # --- names ----------------------------------------------------------------------------------
 
     def _rank_name(self, member: Member) -> None:
-        """Update a member's rank for its name. One that was added as a suspect ranks below members seen alive."""
-        claims = member.is_live and not member.listed_accused
+        """Update a member's rank for its name. A suspect ranks as gone if it was evicted or never seen alive."""
+        claims = member.is_live and not member.listed_accused and member.id not in self._evicted_suspects
         if claims != member.claims_name:
             self._discard_name(member.record.name, member.id, live=member.claims_name)
             self._add_name(member.record.name, member.id, live=claims)
@@ -395,13 +400,22 @@ class Membership:
     def shown_name(self, member: Member) -> str:
         """Return the name to display: the record's name, or `name~last4` if another member owns that name."""
         record = member.entry.record
-        claimants = self.names.claimants(record.name)
-        return record.name if claimants and claimants[0][1] == record.id else suffixed_name(member)
+        return record.name if self.names.holder(record.name) == record.id else suffixed_name(member)
+
+    def successor(self, member: Member) -> Member | None:
+        """Return the member that has taken over the name of a failed or departed one, if any.
+
+        An older ID counts only while it is alive, so that the newer member stays listed if both fail together.
+        """
+        holder = self.name_holder(member.name)
+        if holder is None or member.is_live or member.id in (holder.id, self.own_id):
+            return None
+        return holder if holder.id > member.id or holder.status is Status.ALIVE else None
 
     def name_holder(self, name: str) -> Member | None:
-        """Find the live member that a name belongs to."""
+        """Find the member that a name belongs to, live or not."""
         holder = self.names.holder(name)
-        return self._members[holder] if holder is not None and self.is_live(holder) else None
+        return None if holder is None else self._members[holder]
 
     def find(self, text: str) -> Member | None:
         """Find a member by shown name, name, "name.region" or id."""

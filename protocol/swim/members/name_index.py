@@ -1,7 +1,7 @@
 """The index from names to member ids.
 
-When several members use the same name, a live member owns it, and among those the one with the smaller (older) id. The
-others are shown as `name~last4`, with the last four characters of their id.
+When several members use the same name, a live member owns it, and among those the one with the smaller (older) id. If
+none is live, the newest owns it. The others are shown as `name~last4`, with the last four characters of their id.
 """
 
 from bisect import bisect_left, insort
@@ -14,7 +14,7 @@ from shoal.protocol.ulid import ULID_TEXT_LENGTH, MemberId, format_ulid, parse_u
 SUFFIX_LENGTH = 4
 
 Rank = tuple[bool, MemberId]
-"""(whether the member is gone, its id). The member with the smallest rank owns the name."""
+"""(whether the member is gone, its id). Live members sort first."""
 NO_NAMES: Mapping[str, Sequence[Rank]] = {}
 
 Lookup = Callable[[MemberId], Member | None]
@@ -33,14 +33,12 @@ class NameIndex:
     listing would stall the node.
     """
 
-    __slots__ = ("_claimants", "_spellings", "claimants")
+    __slots__ = ("_claimants", "_spellings")
 
     def __init__(self, base: Mapping[str, Sequence[Rank]] = NO_NAMES) -> None:
         """Start with the names of a shared view."""
         self._claimants = copy_on_write(base)
         """Sorted by rank. A tuple belongs to the shared view, and is copied before its first change."""
-        self.claimants: Callable[[str], Sequence[Rank] | None] = self._claimants.get
-        """Return the members that use a name, the one that owns it first."""
         self._spellings: dict[str, dict[str, None]] | None = None
         """Names that contain uppercase, by their lowercase form. Built on first use, so that simulated nodes don't each
         scan the shared view."""
@@ -91,7 +89,16 @@ class NameIndex:
     def holder(self, name: str) -> MemberId | None:
         """Return the id of the member that owns a name, live or not."""
         claimants = self._claimants.get(name)
-        return claimants[0][1] if claimants else None
+        if not claimants:
+            return None
+        is_gone, id = claimants[0]
+        return claimants[-1][1] if is_gone else id
+
+    def gone(self, name: str, count: int) -> list[MemberId]:
+        """Return the oldest `count` members that use a name and do not rank as live."""
+        claimants = self._claimants.get(name, ())
+        start = bisect_left(claimants, (True, b""))
+        return [id for _, id in claimants[start : start + count]]
 
     def is_disputed(self, name: str) -> bool:
         """Return whether more than one live member uses a name."""

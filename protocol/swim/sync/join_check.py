@@ -7,14 +7,17 @@ from shoal.protocol.address import Address
 from shoal.protocol.budget import Budget
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
+from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.detector.evidence import REPLACED
 from shoal.protocol.swim.detector.ping import Pinger, ignore_answer
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.duplicate_identity import ASKS, DuplicateCheck, Holder
-from shoal.protocol.swim.effects import StreamVerdict
+from shoal.protocol.swim.effects import ChangeKind, StreamVerdict
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.own_record import ANNOUNCE_FANOUT
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ack, Claim, Message
@@ -72,6 +75,9 @@ class JoinCheck:
         refusal = context.membership.check_peer(now, candidate.id, candidate.license_id, lets_in=lets_in)
         if refusal is Refusal.NODE_LIMIT and candidate.purpose is Purpose.INVITE and context.silent:
             refusal = None  # this node left: its seat count may be stale
+        needs_seat = refusal is Refusal.NODE_LIMIT and lets_in and self._may_inherit_seat(candidate)
+        if needs_seat:
+            refusal = None  # the name check either frees the seat or rejects the candidate
         if context.silent and candidate.purpose is Purpose.JOIN and not dialled and refusal is not Refusal.REVOKED:
             refusal = Refusal.LEFT
         is_new = lets_in and context.membership.get(candidate.id) is None and context.book.get(candidate.id) is None
@@ -84,12 +90,24 @@ class JoinCheck:
                 # The peer may have been down when its revocation was sent.
                 self._gossip.send_to_former(candidate.id, candidate.public_key, candidate.address, Claim(held))
             return
-        if candidate.purpose in (Purpose.JOIN, Purpose.INVITE):
+        if candidate.purpose in (Purpose.JOIN, Purpose.INVITE) and not needs_seat:
             context.membership.admission.promise(now, candidate.id)
         if self._duplicates.is_contested(candidate.id, candidate.process, candidate.address):
             self._ask_twin(now, stream, candidate, lets_in=lets_in)
         else:
             self._check_name(now, stream, candidate, lets_in=lets_in)
+
+    def _predecessor(self, candidate: Candidate) -> Member | None:
+        """Return the other member that owns a candidate's name, whatever its status."""
+        holder = self._context.membership.name_holder(candidate.name)
+        return None if holder is None or holder.id == candidate.id else holder
+
+    def _may_inherit_seat(self, candidate: Candidate) -> bool:
+        """Return whether evicting the owner of a candidate's name would free a license seat for it."""
+        membership, holder = self._context.membership, self._predecessor(candidate)
+        if holder is None or membership.admission.excess or membership.live_count >= membership.settings.members_max:
+            return False
+        return holder.status is Status.ALIVE or not holder.entry.is_left_or_evicted
 
     def _ask_twin(self, now: float, stream: int, candidate: Candidate, *, lets_in: bool) -> None:
         """Reject a process if an older one with the same id is running. If the candidate is older, accept it."""
@@ -152,8 +170,11 @@ class JoinCheck:
 
     def _check_name(self, now: float, stream: int, candidate: Candidate, *, lets_in: bool) -> None:
         context = self._context
-        holder = context.membership.name_holder(candidate.name) if lets_in else None
-        if holder is None or holder.id == candidate.id:
+        holder = self._predecessor(candidate) if lets_in else None
+        if holder is None or holder.status is Status.LEFT:
+            context.emit(StreamVerdict(stream, None))
+        elif holder.status is Status.FAILED:
+            self._supersede(now, holder, "had failed when a new node with the same name joined")
             context.emit(StreamVerdict(stream, None))
         elif holder.id == context.own_id:
             context.emit(StreamVerdict(stream, Refusal.NAME_IN_USE))
@@ -180,7 +201,7 @@ class JoinCheck:
                 context.emit(StreamVerdict(stream, Refusal.LEFT))
                 return
             held = context.membership.get(holder.id)
-            if held is not None and held.is_live:
+            if held is not None and held.status is not Status.LEFT:
                 self._supersede(at, held, why)
             context.emit(StreamVerdict(stream, None))
 
@@ -194,7 +215,15 @@ class JoinCheck:
         context = self._context
         holder = context.membership.writable(holder.id)
         context.record_evidence(now, holder, "superseded", by=context.own_id, note=why)
-        self._suspicion_table.accuse(now, holder, ())
-        eviction: Claim = self._suspicion_table.evict(now, holder, prune=False)
+        was_live = holder.is_live
+        eviction = self._suspicion_table.evict(now, holder, prune=False)
         context.membership.apply(now, eviction)
+        if was_live:
+            self._suspicion_table.accuse(now, holder, ())
+        else:
+            context.change(now, ChangeKind.LEAVE, holder, by=context.own_id, note=REPLACED)
         self._gossip.broadcast(now, eviction)
+        # Gossip could arrive after the newcomer does, and members would then report a name conflict or lack a seat.
+        claims = holder.accusations_against(now)
+        for id in context.membership.sample_live(context.rng, ANNOUNCE_FANOUT, frozenset((context.own_id,))):
+            self._gossip.send(now, id, (), claims, piggyback=False)

@@ -5,7 +5,8 @@ its `endsAt`. The queue therefore holds one entry for each member, and the whole
 `RESEND_S`. An entry is removed once its resolution has been accepted.
 
 After a restart, the member list is empty at first. A stored alert keeps firing until its member is listed as alive or
-left. If the member is not listed at all, the alert is resolved once the node has synced, or when it would be reaped.
+left. If the member is not listed at all, the alert is resolved once another member has its name, once the node has
+synced, or when it would be reaped.
 """
 
 import time
@@ -91,6 +92,8 @@ class AlertCourier(Courier):
         super().__init__(spec, facade)
         self._alone_at = trio.current_time()
         """When this node was last seen without peers."""
+        self._unlisted_names: set[str] = set()
+        """The names in firing alerts whose members are not listed."""
         self._is_stale = False
         """Whether the connectivity has changed since the last reconciliation began."""
 
@@ -110,6 +113,8 @@ class AlertCourier(Courier):
                 self._resolve(member.id)
             elif not self._facade.is_leaving:  # its own leave empties this node's list, and resolves nothing
                 self._update(member)
+                if member.name in self._unlisted_names:
+                    self._queued.set()
 
     def _update(self, member: MemberView) -> None:
         """Follow a member's status. A suspicion or an unconfirmed failure changes nothing."""
@@ -155,12 +160,17 @@ class AlertCourier(Courier):
         if facade.members.overview().counts[Status.ALIVE] <= 1 or facade.catalog.sync.is_partial:
             self._alone_at = trio.current_time()
         has_synced = trio.current_time() - self._alone_at >= SYNC_WAIT_S
+        self._unlisted_names.clear()
         for id in unlisted:
             if alert := self._firing(id):
+                holder = facade.members.named(alert.labels["member"])
+                is_replaced = holder is not None and holder.id != id
                 if facade.is_leaving:
                     self._remove(id)  # other agents may still repeat it; otherwise it expires
-                elif has_synced or time.time() - alert.started_at >= facade.config.reap_after:
+                elif is_replaced or has_synced or time.time() - alert.started_at >= facade.config.reap_after:
                     self._resolve(id)
+                else:
+                    self._unlisted_names.add(alert.labels["member"])
 
     async def _deliver(self) -> None:
         await self._reconcile()

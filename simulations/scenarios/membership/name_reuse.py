@@ -13,7 +13,6 @@ Consul reported a conflict when a name returned at a new address (consul#733, #4
 from collections.abc import Iterator
 
 from shoal.protocol.refusal import Refusal
-from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.simulations.faults import Crash, Cut, Start
 from shoal.simulations.run import Run
@@ -81,8 +80,8 @@ def _judge_one(run: Run, holder: Node, newcomer: Node, at: float, *, is_dead: bo
             yield f"{newcomer.name} was rejected although the owner of its name was dead"
         for observer in run.members:
             held = status_at(observer, holder)
-            if held not in (Status.FAILED, Status.LEFT):
-                yield f"{observer.name} lists the former {holder.name} as {held.value if held else 'unknown'}"
+            if held is not None:
+                yield f"{observer.name} lists the former {holder.name} as {held.value}"
             yield from _judge_names(observer, newcomer, holder)
         return
     if newcomer.running or status_at(run.members[0], newcomer) is not None:
@@ -119,6 +118,7 @@ SCENARIO = Scenario(
     promises=(
         "a live member's name is rejected, and that member is not suspected",
         "a dead member's name can be reused at once, even before the failure is detected",
+        "a member that was replaced is removed from every list",
         "if two members share a name after a partition heals, the older keeps it and all report the conflict",
     ),
     draw=draw,

@@ -58,7 +58,8 @@ async def test_owner_agrees_with_the_ring(query, options):
 
 async def test_messages_identify_a_member_whose_name_is_shared():
     view = MemoryNode()
-    view.set_status(2, Status.FAILED)
+    view.set_status(2, Status.SUSPECT)
+    await view.node.force_leave("n2")
     view.add_member(4, name="n2")
     explained = (await fetch(view, "GET", "/v1/cluster/explain/n2")).json
     assert explained["id"] == member_id(4)
@@ -66,4 +67,4 @@ async def test_messages_identify_a_member_whose_name_is_shared():
     assert member_id(4) in view.members.describe(member_id(4))
     assert view.members.describe(member_id(3)) == "n3"
     old = explained["namesakes"][0]["name"]
-    assert member_id(2) in (await fetch(view, "GET", f"/v1/cluster/rtt?to={old}")).json["error"]
+    assert (await fetch(view, "GET", f"/v1/cluster/explain/{old}")).json["id"] == member_id(2)

@@ -101,8 +101,8 @@ def test_name_belongs_to_the_live_member_of_the_smallest_id(claims: list[tuple[i
             membership.mark_failed(0.0, held)
     for name in ("x", "y"):
         bearers = [member for member in membership if member.record.name == name]
-        best = min(bearers, key=lambda member: (not member.is_live, member.id), default=None)
-        assert membership.names.holder(name) == (best.id if best else None)
+        newest = max((member.id for member in bearers), default=None)
+        assert membership.names.holder(name) == min((one.id for one in bearers if one.is_live), default=newest)
         assert membership.names.is_disputed(name) == (sum(member.is_live for member in bearers) > 1)
         assert set(membership.names.ids(name)) == {member.id for member in bearers}
 

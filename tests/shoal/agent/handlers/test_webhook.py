@@ -254,3 +254,16 @@ async def test_an_alert_is_repeated_and_followed_across_a_restart(receiver, tmp_
             [alert] = await receiver.next_json()
             assert (alert["labels"], alert["startsAt"]) == (raised["labels"], raised["startsAt"])
             assert is_firing(alert) == (meanwhile == "unknown")
+
+
+async def test_a_stored_alert_is_resolved_when_a_replacement_is_listed(receiver, tmp_path):
+    node = MemoryNode(data_dir=tmp_path)
+    node.set_status(3, Status.FAILED)
+    async with running(alert_sink(receiver, node)):
+        [raised] = await receiver.next_json()
+    restarted = MemoryNode(2, data_dir=tmp_path)
+    restarted.add_member(4, name="n3")
+    async with running(alert_sink(receiver, restarted)):
+        [alert] = await receiver.next_json()
+    assert alert["labels"] == raised["labels"]
+    assert not is_firing(alert)
