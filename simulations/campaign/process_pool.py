@@ -3,6 +3,7 @@
 import gc
 import re
 import signal
+import threading
 from collections.abc import Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import contextmanager
@@ -23,6 +24,7 @@ ALLOCATIONS = 50_000
 """Allocations between garbage collections. At the default of 700, collection takes a tenth of a run's time."""
 IDLE_S = 60.0
 """Idle workers exit after this time, so that none is left behind if the campaign is killed."""
+FEEDER_WAIT_S = 5.0
 
 
 class ProcessPool:
@@ -56,6 +58,11 @@ class ProcessPool:
     def __exit__(self, *_: object) -> None:
         """Stop the workers, even in the middle of a run."""
         self._executor.shutdown(kill_workers=True)
+        # loky does not join this daemon thread, which releases the queue's semaphores as it ends. If the interpreter
+        # exits in the middle of that, the resource tracker reports them as leaked.
+        for thread in threading.enumerate():
+            if thread.name == "QueueFeederThread":
+                thread.join(FEEDER_WAIT_S)
 
     def submit(self, place: int, trial: Trial) -> None:
         """Submit a trial. If a worker has died meanwhile, the trial is retried along with those in flight."""
