@@ -49,8 +49,8 @@ class Recorder:
         self._world = world
         self.counts: Counter[str] = Counter()
         self.detections: list[Detection] = []
-        self.fact_delays_s: dict[int, list[float]] = {}
-        """By node, the time from the publication of each fact until the node merged it."""
+        self.slowest_fact_s: dict[int, float] = {}
+        """By node, the longest time from the publication of a fact until the node merged it."""
         self.watch_dials: Counter[tuple[int, MemberId | None]] = Counter()
         """By the index of the dialing node and the ID of the dialed member."""
         self._published_at: dict[bytes, float] = {}
@@ -119,7 +119,8 @@ class Recorder:
         if step.kind == "fact":
             self._published_at[effect.fact.raw] = step.at
         elif (published_at := self._published_at.get(effect.fact.raw)) is not None:
-            self.fact_delays_s.setdefault(step.node.index, []).append(step.at - published_at)
+            index = step.node.index
+            self.slowest_fact_s[index] = max(self.slowest_fact_s.get(index, 0.0), step.at - published_at)
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
         """Record process exits."""

@@ -73,7 +73,7 @@ class CoordinateTracker:
         if self._vivaldi.is_worth_publishing():
             self._publish_at = now + PUBLISH_PAUSE * 2 ** min(self._published_count, PUBLISH_DOUBLINGS_MAX) * interval_s
             try:
-                self._facts.put(now, 0, COORDINATE_KEY, self._vivaldi.own.encode())
+                self._facts.put(now, 0, COORDINATE_KEY, self._vivaldi.own.encode(), direct=False)
             except InvalidRequest:  # this node's fact quota is used up
                 return
             self._published_count += 1

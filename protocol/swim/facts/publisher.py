@@ -80,8 +80,12 @@ class FactPublisher:
 
     # --- this node's own ------------------------------------------------------------------------
 
-    def put(self, now: float, unix_ms: int, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
+    def put(
+        self, now: float, unix_ms: int, key: bytes, value: bytes | None, metadata: bytes = b"", *, direct: bool = True
+    ) -> None:
         """Publish a value, or delete the key if `value` is None. An unchanged value is not published again.
+
+        Without `direct`, the value spreads by random gossip alone, which is cheaper but occasionally slow.
 
         Raises:
             InvalidRequest: the key or value is empty or exceeds a limit. Nothing is changed.
@@ -107,7 +111,7 @@ class FactPublisher:
             self._republish(now, unix_ms, len(self._stale_keys))
             self.handle_timer(now)
             fact = self._compose(unix_ms, key, value, metadata)
-        self._publish(now, fact)
+        self._publish(now, fact, direct=direct)
 
     def _is_crowded(self, fact: Fact) -> bool:
         """Return whether tombstones have filled the quota, so that peers would evict this node's oldest facts."""
@@ -122,7 +126,7 @@ class FactPublisher:
         held = self._context.membership.facts.get(self._context.own_id, key)
         if held is None or not held.value or key == WATERMARK_KEY:
             return False
-        self._publish(now, self._compose(unix_ms, key, b""))
+        self._publish(now, self._compose(unix_ms, key, b""), direct=True)
         self._compact_if_worth(now, unix_ms)
         return True
 
@@ -169,7 +173,7 @@ class FactPublisher:
             raise InvalidRequest(f"fact is too large: {size} bytes (the limit is {FACT_SIZE_MAX})")
         return fact
 
-    def _publish(self, now: float, fact: Fact) -> None:
+    def _publish(self, now: float, fact: Fact, *, direct: bool = False) -> None:
         facts = self._context.membership.facts
         held = facts.get(fact.owner, fact.key)
         self._version = max(self._version, fact.version)
@@ -179,11 +183,11 @@ class FactPublisher:
             if said is not None and said.value:
                 self._live_count += sign
                 self._size += sign * len(said.raw)
-        self._spread(now, fact)
+        self._spread(now, fact, direct=direct)
 
-    def _spread(self, now: float, fact: Fact) -> None:
+    def _spread(self, now: float, fact: Fact, *, direct: bool = False) -> None:
         self._context.emit(FactMerged(fact.owner, fact))
-        self._gossip.broadcast_fact(now, fact)
+        self._gossip.broadcast_fact(now, fact, direct=direct)
         self.push(now, fact)
 
     def _merge(self, now: float, fact: Fact) -> FactOutcome:

@@ -45,6 +45,9 @@ FACT_RETRANSMITS = 6
 change per second would cost each of 100 members 5,400 B/s."""
 FACT_BROADCAST_SIZE_MAX = 1_150
 """Bytes. A larger fact does not fit one datagram and is pushed by sync (`fact_push`)."""
+DIRECT_PEERS_MAX = 32
+"""With up to this many peers, the owner also sends a new fact to each. Random gossip occasionally misses a member,
+which would then wait seconds for a sync."""
 PIGGYBACKS_BURST = 3
 """How many pings and acks in a burst may carry one of a claim's last `RETRANSMITS_MIN` transmissions; after that, one
 per gossip round. Without this limit, a member that pings continuously would receive every copy."""
@@ -78,6 +81,8 @@ class Gossiper:
         self.queue = BroadcastQueue()
         """Claims about members."""
         self.fact_queue = BroadcastQueue(FACT_BROADCASTS_MAX)
+        self._direct_facts = BroadcastQueue(FACT_BROADCASTS_MAX)
+        """The facts that the next round sends to every peer."""
         self.quiet_since = 0.0
         """When the queue last became empty."""
         self._last_round_at = float("-inf")
@@ -237,11 +242,14 @@ class Gossiper:
             limit = retransmit_limit(self._context.settings.retransmit_mult, self._context.membership.live_count)
             self.queue.record_heard(statement, limit)
 
-    def broadcast_fact(self, now: float, fact: Fact) -> None:
-        """Queue a fact, if it fits in a datagram."""
+    def broadcast_fact(self, now: float, fact: Fact, *, direct: bool = False) -> None:
+        """Queue a fact, if it fits in a datagram. With `direct`, the next round sends it to all of a small cluster."""
         if len(fact.raw) > FACT_BROADCAST_SIZE_MAX:
             self.fact_queue.forget_fact(fact)
+            self._direct_facts.forget_fact(fact)
             return
+        if direct and 0 < self._context.membership.live_count - 1 <= DIRECT_PEERS_MAX:
+            self._direct_facts.add(Claim(fact))
         self.fact_queue.add(Claim(fact))
         self.arm(now)
 
@@ -257,6 +265,8 @@ class Gossiper:
         """Run a gossip round, and schedule another if claims remain."""
         context = self._context
         self._last_round_at = now
+        if self._direct_facts.size:
+            self._send_direct_facts(now)
         if context.silent or not self.has_broadcasts:
             return
         context.counters.gossip_rounds += 1
@@ -270,6 +280,17 @@ class Gossiper:
                 self.arm(now)
             else:
                 self.quiet_since = now
+
+    def _send_direct_facts(self, now: float) -> None:
+        """Send each peer one datagram of facts. `fact_push` spreads a burst that exceeds it."""
+        context = self._context
+        claims = self._direct_facts.take(PAYLOAD_CAPACITY, None)
+        self._direct_facts = BroadcastQueue(FACT_BROADCASTS_MAX)
+        if context.silent:
+            return
+        for id in sorted(context.membership.live_ids()):
+            if (address := context.address(id)) and self.proofs.is_proven(id, address):
+                self.send(now, id, (), claims, piggyback=False)
 
     def _choose_targets(self, now: float) -> list[MemberId]:
         """Choose random members. Include a long-lived peer if needed, and occasionally a recently failed member."""

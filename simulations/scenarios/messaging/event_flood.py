@@ -5,7 +5,6 @@ another fires events and changes services. The rest runs under 30% loss. One mem
 """
 
 from collections.abc import Iterator
-from statistics import median
 
 from shoal.protocol.swim.messaging.event_window import SENDER_SIZE_MAX
 from shoal.protocol.wire.user_event import EVENT_PAYLOAD_SIZE_MAX
@@ -22,8 +21,6 @@ INTACT_S = 10.0
 FLOOD_S = 45.0
 EVENT_DELAY_S = 0.25
 FACT_DELAY_S = 2.0
-"""For the median of the three service changes. A flood would delay them all. One alone can be late by chance, because
-random gossip occasionally misses a member, which then waits for a sync."""
 
 
 def draw(draft: Draft) -> None:
@@ -54,9 +51,9 @@ def judge(run: Run) -> Iterator[str]:
     for (reader, sender), delay_s in messaging.slowest_s.items():
         if sender not in flooders and not run.nodes[reader].life and delay_s > EVENT_DELAY_S:
             yield f"an event of a quiet sender took {delay_s:.3f} s to reach {run.nodes[reader].name}"
-    for reader, delays_s in run.recorder.fact_delays_s.items():
-        if not run.nodes[reader].life and (delay_s := median(delays_s)) > FACT_DELAY_S:
-            yield f"the median service change took {delay_s:.3f} s to reach {run.nodes[reader].name}"
+    for reader, delay_s in run.recorder.slowest_fact_s.items():
+        if not run.nodes[reader].life and delay_s > FACT_DELAY_S:
+            yield f"a service change took {delay_s:.3f} s to reach {run.nodes[reader].name}"
     for detection in run.recorder.detections:
         if detection.after_s > INTACT_S and not any(node.life for node in run.nodes if node.name == detection.observer):
             yield f"{detection.observer} needed {detection.after_s:.3f} s to detect the crash of {detection.subject}"
