@@ -186,6 +186,7 @@ async def _make_node(
         revocations=revocations,
         former_members=state.store.load_former_members(),
         cursors=state.cursors,
+        joined_at=state.joined_at(driver.now),
     )
     driver.perform(effects)
     node.catalog.nodes.update_member(engine.context.own_id)

@@ -73,6 +73,7 @@ KINDS: dict[type[Effect], int] = {
     delivery.QueryResponded: 35,
     delivery.QueryEnded: 36,
     effects.RestartAnnounced: 37,
+    effects.PersistJoinTime: 38,
 }
 """A stable number for each effect type, which survives renaming the class."""
 

@@ -22,6 +22,7 @@ from shoal.protocol.swim.effects import (
     LeaveEnded,
     OthersDropped,
     PersistContact,
+    PersistJoinTime,
     PersistPresence,
     PersistReserve,
     Refuted,
@@ -265,6 +266,7 @@ class Tracer:
                     PersistReserve()
                     | PersistContact()
                     | PersistPresence()
+                    | PersistJoinTime()
                     | RevocationDropped()
                     | FactDropped()
                     | ForgetContact()

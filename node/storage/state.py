@@ -28,6 +28,7 @@ from shoal.protocol.swim.effects import (
     Contact,
     ForgetContact,
     PersistContact,
+    PersistJoinTime,
     PersistPresence,
     PersistReserve,
     RevocationDropped,
@@ -38,7 +39,15 @@ from shoal.protocol.swim.messaging.event import Cursor, CursorDropped
 from shoal.protocol.swim.own_record import RESERVE_STEP
 from shoal.protocol.ulid import MemberId, format_ulid
 
-PersistEffect = PersistReserve | PersistContact | ForgetContact | PersistPresence | RevocationMerged | RevocationDropped
+PersistEffect = (
+    PersistReserve
+    | PersistContact
+    | ForgetContact
+    | PersistPresence
+    | PersistJoinTime
+    | RevocationMerged
+    | RevocationDropped
+)
 
 K = TypeVar("K")
 T = TypeVar("T")
@@ -64,6 +73,7 @@ class State:
         self.tag_changes: dict[str, str | None] = dict(own.tag_changes)
         self.contacts = store.load_contacts()
         self.cursors = store.load_cursors()
+        self._joined_ms = store.load_joined_ms()
         self.seeds = store.load_seeds()
         self.files = DataFiles(store, identity, lambda: self.keyring, self._has_admin_token)
         self._write_failure = ""
@@ -89,6 +99,17 @@ class State:
             return f"cannot save state: {self.store.failure}"
         return f"the data directory needs repair: {self.files.failure}" if self.files.failure else ""
 
+    def joined_at(self, now: float) -> float | None:
+        """Return the join time that the previous run stored, on the clock of `now`, or None if the node then left.
+
+        A time in the future means that the wall clock was set back. It is ignored, so that the node still catches up.
+        """
+        if self.left:
+            return None
+        if self._joined_ms is None or (age_s := time.time() - self._joined_ms / 1_000) < 0:
+            return float("-inf")
+        return now - age_s
+
     def _has_admin_token(self) -> bool:
         return any(token.stored.name == ADMIN_TOKEN_NAME for token in self.tokens.list())
 
@@ -101,6 +122,8 @@ class State:
                 self._meta["reserve"] = incarnation
             case PersistPresence(left):
                 self._meta["left"] = left
+            case PersistJoinTime():
+                self._meta["joined_ms"] = int(time.time() * 1_000)
             case PersistContact(contact):
                 self._contacts[contact.id] = (contact, time.time())
             case ForgetContact(id):

@@ -27,7 +27,7 @@ DISPLAY_NAMES_MAX = CONTACTS_MAX
 TRIM_EVERY = 1_024
 """Contacts saved between two trims of the table, each of which scans an index."""
 
-MetaKey = Literal["reserve", "left", "lone", "dismissed", "tags", "display_name", "license"]
+MetaKey = Literal["reserve", "left", "joined_ms", "lone", "dismissed", "tags", "display_name", "license"]
 RunKey = tuple[MemberId, int]
 """A sender of user events, and one start of its process."""
 T = TypeVar("T")
@@ -211,6 +211,10 @@ class Store(Database):
         await self._save(("INSERT OR REPLACE INTO display_names VALUES (?, ?)", (id, name)))
 
     # --- user events ----------------------------------------------------------------------------
+
+    def load_joined_ms(self) -> int | None:
+        """Read when this node last joined as a newcomer or after a leave, in Unix milliseconds."""
+        return self._load_meta("joined_ms", int)
 
     def load_cursors(self) -> list[Cursor]:
         """Read how far this node has delivered the events of each sender."""

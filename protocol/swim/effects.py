@@ -99,6 +99,13 @@ class PersistReserve:
 
 
 @dataclass(frozen=True, slots=True)
+class PersistJoinTime:
+    """Store that this node is joining now, as a newcomer or after a leave. `Engine.start` takes it as `joined_at`."""
+
+    at: float
+
+
+@light_value
 class PersistPresence:
     """Store whether this node has left."""
 
@@ -302,6 +309,7 @@ Effect = (
     | Synced
     | PersistReserve
     | PersistPresence
+    | PersistJoinTime
     | PersistContact
     | ForgetContact
     | Changed

@@ -150,6 +150,7 @@ class Engine(Components):
         revocations: Sequence[Revocation] = (),
         former_members: Mapping[MemberId, float] = MappingProxyType({}),
         cursors: Sequence[Cursor] = (),
+        joined_at: float | None = float("-inf"),
     ) -> list[Effect]:
         """Add this node to the member list, and contact the peers that it knew before.
 
@@ -159,11 +160,14 @@ class Engine(Components):
             revocations: the stored revocations, already verified.
             former_members: the revoked IDs that were once on this node's list, and for how many seconds.
             cursors: the stored cursors of user events. A node with contacts catches up on the events that it missed.
+            joined_at: when the node last joined, or None if it has left since. It skips the events from before that.
         """
         for revocation in revocations:
             self.membership.restore_revocation(revocation, former_members.get(revocation.subject))
         was_member = bool(contacts) or self.context.own_id in self.context.shared_view.rows
-        self.events.start(now, cursors, is_returning=was_member)
+        self.events.start(now, cursors, joined_at if was_member and not left else None)
+        if joined_at is None and not left:  # it rejoins by starting
+            self.events.record_join(now)
         lifecycle.start(self, now, contacts, left=left, stays_out=stays_out)
         return self.context.drain()
 
@@ -176,6 +180,8 @@ class Engine(Components):
         self.check_stall(now)
         if self.local.has_left and not self.membership.revocations.is_revoked(self.context.own_id):
             lifecycle.rejoin(self, now)
+        elif self.reconnector.waits:
+            self.events.record_join(now)
         self.reconnector.stop_waiting(now)
         return self.streams.dial_join(address), self.context.drain()
 

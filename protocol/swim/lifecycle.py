@@ -45,6 +45,7 @@ def rejoin(node: Components, now: float) -> None:
     node.membership.admission.record_return()
     node.local.publish_return(now)
     node.context.persist_first(PersistPresence(left=False))
+    node.events.record_join(now)
     node.reconnector.waits = False
     node.reconnector.seek(now)
     node.gossip.arm(now)

@@ -39,6 +39,8 @@ class Disk:
     """The cluster's keys in encrypted runs; None until a process has run with this disk."""
     cursors: dict[tuple[MemberId, int], Cursor] = field(default_factory=dict)
     """How far the node has read each sender's run of user events."""
+    events_from: float = float("-inf")
+    """The join time that the engine stored, on the machine's clock."""
     created_at: float = 0.0
     """The virtual time of the first start with this disk. Only checkers read it."""
     joined_at: float | None = None
@@ -146,6 +148,7 @@ class Node:
             revocations=list(disk.revocations.values()),
             former_members=disk.former_members,
             cursors=list(disk.cursors.values()),
+            joined_at=disk.events_from,
         )
 
     def is_stalled(self, now: float) -> bool:

@@ -18,6 +18,7 @@ from shoal.protocol.swim.effects import (
     LeaveEnded,
     OthersDropped,
     PersistContact,
+    PersistJoinTime,
     PersistPresence,
     PersistReserve,
     Refuted,
@@ -66,6 +67,8 @@ def record_effect(node: Node, effect: Effect) -> None:  # noqa: PLR0912  # one b
             node.disk.left = left
         case RestartAnnounced():
             pass  # the Stop fault polls the engine
+        case PersistJoinTime(at):
+            node.disk.events_from = at
         case LeaveEnded():
             node.leave_ended = True
         case Cloned():

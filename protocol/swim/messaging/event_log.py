@@ -16,6 +16,7 @@ from typing import assert_never
 
 from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.detector.probe import Prober
+from shoal.protocol.swim.effects import PersistJoinTime
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.messaging.event import Cursor, EventFilter, UserEvent
 from shoal.protocol.swim.messaging.event_peers import EventPeers
@@ -60,22 +61,26 @@ class EventLog:
 
     # --- lifecycle ------------------------------------------------------------------------------
 
-    def start(self, now: float, cursors: Sequence[Cursor], *, is_returning: bool) -> None:
-        """Restore the cursors. A returning member catches up on the whole window; a newcomer starts from now."""
+    def start(self, now: float, cursors: Sequence[Cursor], joined_at: float | None) -> None:
+        """Restore the cursors. A returning member catches up from `joined_at`; a newcomer (None) starts from now."""
         self.window.restore(cursors)
-        self._is_returning = is_returning
-        if not is_returning:
-            self._reader.joined_at = now
+        self._is_returning = joined_at is not None
+        self._reader.joined_at = now if joined_at is None else joined_at
+
+    def record_join(self, now: float) -> None:
+        """Skip the events that were fired until now, even after a restart. A node that had left is a newcomer again."""
+        self._is_returning = False
+        self._reader.joined_at = now
+        self._context.emit(PersistJoinTime(now))
 
     def record_handshake(self, now: float) -> None:
         """Date a newcomer's membership from the handshake that precedes it, so that it misses no later event."""
-        if not self._is_returning and len(self._context.membership) == 1:
-            self._reader.joined_at = now
+        if not self._is_returning and not self._context.silent and len(self._context.membership) == 1:
+            self.record_join(now)
 
     def leave(self, now: float) -> None:
-        """Send the queued events. If this node joins again, it does so as a newcomer."""
+        """Send the queued events."""
         self.writer.flush(now)
-        self._is_returning = False
 
     def handle_removed(self, now: float, id: MemberId) -> None:
         """Drop the stored events of a member that was reaped, pruned or revoked."""

@@ -55,7 +55,7 @@ class EventReader:
     def is_old(self, now: float, log: RunLog, floor: Floor) -> bool:
         """Return whether the events below a floor predate this node's membership.
 
-        A restarted node does not know when it first joined. A run that it has never read, and that was no longer
+        A restarted node may not know when it joined. A run that it has never read, and that was no longer
         advertised, must be older than that.
         """
         return floor.at < self.joined_at or (log.end == 0 and now - floor.at > HEADS_KEPT_S)
