@@ -157,6 +157,7 @@ class Isolation:
         is_established = member is not None and unix_ms() - member.incarnation > ESTABLISHED_S * 1000
         if is_established and (fact is None or not fact.value):
             self._dismiss(set(self._missing))
+        self._dismiss({one.id for one in self.missing() if self._context.membership.name_holder(one.name)})  # replaced
         self._advance()
 
     def _record_failure(self, change: Change) -> None:
