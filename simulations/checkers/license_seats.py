@@ -68,6 +68,9 @@ class Seats(Checker):
         for newcomer in newcomers[-excess:]:
             if admission.was_promised(now, newcomer.id):  # this node admitted it while a seat was free
                 continue
+            namesakes = node.engine.membership.names.ids(newcomer.now.record.name) if newcomer.now else ()
+            if any(id > newcomer.id for id in namesakes):  # it was replaced during a partition
+                continue
             if not any(rival > newcomer.id for rival in rivals):
                 self.violate(step.at, node, f"{newcomer.name} was admitted over the seat limit without a younger rival")
 

@@ -233,7 +233,7 @@ class SuspicionTable:
         kind = ChangeKind.LEAVE if member.entry.eviction else ChangeKind.FAILED
         by = member.entry.eviction.issuer if member.entry.eviction else None
         note = GONE if suspicion.seen_gone else LISTED_ACCUSED if was_listed_accused else ""
-        status, confirmations = member.status, max(0, len(suspicion.accusers) - 1)
+        status, confirmations = None, max(0, len(suspicion.accusers) - 1)
         if (successor := context.membership.successor(member)) is not None:
             kind, status, by, note = ChangeKind.LEAVE, Status.LEFT, by or successor.id, REPLACED
         context.change(now, kind, member, status=status, by=by, paths=paths, confirmations=confirmations, note=note)

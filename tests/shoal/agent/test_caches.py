@@ -294,23 +294,20 @@ def second_record_of_a_failed_member(rig):
 
 
 def name_freed_by_reaping(rig):
-    rig.receive(record(A, 1, "a", has_left=True))
-    rig.wait(REAP_AFTER_S / 2)
-    rig.receive(record(B, 1, "a"))
-    rig.fail(B)
-    return lambda: rig.wait(REAP_AFTER_S / 2)
+    rig.receive(record(B, 1, "a", has_left=True))
+    rig.wait(REAP_AFTER_S - 0.5)
+    rig.receive(record(A, 1, "a"), WITNESS.accuse(A.id, 1))
+    return lambda: rig.wait(1.0)
 
 
 def name_freed_by_a_left_member(rig):
-    rig.receive(record(A, 1, "a", has_left=True), record(B, 1, "a"))
-    rig.fail(B)
-    return lambda: rig.receive(record(A, 2, "b", has_left=True))
+    rig.receive(record(B, 1, "a", has_left=True), record(A, 1, "a"), WITNESS.accuse(A.id, 1))
+    return lambda: rig.receive(record(B, 2, "b", has_left=True))
 
 
 def name_taken_by_a_left_member(rig):
-    rig.receive(record(B, 1, "a"))
-    rig.fail(B)
-    return lambda: rig.receive(record(A, 1, "a", has_left=True))
+    rig.receive(record(A, 1, "a"), WITNESS.accuse(A.id, 1))
+    return lambda: rig.receive(record(B, 1, "a", has_left=True))
 
 
 def eviction_of_a_member_first_seen_as_accused(rig):

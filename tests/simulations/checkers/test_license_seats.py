@@ -35,14 +35,14 @@ def test_seats_accepts_a_full_cluster() -> None:
 
 def test_seats_reports_a_newcomer_over_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = full()
-    monkeypatch.setattr(Admission, "admits", lambda self, now, id, license_id: True)
+    monkeypatch.setattr(Admission, "admits", lambda self, now, id, license_id, **_: True)
     send_newcomers(harness, 1)
     assert "seats" in harness.complainers()
 
 
 def test_seats_reports_more_excess_members_than_a_race_allows(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = full()
-    monkeypatch.setattr(Admission, "admits", lambda self, now, id, license_id: True)
+    monkeypatch.setattr(Admission, "admits", lambda self, now, id, license_id, **_: True)
     send_newcomers(harness, *range(RACE_EXCESS_MAX + 2, 0, -1))
     harness.watch.finish()
     assert any("the seat limit" in v.text for v in harness.watch.violations if v.checker == "seats")

@@ -203,7 +203,6 @@ def add_change_of_holder(run: Run, kind: ChangeKind) -> None:
 NAME_CASES: list[tuple[Doctor, str]] = [
     (refuse_for_nothing, "instead of a name conflict"),
     (lambda run: add_change_of_holder(run, LEAVE), "when a newcomer claimed its name"),
-    (revive, "lists the former"),
     (end_newcomers, "although the owner of its name was dead"),
     (silence(ChangeKind.CONFLICT), "no conflict event for the two members named"),
 ]
@@ -215,6 +214,11 @@ def test_name_reuse_judge_reports_a_false_event_in_each_case(doctor: Doctor, wro
     assert verdict(run) == ""
     doctor(run)
     assert wrong in verdict(run)
+
+
+def test_name_reuse_judge_reports_a_predecessor_that_stays_listed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Membership, "successor", lambda self, member: None)
+    assert "lists the former" in verdict(carry_out("name_reuse", 1, 6))
 
 
 def test_name_reuse_judge_reports_the_younger_id_keeping_the_name(monkeypatch: pytest.MonkeyPatch) -> None:
