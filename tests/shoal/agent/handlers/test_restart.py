@@ -84,7 +84,8 @@ async def test_webhook_request_in_flight_is_not_repeated(monkeypatch):
     assert names == ["a", "b"]
 
 
-async def test_steady_events_survive_restarts():
+async def test_steady_events_survive_a_restart(monkeypatch):
+    monkeypatch.setattr(dispatch, "DRAIN_S", 0.01)
     fired = []
 
     async def fire():
@@ -96,13 +97,13 @@ async def test_steady_events_survive_restarts():
     async with open_node(settings("n2")) as peer:
         joining = {"join": [str(peer.address)], "key_file": Path("n2", run.KEY_FILE_NAME), "rpc": "127.0.0.1:0"}
         async with trio.open_nursery() as nursery:
-            async with agent("user=cat >> out", **joining) as node:
+            async with agent("user=sleep 0.15; cat >> out", **joining) as node:
                 await until(lambda: len(node.members()) == len(peer.members()) == 2, WAIT_S)
                 nursery.start_soon(fire)
                 await until(handled, WAIT_S)
             await trio.sleep(0.2)
             nursery.cancel_scope.cancel()
-        async with agent("user=cat >> out", **joining):
+        async with agent("user=sleep 0.15; cat >> out", **joining):
             await until(lambda: fired[-1] in handled(), WAIT_S)
     assert handled() == fired
 
