@@ -1,7 +1,7 @@
 """All members are restarted one at a time, in random order.
 
 A random half leave gracefully on SIGINT and restart with --join. The others are stopped with SIGTERM, without leaving,
-and restart after the scenario's duration. That delay plus their startup must fit in the restart grace period.
+and restart after the scenario's duration. That delay plus their startup must fit in the stop grace period.
 
 Checks that a departing member is shown as left, and a restarted one as alive with the same ID and a higher incarnation.
 No member may be declared failed, and all member lists must agree at the end.

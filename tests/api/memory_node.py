@@ -281,6 +281,7 @@ class MemoryNode(Facade):
             "protocol_range": (1, 1, 1),
             "has_left": False,
             "capabilities": CAPABILITIES,
+            "stop_grace_s": 0,
             "incarnation": self._records.get(number, {}).get("incarnation", CREATED_AT + number - 1),
         }
         statements = [self._next_record(number, fields)]

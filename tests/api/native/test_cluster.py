@@ -143,6 +143,15 @@ async def test_explain_and_metrics_follow_a_watch_connection() -> None:
     assert "reset by a proxy" in last["text"]
 
 
+async def test_restarting_member_is_alive_with_a_deadline() -> None:
+    view = MemoryNode()
+    view.change_member(2, stop_grace_s=10)
+    members = (await fetch(view, "GET", "/v1/cluster/members")).json["members"]
+    assert [(one["name"], one["status"]) for one in members if one["restarting_until"]] == [("n2", "alive")]
+    answer = (await fetch(view, "GET", "/v1/cluster/explain/n2")).json
+    assert (answer["entries"][-1]["change"], answer["fails_in_s"]) == ("restarting", pytest.approx(10))
+
+
 @pytest.mark.parametrize(("grace", "timeout_s"), [("0s", 0.0), ("0.5s", 0.55), ("1m", 60.5)])
 async def test_explain_uses_the_restart_grace(grace: str, timeout_s: float) -> None:
     """The deadline of an exited process and the reason for its failure follow the setting."""

@@ -16,6 +16,14 @@ def names(text: str) -> list[str]:
     return [entry["name"] for entry in json.loads(text)]
 
 
+def test_members_notes_a_restart(agent: FakeAgent, run: Run) -> None:
+    response = three_members()
+    response["members"][0]["restarting_until"] = "2026-01-01T00:00:00.000Z"
+    agent.answer(MEMBERS, response)
+
+    assert run("members").stdout.count("restarting") == 1
+
+
 def test_members_prints_aligned_text_into_a_pipe(agent: FakeAgent, run: Run) -> None:
     agent.answer(MEMBERS, three_members())
 

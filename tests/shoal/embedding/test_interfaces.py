@@ -20,7 +20,7 @@ from tests.support import http, programs
 
 WEB = Service("web", "web", port=8080)
 TTL = CheckDefinition(id="ttl", name="ttl", ttl_s=60)
-THREAD_ONLY = {"start", "close", "ask", "read"}
+THREAD_ONLY = {"start", "close", "close_for_restart", "ask", "read"}
 """These manage the node's thread or cross into it, and a Trio node has none."""
 
 

@@ -8,7 +8,7 @@ from shoal.simulations.checkers.false_positives import FalsePositivePolicy, Fals
 from shoal.simulations.world import Step
 from tests.simulations.checkers.checker_harness import CheckerHarness
 
-GRACE_S = 2.0
+GRACE_S = 3.0
 
 
 @pytest.mark.parametrize(
