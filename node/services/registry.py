@@ -19,7 +19,7 @@ from shoal.node.process.periodic import sleep_until_due
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.checks.runner import CheckRunner, Perform, perform
-from shoal.node.services.checks.ttl import TtlStates
+from shoal.node.services.checks.states import CheckStates
 from shoal.node.services.inventory import Inventory, LocalCheck
 from shoal.node.services.publisher import Publish, ServicePublisher
 from shoal.node.services.timers import Timers
@@ -60,7 +60,7 @@ class ServiceRegistry:
         self._inventory = Inventory()
         self._publisher = ServicePublisher(unix_time)
         self._ttls = Timers()
-        self._ttl_states = TtlStates(store, unix_time)
+        self._states = CheckStates(store, unix_time)
         self._runner = CheckRunner(self._handle_result, rng, perform)
         self._lock = trio.Lock()
 
@@ -186,7 +186,7 @@ class ServiceRegistry:
             )
 
     async def update_ttl(self, check_id: str, status: CheckStatus, output: str) -> None:
-        """Set the status of a TTL check and restart its TTL (`node.services.checks.ttl` says when it is stored).
+        """Set the status of a TTL check and restart its TTL (`node.services.checks.states` says when it is stored).
 
         The output is truncated to the check's limit.
 
@@ -201,7 +201,7 @@ class ServiceRegistry:
         local.last_output = clip_text(output, local.definition.output_size)
         self._set_state(local, status, local.last_output)
         self._ttls.arm(check_id, trio.current_time() + local.definition.ttl_s)
-        await self._ttl_states.save(check_id, local.definition.ttl_s, status, local.last_output)
+        await self._states.save(check_id, local.definition.ttl_s, status, local.last_output)
 
     def check_scripts(self, definitions: Iterable[CheckDefinition]) -> None:
         """Raise InvalidRequest if a check runs a program and script checks are disabled."""
@@ -214,6 +214,7 @@ class ServiceRegistry:
         """Store and apply an edit, and return whether it changed anything."""
         if not edit:
             return False
+        edit.states |= {id: None for id, one in edit.checks.items() if one and self._invalidates_result(one)}
         with trio.CancelScope(shield=True):  # what is on disk must also be in memory
             await self._store.save(edit)
             self.add_token_ids({("services", id): edit.token_id for id in edit.services})
@@ -223,6 +224,12 @@ class ServiceRegistry:
                 if number % STEPS_PER_ITERATION == 0:
                     await trio.lowlevel.checkpoint()
         return True
+
+    def _invalidates_result(self, definition: CheckDefinition) -> bool:
+        """Return whether a definition replaces one that checked something else."""
+        local = self._inventory.checks.get(definition.id)
+        before = None if local is None else local.definition
+        return before is not None and not (before.ttl_s and definition.ttl_s) and not definition.runs_like(before)
 
     def _steps(self, edit: Edit) -> Iterator[Callable[[], None]]:
         """Yield the steps that apply an edit, in order."""
@@ -311,29 +318,38 @@ class ServiceRegistry:
         if definition.kind is CheckKind.TTL:
             self._ttls.arm(definition.id, trio.current_time() + definition.ttl_s)
         elif before is None or not definition.runs_like(before) or definition.kind is CheckKind.ALIAS:
+            self._states.forget(definition.id)
             self._runner.start(definition)  # an unchanged check keeps its schedule, or it might never run
 
     def _unschedule(self, id: str) -> None:
         self._runner.stop(id)
         self._ttls.disarm(id)
-        self._ttl_states.forget(id)
+        self._states.forget(id)
 
     # --- running --------------------------------------------------------------------------------
+
+    async def resume(self, restored: Mapping[str, CheckStatus], wait_s: float) -> None:
+        """Make all checks due at startup, and wait up to `wait_s` for their results. Call this before `run`."""
+        if wait_s:
+            with trio.move_on_after(wait_s):
+                await self._runner.run_each_once()
+        self._runner.resume(restored)
 
     async def run(self) -> None:
         """Run checks and publish changes until canceled."""
         self.publish_all()
         async with trio.open_nursery() as nursery:
-            for task in (self._runner.run, self._ttl_states.run, self._publisher.run, self._expire_ttls, self._reap):
+            for task in (self._runner.run, self._states.run, self._publisher.run, self._expire_ttls, self._reap):
                 nursery.start_soon(task)
 
     def _handle_result(self, id: str, result: CheckResult) -> None:
         self._set_state(self._inventory.checks[id], result.status, result.output)
+        self._states.record(id, result.status, result.output)
 
     async def _expire_ttls(self) -> None:
         while True:
             local = self._inventory.checks[await self._ttls.next_due()]
-            self._ttl_states.expire(local.check.id)
+            self._states.expire(local.check.id)
             output = f"TTL expired (last output before timeout follows): {local.last_output}"
             self._set_state(local, CheckStatus.CRITICAL, output if local.last_output else "TTL expired")
 

@@ -1,8 +1,8 @@
 """Restores the registry from disk at startup, and then applies the configuration.
 
-Checks start as critical, or with the status that a configuration file gives them. A TTL check keeps its last report if
-that has not expired, and its TTL restarts. Anything invalid is logged and dropped, so that one damaged definition
-cannot keep the node from starting.
+After a short restart without a reboot, an unchanged check keeps its last result. A TTL check also keeps a report that
+has not expired, and its TTL restarts. Other checks start as critical, or with the status that a configuration file
+gives them. Anything invalid is logged and dropped, so that one damaged definition cannot keep the node from starting.
 """
 
 import logging
@@ -10,11 +10,13 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from math import inf
 from random import Random
 from typing import Any, TypeVar
 
-from shoal.node.config.config import Config
+from shoal.node.config.config import Config, Definitions
 from shoal.node.config.load import log_warnings
+from shoal.node.services.checks.states import HEARTBEAT_EVERY_S
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.storage.services import CONFIGURED, NODE, Edit, ServiceStore, StoredServices, StoredState
 from shoal.node.storage.store import Store
@@ -23,15 +25,28 @@ from shoal.protocol.catalog.definition import CheckDefinition, check_definition
 from shoal.protocol.catalog.service import Service, name_service
 from shoal.protocol.error import InvalidRequest
 
+DOWNTIME_MAX_S = 60.0
+"""Results survive at least this much downtime."""
+TTL_EXTENSION_S = 30.0
+UPGRADE_WAIT_S = 0.5
+"""How long startup waits for first results if an earlier release stored none. Well below the restart grace period."""
+
 Stored = TypeVar("Stored", Service, CheckDefinition)
 
 _log = logging.getLogger("shoal.service")
 
 
 async def open_services(
-    config: Config, store: Store, rng: Random | None = None, unix_time: Callable[[], float] = time.time
+    config: Config,
+    store: Store,
+    rng: Random | None = None,
+    unix_time: Callable[[], float] = time.time,
+    *,
+    is_dry_run: bool = False,
 ) -> ServiceRegistry:
     """Return a registry with the stored and the configured services. The caller starts its `run`.
+
+    With `is_dry_run`, no check is run.
 
     Raises:
         InvalidRequest: the configured definitions exceed the quota.
@@ -41,16 +56,54 @@ async def open_services(
     rng = rng or Random()
     registry = ServiceRegistry(services, rng, scripts_enabled=config.enable_script_checks, unix_time=unix_time)
     found = services.load()
-    dropped = _restore(registry, found, unix_time())
+    now, heartbeat = unix_time(), services.load_heartbeat()
+    changed = _changed_checks(found, config.definitions)
+    states = {
+        id: state
+        for id, state in found.states.items()
+        if id in found.checks and id not in changed and _is_recent(found.checks[id], state, heartbeat, now)
+    }
+    dropped = _restore(registry, found, states, changed)
     if dropped:
         await services.save(dropped)
     log_warnings(config.definitions)
     for change in await registry.configure(config.definitions):
         _log.info("%s", change)
+    await services.save_heartbeat(now)
+    is_upgrade = heartbeat is None and bool(found.checks) and not is_dry_run
+    await registry.resume({id: state.status for id, state in states.items()}, UPGRADE_WAIT_S if is_upgrade else 0.0)
     return registry
 
 
-def _restore(registry: ServiceRegistry, found: StoredServices, now: float) -> Edit:
+def _changed_checks(found: StoredServices, definitions: Definitions) -> dict[str, CheckDefinition]:
+    """Return the configured checks that differ from the stored ones, or whose service has a new address."""
+    moved = {
+        service.id
+        for service in definitions.services
+        if (old := found.services.get(service.id)) and (old.address, old.port) != (service.address, service.port)
+    }
+    return {
+        check.id: check
+        for check in definitions.checks
+        if check.id in found.checks and (check.service_id in moved or not check.runs_like(found.checks[check.id]))
+    }
+
+
+def _is_recent(definition: CheckDefinition, state: StoredState, heartbeat: float | None, now: float) -> bool:
+    """Return whether a result still counts. A TTL is extended, because nobody can report to a stopped agent."""
+    if heartbeat is None or heartbeat == -inf:
+        return definition.kind is CheckKind.TTL and now < state.expires_at
+    if definition.kind is CheckKind.TTL:
+        return now < state.expires_at + TTL_EXTENSION_S
+    return abs(now - heartbeat) < HEARTBEAT_EVERY_S + DOWNTIME_MAX_S
+
+
+def _restore(
+    registry: ServiceRegistry,
+    found: StoredServices,
+    states: dict[str, StoredState],
+    changed: dict[str, CheckDefinition],
+) -> Edit:
     """Restore everything that is valid, and return an edit that deletes the rest."""
     dropped = found.broken
     for what, ids in (("service", dropped.services), ("check", dropped.checks), ("state", dropped.states)):
@@ -62,12 +115,11 @@ def _restore(registry: ServiceRegistry, found: StoredServices, now: float) -> Ed
             registry.add_service(_stored_under(id, name_service(service)))
     for id, definition in found.checks.items():
         is_configured = found.token_ids.get(("checks", id)) == CONFIGURED
-        status = definition.status if is_configured and definition.status else CheckStatus.CRITICAL
+        initial = changed.get(id, definition).status if is_configured or id in changed else None
+        status = initial or CheckStatus.CRITICAL
         with _dropping("check", id, dropped.checks):
-            _restore_check(registry, _stored_under(id, check_definition(definition)), status, found.states.get(id), now)
-    for id, state in found.states.items():
-        if id not in found.checks or state.expires_at <= now:
-            dropped.states[id] = None
+            _restore_check(registry, _stored_under(id, check_definition(definition)), status, states.get(id))
+    dropped.states |= {id: None for id in found.states if id not in states}
     for id, reason in found.maintenance.items():
         with _dropping("maintenance", id, dropped.maintenance):
             _check_service(registry, id)
@@ -86,12 +138,12 @@ def _dropping(what: str, id: str, table: dict[str, Any]) -> Iterator[None]:
 
 
 def _restore_check(
-    registry: ServiceRegistry, definition: CheckDefinition, status: CheckStatus, state: StoredState | None, now: float
+    registry: ServiceRegistry, definition: CheckDefinition, status: CheckStatus, state: StoredState | None
 ) -> None:
     _check_service(registry, definition.service_id)
     registry.check_scripts([definition])
     check = replace(definition.begin(), status=status)
-    if state is not None and state.expires_at > now and definition.kind is CheckKind.TTL:
+    if state is not None:
         check = replace(check, status=state.status, output=state.output)
     registry.add_check(check, definition, check.output)
 

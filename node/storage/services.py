@@ -2,10 +2,12 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from math import inf
 from typing import Any, Literal, TypeVar
 
 import msgspec
 
+from shoal.node.clock import boot_id
 from shoal.node.storage.database import Statement
 from shoal.node.storage.store import Store
 from shoal.protocol.catalog.check import CheckStatus
@@ -26,12 +28,12 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class StoredState:
-    """The last reported status of a TTL check."""
+    """The last result of a check."""
 
     status: CheckStatus
     output: str
     expires_at: float
-    """Unix seconds."""
+    """When a TTL ends, in Unix seconds; 0 once it has ended, and for other kinds of check."""
 
 
 @dataclass(slots=True)
@@ -119,11 +121,26 @@ class ServiceStore:
         )
 
     async def save_states(self, states: Mapping[str, StoredState]) -> None:
-        """Write the last status of TTL checks. They change often, so this skips the fsync."""
+        """Write the last status of checks. They change often, so this skips the fsync."""
         query = "INSERT OR REPLACE INTO check_states VALUES (?, ?, ?, ?)"
         await self._store._save_unsynced(
             *((query, (id, state.status.value, state.output, state.expires_at)) for id, state in states.items())
         )
+
+    async def save_heartbeat(self, now: float) -> None:
+        """Record that the stored states are current at this Unix time, in this boot of the machine."""
+        value = msgspec.json.encode((boot_id(), now))
+        await self._store._save_unsynced(("INSERT OR REPLACE INTO meta VALUES ('checks_heartbeat', ?)", (value,)))
+
+    def load_heartbeat(self) -> float | None:
+        """Return the time of the last heartbeat; -inf if it is damaged or from another boot, None if there is none."""
+        for (value,) in self._store._read("SELECT value FROM meta WHERE key = 'checks_heartbeat'"):
+            try:
+                boot, at = msgspec.json.decode(value, type=tuple[str, float])
+            except (ValueError, TypeError):
+                return -inf
+            return at if boot == boot_id() else -inf
+        return None
 
 
 def encode_definition(definition: CheckDefinition) -> bytes:

@@ -125,7 +125,7 @@ def _check_stored_state(config: Config, store: Store) -> Config:
     if stored is not None and config.key_file is not None:
         check_cluster(store, stored, read_key_file(config.key_file), config.key_file)
     open_licensing(config, store)
-    trio.run(open_services, config, store)
+    trio.run(lambda: open_services(config, store, is_dry_run=True))
     tags = {key: value for key, value in {**config.tags, **store.load_own().tag_changes}.items() if value is not None}
     name = store.load_display_name()
     return config.replace(tags=tags, display_name=config.display_name if name is None else name)

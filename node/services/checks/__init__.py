@@ -5,7 +5,7 @@
     http, tcp, grpc, script, docker
                      one run of each kind
     alias            checks that mirror another service or node
-    ttl              persists the status that TTL checks report
+    states           persists results across restarts
 
 Network checks are built on `dial`, `tls`, `proxy`, `url`, `http_client`, `response_head` and `throttle`.
 """

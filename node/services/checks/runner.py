@@ -3,10 +3,12 @@
 A check first runs after a random fraction of its interval, so checks that were registered together do not stay in
 lockstep. Each later run starts one interval after the previous one ended. Network checks and programs have separate
 queues, so hung programs cannot delay the other checks. An alias has a single run that lasts until it is stopped.
+
+When the node starts, every check also runs once immediately.
 """
 
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from importlib import import_module
 from math import inf
@@ -55,6 +57,7 @@ class _Job:
     successes: float = inf
     failures: float = inf
     """Both start at infinity because, as in Consul, the first result always counts."""
+    is_startup_run: bool = False
 
     def count(self, status: CheckStatus) -> CheckStatus | None:
         """Apply the check's thresholds to a result; None means that the status stays. A warning is a success."""
@@ -90,6 +93,32 @@ class CheckRunner:
         self._jobs[definition.id] = _Job(definition, queue)
         queue.arm(definition.id, trio.current_time() + self._rng.uniform(0, definition.interval_s))
 
+    def resume(self, restored: Mapping[str, CheckStatus]) -> None:
+        """Make every check due now. Thresholds apply to a change from a restored status."""
+        for id, job in self._jobs.items():
+            job.is_startup_run = True
+            job.queue.arm(id, trio.current_time())
+            if restored.get(id) is CheckStatus.CRITICAL:
+                job.successes = 0
+            elif id in restored:
+                job.failures = 0
+
+    async def run_each_once(self) -> None:
+        """Run all checks but aliases, before `run`. If this is canceled, the unfinished ones keep their schedule."""
+        network, programs = trio.Semaphore(NETWORK_RUNS_MAX), trio.Semaphore(PROGRAM_RUNS_MAX)
+
+        async def run_one(job: _Job, slots: trio.Semaphore) -> None:
+            await slots.acquire()
+            try:
+                await self._run_once(job, slots)
+            finally:
+                job.scope = trio.CancelScope()
+
+        async with trio.open_nursery() as nursery:
+            for job in self._jobs.values():
+                if job.queue is not self._alias_queue:
+                    nursery.start_soon(run_one, job, programs if job.definition.runs_programs else network)
+
     def stop(self, id: str) -> None:
         """Stop a check. A run in progress is canceled, its program is killed, and nothing is reported."""
         if job := self._jobs.pop(id, None):
@@ -118,7 +147,9 @@ class CheckRunner:
         slots.release()
         if not job.scope.cancel_called:
             job.scope = trio.CancelScope()
-            job.queue.arm(id, trio.current_time() + job.definition.interval_s)
+            fraction = self._rng.random() if job.is_startup_run else 1.0
+            job.is_startup_run = False
+            job.queue.arm(id, trio.current_time() + fraction * job.definition.interval_s)
             log_event(_log, logging.DEBUG, "check", id=id, status=result.status.value, output=result.output)
             if status := job.count(result.status):
                 self._report(id, CheckResult(status, result.output))

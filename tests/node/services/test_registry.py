@@ -482,7 +482,7 @@ async def test_thresholds_count_consecutive_results(
 
 
 async def test_first_run_of_a_changed_check_counts(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
-    """After a change of how a check is run, and after a restart, its first run counts again."""
+    """After a change of how a check is run, and after a long outage, its first run counts again."""
     registry = await fixture.start()
     fixture.outcomes["c"] = CheckResult(CRITICAL, "")
     await registry.register_check(tcp("c", interval_s=1.0, success_before_passing=9, failures_before_critical=9))
@@ -493,6 +493,8 @@ async def test_first_run_of_a_changed_check_counts(autojump_clock: MockClock, fi
     await registry.register_check(tcp("c", interval_s=1.0, success_before_passing=8, failures_before_critical=9))
     await trio.sleep(1.5)
     assert registry.checks()["c"].status is PASSING
+    fixture.stop()
+    await trio.sleep(100)
     registry = await fixture.start()
     assert registry.checks()["c"].status is CRITICAL
     await trio.sleep(1.5)

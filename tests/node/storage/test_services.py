@@ -59,7 +59,7 @@ async def test_row_of_another_version_is_read(
     fixture.runs.clear()
     await registry.register_check(definition)
     await trio.sleep(11)
-    assert fixture.runs == ["c"]
+    assert fixture.runs == ["c", "c"], "at startup, and within the first interval"
 
 
 async def test_services_and_checks_round_trip(tmp_path: Path) -> None:
@@ -132,7 +132,7 @@ async def test_restart_restores_all_registrations(autojump_clock: MockClock, fix
     registry = await fixture.start()
     assert registry.services() == {"web1": WEB}
     assert registry.checks() == {
-        id: replace(check, status=CRITICAL, output="") if check.kind is not CheckKind.NONE else check
+        id: replace(check, status=CRITICAL, output="") if check.kind is CheckKind.TTL else check
         for id, check in before.items()
     }
     await trio.testing.wait_all_tasks_blocked()

@@ -1,13 +1,17 @@
-"""Persists the status of TTL checks, so that it survives a restart.
+"""Persists the status of checks, so that it survives a restart.
 
-A report is written before the call returns if it is the first, changes the status, or replaces a stored state that is
+A TTL report is written before the call returns if it is the first, changes the status, or replaces a state that is
 about to expire. There is no fsync: kill -9 loses nothing, but a power failure may. A report that only repeats the
 status is written behind, in one batch per second.
+
+The result of any other check is written only when its status changes. A single heartbeat row records until when those
+results were current, so the write rate does not grow with the number of checks.
 """
 
 import logging
 import time
 from collections.abc import Callable, Mapping
+from math import inf
 
 import trio
 
@@ -17,12 +21,13 @@ from shoal.node.storage.services import ServiceStore, StoredState
 from shoal.protocol.catalog.check import CheckStatus
 
 WRITTEN_EVERY_S = 1.0
+HEARTBEAT_EVERY_S = 30.0
 
 _log = logging.getLogger("shoal.check")
 
 
-class TtlStates:
-    """A write-behind cache of reported states. Each is waiting, being written or stored."""
+class CheckStates:
+    """A write-behind cache of check states. Each is waiting, being written or stored."""
 
     def __init__(self, store: ServiceStore, unix_time: Callable[[], float] = time.time) -> None:
         self._store = store
@@ -30,15 +35,32 @@ class TtlStates:
         self._waiting: dict[str, StoredState] = {}
         self._writing: dict[str, StoredState] = {}
         self._stored: dict[str, StoredState] = {}
+        self._statuses: dict[str, CheckStatus] = {}
+        """The last status of each check that depends on the heartbeat."""
+        self._heartbeat_due = -inf
         self._work = trio.Event()
+        self._urgent = trio.Event()
+
+    def record(self, id: str, status: CheckStatus, output: str) -> None:
+        """Store the result of a check without a TTL in the background, if its status is new."""
+        if self._statuses.get(id) is not status:
+            self._statuses[id] = status
+            self._write_soon(id, StoredState(status, output, 0.0))
 
     def expire(self, id: str) -> None:
-        """Write the check's next report immediately, whatever its status."""
+        """Invalidate the stored report of a TTL check. Its next report is written immediately, whatever its status."""
+        self._write_soon(id, StoredState(CheckStatus.CRITICAL, "", 0.0))
+
+    def _write_soon(self, id: str, state: StoredState) -> None:
         self._stored.pop(id, None)
+        self._writing.pop(id, None)
+        self._waiting[id] = state
+        self._work.set()
+        self._urgent.set()
 
     def forget(self, id: str) -> None:
         """Forget a check. Its stored state is deleted along with its definition."""
-        for states in (self._waiting, self._writing, self._stored):
+        for states in (self._waiting, self._writing, self._stored, self._statuses):
             states.pop(id, None)
 
     async def save(self, id: str, ttl_s: float, status: CheckStatus, output: str) -> None:
@@ -61,19 +83,28 @@ class TtlStates:
         """Write batches until canceled, and then write the last one."""
         try:
             while True:
-                await self._work.wait()
-                await trio.sleep(WRITTEN_EVERY_S if await self._write_batch() else RETRY_S)
+                with trio.move_on_at(self._heartbeat_due if self._statuses else inf):
+                    await self._work.wait()
+                if await self._write_batch():
+                    with trio.move_on_after(WRITTEN_EVERY_S):
+                        await self._urgent.wait()
+                else:
+                    await trio.sleep(RETRY_S)
         finally:
             await self._write_batch()
 
     async def _write_batch(self) -> bool:
         """Write the waiting states, and return whether that succeeded."""
-        self._work = trio.Event()
+        self._work, self._urgent = trio.Event(), trio.Event()
         waiting, self._waiting = self._waiting, {}
         try:
             await self._write(waiting)
+            if self._statuses and self._heartbeat_due <= trio.current_time():
+                with trio.CancelScope(shield=True):
+                    await self._store.save_heartbeat(self._unix_time())
+                self._heartbeat_due = trio.current_time() + HEARTBEAT_EVERY_S
         except StoreError as error:
-            _log.debug("cannot save the state of TTL checks: %s", error)
+            _log.debug("cannot save the state of checks: %s", error)
             return False
         return True
 

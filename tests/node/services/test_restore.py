@@ -1,0 +1,115 @@
+"""Check results survive a short restart of the agent, but not a reboot, a long outage or a changed definition."""
+
+from dataclasses import replace
+
+import pytest
+import trio
+
+from shoal.node.config.config import Definitions
+from shoal.node.services.checks.result import CheckResult
+from shoal.protocol.catalog.check import Check, CheckStatus
+from shoal.protocol.catalog.definition import CheckDefinition
+from tests.node.service_fixture import WEB, ServiceFixture
+
+PASSING, WARNING, CRITICAL = CheckStatus
+BASE = CheckDefinition("c", "c", service_id=WEB.id, interval_s=20.0)
+TCP, TTL = replace(BASE, tcp="db:1"), replace(BASE, ttl_s=3.0).checked()
+KINDS = [
+    TCP,
+    TTL,
+    replace(BASE, http="http://db/"),
+    replace(BASE, grpc="db:1"),
+    replace(BASE, args=("true",)),
+    replace(BASE, args=("true",), docker_container="db"),
+    replace(BASE, alias_node="db").checked(),
+]
+
+
+class HealthyTarget:
+    async def follow(self, definition, report):
+        report(CheckResult(PASSING, ""))
+
+
+@pytest.fixture
+async def fixture(tmp_path, monkeypatch, nursery):
+    fixture = ServiceFixture(tmp_path / "d", nursery, monkeypatch)
+    fixture.scripts_enabled = True
+    yield fixture
+    fixture.stop()
+
+
+async def run_for_a_while(fixture, definition, *, is_configured=False):
+    if is_configured:
+        fixture.definitions = Definitions((WEB,), (definition,))
+    registry = await fixture.start()
+    registry.mirror_from(HealthyTarget())
+    if not is_configured:
+        await registry.register_service(WEB, [definition])
+    await trio.sleep(300)
+    if definition.ttl_s:
+        await registry.update_ttl("c", PASSING, "")
+    return registry
+
+
+async def restart(fixture, down_s=5):
+    """Kill and start the node, and return the statuses that it publishes right away."""
+    fixture.stop()
+    await trio.sleep(down_s)
+    fixture.news.clear()
+    await fixture.start()
+    await trio.sleep(0.001)
+    return list(dict.fromkeys(Check.decode("c", value).status for key, value in fixture.news if key == b"cc"))
+
+
+@pytest.mark.parametrize("is_configured", [False, True])
+@pytest.mark.parametrize("definition", KINDS, ids=lambda one: one.kind.value)
+async def test_healthy_check_stays_healthy(autojump_clock, fixture, definition, is_configured):
+    await run_for_a_while(fixture, definition, is_configured=is_configured)
+    assert await restart(fixture) == [PASSING]
+    await fixture.end()
+    assert await restart(fixture) == [PASSING]
+
+
+@pytest.mark.parametrize(("threshold", "published"), [(0, [PASSING, CRITICAL]), (2, [PASSING])])
+async def test_check_runs_at_once_and_keeps_its_threshold(autojump_clock, fixture, threshold, published):
+    await run_for_a_while(fixture, replace(TCP, failures_before_critical=threshold))
+    fixture.outcomes["c"] = CheckResult(CRITICAL, "")
+    assert await restart(fixture) == published
+    assert await restart(fixture) == published[-1:]
+
+
+async def test_long_outage_discards_the_result(autojump_clock, fixture):
+    await run_for_a_while(fixture, TCP)
+    assert await restart(fixture, 100) == [CRITICAL, PASSING]
+
+
+@pytest.mark.parametrize("definition", [TCP, TTL])
+async def test_reboot_discards_the_result(autojump_clock, fixture, monkeypatch, definition):
+    await run_for_a_while(fixture, definition)
+    monkeypatch.setattr("shoal.node.storage.services.boot_id", lambda: "another")
+    assert (await restart(fixture))[0] is CRITICAL
+
+
+@pytest.mark.parametrize(("service", "check"), [(WEB, replace(TCP, tcp="db:2")), (replace(WEB, port=2), TCP)])
+async def test_changed_file_starts_afresh(autojump_clock, fixture, service, check):
+    await run_for_a_while(fixture, TCP, is_configured=True)
+    fixture.definitions = Definitions((service,), (check,))
+    assert await restart(fixture) == [CRITICAL, PASSING]
+
+
+async def test_result_of_a_replaced_definition_is_not_restored(autojump_clock, fixture):
+    registry = await run_for_a_while(fixture, TCP)
+    await registry.register_check(replace(TCP, tcp="db:2"))
+    assert await restart(fixture) == [CRITICAL, PASSING]
+
+
+async def test_ttl_that_expired_before_the_restart_stays_critical(autojump_clock, fixture):
+    await run_for_a_while(fixture, TTL)
+    await trio.sleep(3.1)
+    assert await restart(fixture) == [CRITICAL]
+
+
+async def test_checks_of_an_earlier_release_run_before_they_are_published(autojump_clock, fixture):
+    await run_for_a_while(fixture, TCP)
+    await fixture.store._save(("DELETE FROM meta", ()), ("DELETE FROM check_states", ()))
+    assert await restart(fixture) == [PASSING]
