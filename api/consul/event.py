@@ -37,10 +37,10 @@ class EventRoutes(Handlers):
 
     @operation(Scope.EVENT_WRITE, *EVENT_FILTERS, DC, PRETTY, body=str, is_body_optional=True, answer=ConsulEvent)
     async def fire(self, request: Request, name: str) -> Response:
-        """Fire a user event in the whole cluster. The body is its payload: any bytes, up to 8 KiB."""
+        """Fire a user event in one datacenter. The body is its payload: any bytes, up to 8 KiB."""
         self._access.require(Scope.EVENT_WRITE, request)
         name, query = path_parameter(name, request, "Missing name"), request.query()
-        read_datacenter(self._facade.catalog, query)
+        tags = {"dc": _pattern_in_any_case(read_datacenter(self._facade.catalog, query))}
         node, service, tag = (query.first(key) or None for key in ("node", "service", "tag"))
         if tag and not service:
             raise failed("Cannot provide tag filter without service filter")
@@ -48,7 +48,7 @@ class EventRoutes(Handlers):
             raise failed(f"user event exceeds configured limit of {EVENT_PAYLOAD_SIZE_MAX} bytes before encoding")
         try:
             event = await fire_with_bounded_wait(
-                self._facade, request, name, request.body, node=node, service=service, service_tag=tag
+                self._facade, request, name, request.body, tags=tags, node=node, service=service, service_tag=tag
             )
         except InvalidRequest as error:
             raise failed(_explain_filters(node=node, service=service, tag=tag) or str(error)) from None
@@ -85,6 +85,10 @@ def index_of_event(id: str) -> int:
     """Return Consul's index for an event: the upper half of its ID, XOR the lower half."""
     upper, lower = divmod(UUID(id).int, 1 << 64)
     return upper ^ lower
+
+
+def _pattern_in_any_case(datacenter: str) -> str:
+    return "^" + "".join(f"[{one}{one.swapcase()}]" if one.isalpha() else one for one in datacenter) + "$"
 
 
 def _serialize(event: UserEvent) -> ConsulEvent:

@@ -35,8 +35,8 @@ class Options:
 
     def wants(self, node: CatalogNode) -> bool:
         """Return whether a node is in the datacenter and has all the requested metadata."""
-        if node.datacenter != self.datacenter or not self.node_meta:
-            return node.datacenter == self.datacenter
+        if node.datacenter.lower() != self.datacenter.lower() or not self.node_meta:
+            return node.datacenter.lower() == self.datacenter.lower()
         return set(self.node_meta) <= node_meta(node).items()
 
 
@@ -83,13 +83,15 @@ def named_datacenter(query: Query) -> str:
 
 
 def check_datacenter(catalog: CatalogView, name: str) -> str:
-    """Return the name of a datacenter, or this node's own for an empty name.
+    """Return the name of a datacenter, or this node's own for an empty name. Case is ignored, as in DNS.
 
     Raises:
         Problem: 500 if no node is in it.
     """
     wanted = name or catalog.datacenter
-    if wanted != catalog.datacenter and wanted not in catalog.datacenters():
+    if wanted != catalog.datacenter:
+        wanted = next((known for known in catalog.datacenters() if known.lower() == name.lower()), "")
+    if not wanted:
         raise failed("No path to datacenter")
     return wanted
 

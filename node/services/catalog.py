@@ -104,7 +104,8 @@ class Catalog:
 
     def alive_in(self, datacenter: str) -> list[MemberId]:
         """Return the listed members of a datacenter that have not failed."""
-        return [id for id, one in self.nodes.members.items() if one.datacenter == datacenter and not one.is_failed]
+        name = datacenter.lower()
+        return [id for id, one in self.nodes.members.items() if one.datacenter.lower() == name and not one.is_failed]
 
     def find(self, name: str) -> MemberId | None:
         """Return the ID of the member or external node that is listed under a name, ignoring case."""

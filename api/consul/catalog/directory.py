@@ -62,7 +62,7 @@ class Directory:
     def node(self, name: str) -> CatalogNode | None:
         """Find a node by name, ignoring case and the `node-meta` option."""
         node = self._catalog.node(name)
-        return node if node is not None and node.datacenter == self._options.datacenter else None
+        return node if node is not None and node.datacenter.lower() == self._options.datacenter.lower() else None
 
     def services_of(self, node: CatalogNode) -> list[Indexed[Service]]:
         """Return a node's services, including `consul`."""

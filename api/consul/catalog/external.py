@@ -138,7 +138,7 @@ class ExternalRoutes(Handlers):
     def _is_in_other_datacenter(self, node: str, datacenter: str) -> bool:
         """Return whether a request names one datacenter and the node of that name is in another."""
         found = self._facade.catalog.node(node) if datacenter else None
-        return found is not None and found.datacenter != datacenter
+        return found is not None and found.datacenter.lower() != datacenter.lower()
 
 
 def _read_node(fields: Fields) -> str:

@@ -63,3 +63,18 @@ async def test_a_request_blocks_only_while_its_index_is_equal(autojump_clock: tr
 async def test_errors_match_consul(target: str, size: int, status: int, message: str) -> None:
     response = await fetch_consul(MemoryNode(), "PUT", f"/v1/event/fire/{target}", bytes(size))
     assert (response.status, response.text[: len(message)]) == (status, message)
+
+
+@pytest.mark.parametrize(("query", "count"), [("", 1), ("?dc=DC1", 1), ("?dc=dc", 0)])
+async def test_an_event_stays_in_its_datacenter(monkeypatch: pytest.MonkeyPatch, query: str, count: int) -> None:
+    view = MemoryNode()
+    monkeypatch.setattr(view.node.catalog, "datacenters", lambda: {"dc1", "dc"})
+    assert (await fetch_consul(view, "PUT", f"/v1/event/fire/x{query}")).status == 200
+    await trio.testing.wait_all_tasks_blocked()
+    assert len((await fetch_consul(view, "GET", "/v1/event/list")).json) == count
+
+
+async def test_datacenter_names_ignore_case_as_in_dns() -> None:
+    view = MemoryNode()
+    for path in ("/v1/catalog/nodes", "/v1/status/peers"):
+        assert (await fetch_consul(view, "GET", f"{path}?dc=DC1")).text == (await fetch_consul(view, "GET", path)).text
