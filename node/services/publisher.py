@@ -6,6 +6,7 @@ here it costs a few hundred bytes, and operators want current output.
 
 A service is published at the end of a change, with the manifest of its checks (`protocol.catalog.manifest`), and again
 whenever it gains or loses a check. A new status republishes only the check, unless it recovers while others still fail.
+The node's manifest, if there is one, follows the failing service checks.
 """
 
 import logging
@@ -131,19 +132,25 @@ class ServicePublisher:
         """Publish a new status. A reader that missed the failure of another check must not act on a recovery alone."""
         self._digests.put(check.id, None)
         is_recovery = worst((before, check.status)) is before
-        if is_recovery and self._digests.status(check.service_id) is not CheckStatus.PASSING:
+        services_fail = check.service_id == NODE_SCOPE and self._digests.failing
+        if is_recovery and (services_fail or self._digests.status(check.service_id) is not CheckStatus.PASSING):
             self._publish_with_new_token(check)
             self._publish_scope(check.service_id)
             return
         if check.status is not CheckStatus.PASSING:
             self._renewals.setdefault(check.service_id, {})[check.id] = None
         self._publish_check(check)
+        if self._has_failing_changed():
+            self._publish_node_manifest()
+
+    def _has_failing_changed(self) -> bool:
+        return self._node_manifest is not None and self._node_manifest.failing != self._digests.failing
 
     def _publish_scope(self, id: str) -> None:
         """Publish a service with its manifest, or the manifest of the node."""
-        if id == NODE_SCOPE:
+        if id == NODE_SCOPE or self._has_failing_changed():
             self._publish_node_manifest()
-        elif id in self._services:
+        if id in self._services:
             self._publish_node_manifest()
             self._renew_tokens(id)
             node = self._node_manifest
@@ -155,10 +162,10 @@ class ServicePublisher:
     def _publish_node_manifest(self) -> None:
         """Publish the manifest of the node's checks if it is outdated."""
         self._renew_tokens(NODE_SCOPE)
-        if NODE_SCOPE in self._outdated:
-            del self._outdated[NODE_SCOPE]
+        if NODE_SCOPE in self._outdated or self._has_failing_changed():
+            self._outdated.pop(NODE_SCOPE, None)
             digest, status = self._digests.digest(NODE_SCOPE), self._digests.status(NODE_SCOPE)
-            self._node_manifest = Manifest(digest, status, self._next_stamp())
+            self._node_manifest = Manifest(digest, status, self._next_stamp(), self._digests.failing)
             try_publish(self.publish, NODE_MANIFEST_KEY, self._node_manifest.encode())
 
     def _renew_tokens(self, scope: str) -> None:

@@ -5,7 +5,8 @@ each service has a *manifest* with the XOR of its checks' tokens. A reader that 
 check or has an outdated one. Tokens and manifests travel in fact metadata, which older nodes relay but ignore.
 
 Node checks share one manifest, published under `NODE_MANIFEST_KEY`. A service names the oldest node manifest that it
-accepts, so a change to the node's checks republishes no service.
+accepts, so a change to the node's checks republishes no service. The node's manifest also has a digest of the failing
+service checks, so that a reader that missed such a failure does not act on the recovery of a node check.
 
 Any member may change the checks of an external node. Their tokens are therefore derived from ID and status alone, and
 the digest of an external service also covers the checks of its node.
@@ -39,10 +40,13 @@ class Manifest:
     node_stamp: int = 0
     """In the node's manifest, a number that grows with each one. In a service's, the lowest node stamp it accepts;
     0 if the node had no checks."""
+    failing: int = 0
+    """In the node's manifest, `CheckDigests.failing`. 0 matches anything."""
 
     def encode(self) -> bytes:
         """Return the metadata of a service's fact, or the value of the node's manifest."""
-        return pack((encode_token(self.digest), _STATUSES.index(self.status), self.node_stamp))
+        fields = (encode_token(self.digest), _STATUSES.index(self.status), self.node_stamp)
+        return pack((*fields, encode_token(self.failing)) if self.failing else fields)
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
@@ -51,11 +55,13 @@ class Manifest:
         Raises:
             MalformedMessage: a field has the wrong type or is out of range.
         """
-        digest, status, node_stamp = expect_fields(unpack(data, FIELDS_MAX), "manifest", 3)
+        fields = unpack(data, FIELDS_MAX)
+        digest, status, node_stamp = expect_fields(fields, "manifest", 3)
         return cls(
             decode_token(expect_bytes(digest, "check digest", TOKEN_SIZE)),
             _STATUSES[expect_int(status, "aggregate check status", len(_STATUSES) - 1)],
             expect_int(node_stamp, "manifest stamp", U63_MAX),
+            decode_token(fields[3]) if len(fields) > 3 and isinstance(fields[3], bytes) else 0,
         )
 
 
@@ -68,13 +74,15 @@ class _Summary(NamedTuple):
 class CheckDigests:
     """The digest and the worst status of each scope of one node, updated in constant time."""
 
-    __slots__ = ("_checks", "_counts", "_digests")
+    __slots__ = ("_checks", "_counts", "_digests", "failing")
 
     def __init__(self) -> None:
         self._checks: dict[str, _Summary] = {}
         self._digests: dict[str, int] = {}
         self._counts: Counter[tuple[str, CheckStatus]] = Counter()
         """Checks that do not pass, by scope and status."""
+        self.failing = 0
+        """A digest of the IDs and statuses of the service checks that do not pass."""
 
     def __len__(self) -> int:
         return len(self._checks)
@@ -83,14 +91,16 @@ class CheckDigests:
         """Add or replace a check, or remove it with None. Return what was there before."""
         before = self._checks.pop(id, None)
         if before is not None:
-            self._count(before, -1)
+            self._count(id, before, -1)
         if check is not None:
             self._checks[id] = _Summary(check.service_id, token, check.status)
-            self._count(self._checks[id], 1)
+            self._count(id, self._checks[id], 1)
         return before
 
-    def _count(self, summary: _Summary, change: int) -> None:
+    def _count(self, id: str, summary: _Summary, change: int) -> None:
         scope, token, status = summary
+        if scope != NODE_SCOPE and status is not CheckStatus.PASSING:
+            self.failing ^= make_token(id, _STATUSES.index(status))
         if digest := self._digests.pop(scope, 0) ^ token:
             self._digests[scope] = digest
         if status is not CheckStatus.PASSING and (count := self._counts.pop((scope, status), 0) + change):
@@ -181,21 +191,28 @@ class Completeness:
 
     def put_check(self, id: str, check: Check | None, token: int, *, is_lost: bool) -> list[str]:
         """Add, replace or (with None) remove a check; `is_lost` means that no tombstone removed it."""
+        failing = self._digests.failing
         before = self._digests.put(id, check, token)
+        is_watched = failing != self._digests.failing and any(
+            one.failing for one in self._manifests.get(NODE_SCOPE, ())
+        )
+        node_risk = {NODE_SCOPE: CheckStatus.PASSING} if is_watched else {}
         risks = {} if check is None else {check.service_id: CheckStatus.PASSING}
         if before is not None:
             stays = check is not None and check.service_id == before.scope
             if stays and token == before.token:
-                return []
+                return self._evaluate(node_risk)
             if check is None and is_lost:
                 risks[before.scope] = CheckStatus.CRITICAL
             elif not (stays and self._is_external):  # there the token changes with each new status
                 risks[before.scope] = before.status
+            elif before.scope == NODE_SCOPE:  # the failure of a service's own check may be missing
+                risks |= {scope: before.status for scope in self._manifests if self._digests.digest(scope)}
         if self._is_external and NODE_SCOPE in risks:
             risks = {
                 scope: worst((risks[NODE_SCOPE], risks.get(scope, CheckStatus.PASSING))) for scope in self._manifests
             }
-        return self._evaluate(risks)
+        return self._evaluate(node_risk | risks)
 
     def put_manifests(self, scope: str, manifests: tuple[Manifest, ...], *, is_unknown: bool) -> list[str]:
         """Set the manifests of a scope; `is_unknown` means that the service is new, or the node's manifest was lost."""
@@ -230,6 +247,6 @@ class Completeness:
         if manifest.digest != self._digests.digest(scope):
             return False
         if scope == NODE_SCOPE:
-            return True
+            return manifest.failing in (0, self._digests.failing)
         node_stamp = max((held.node_stamp for held in self._manifests.get(NODE_SCOPE, ())), default=0)
         return NODE_SCOPE not in self._pending and node_stamp >= manifest.node_stamp

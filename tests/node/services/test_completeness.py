@@ -213,6 +213,16 @@ async def test_check_that_passes_during_maintenance_does_not_end_it(owner):
     assert sightings(owner, before, owner.take()) == {(1, CRITICAL)}
 
 
+@pytest.mark.parametrize("is_removed", [False, True])
+async def test_node_recovery_does_not_hide_a_missed_service_failure(owner, is_removed):
+    await owner.registry.register_service(WEB, [good("a")])
+    await owner.registry.register_check(bad("load"))
+    before = owner.take()
+    await owner.registry.update_ttl("a", CRITICAL, "")
+    await (owner.registry.deregister_check("load") if is_removed else owner.registry.update_ttl("load", PASSING, ""))
+    assert sightings(owner, before, owner.take()) == {(1, CRITICAL)}
+
+
 HARMLESS = {
     "add": lambda owner: owner.registry.register_check(replace(good("b"), service_id="web")),
     "remove": lambda owner: owner.registry.deregister_check("a"),
@@ -300,6 +310,14 @@ async def test_external_instance_never_passes_for_lack_of_a_check(owner, scope):
     before, bodies = owner.take(), entries(Check("a", "a", service_id=scope), port=1)
     await owner.external.save(bodies)
     await owner.external.save(dict.fromkeys(reversed(bodies), b""))
+    assert sightings(owner, before, owner.take(), EXTERNAL) == {(1, CRITICAL)}
+
+
+async def test_external_node_recovery_does_not_hide_a_missed_service_failure(owner):
+    await owner.external.save(entries(Check("a", "a", PASSING, service_id="web"), Check("n", "n"), port=1))
+    before = owner.take()
+    await owner.external.save(entries(Check("a", "a", service_id="web")))
+    await owner.external.save(entries(Check("n", "n", PASSING)))
     assert sightings(owner, before, owner.take(), EXTERNAL) == {(1, CRITICAL)}
 
 
