@@ -439,8 +439,10 @@ class Node:
         await self._tags.change(changed, deleted)
         return self.tags()
 
-    def prepare_tags(self, configured: Mapping[str, str]) -> Callable[[], None]:
+    def prepare_tags(self, configured: Mapping[str, str], *, is_reload: bool = False) -> Callable[[], None]:
         """Validate a new set of configured tags. Changes made with `set_tags` still override them.
+
+        With `is_reload`, a tag whose configured value has changed loses its override, as it does at a restart.
 
         Returns:
             A function that applies the tags. Hold `record_lock` from this call until you have called it.
@@ -448,7 +450,7 @@ class Node:
         Raises:
             InvalidRequest: if a limit is exceeded.
         """
-        return self._tags.prepare_reload(configured)
+        return self._tags.prepare_reload(configured, is_reload=is_reload)
 
     def publish(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
         """Gossip a value to all members under one of this node's keys. A value of None deletes the key.

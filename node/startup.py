@@ -154,6 +154,7 @@ async def _make_node(
     licensing, services = open_licensing(config, state.store), await open_services(config, state.store)
     license_id = licensing.current.identity if licensing.current is not None else ""
     incarnation = first_incarnation(state.reserve, unix_ms())
+    await state.start_with_tags(config.tags)
     profile = _compose_profile(config, state, advertised, license_id)
     signer = StatementSigner(identity, keyring.cluster_id)
 

@@ -1,4 +1,4 @@
-"""This node's tags. Changes made at runtime are stored, and override the configured tags across restarts."""
+"""This node's tags. A change made at runtime is stored, and lasts until the configuration changes that tag."""
 
 from collections.abc import Callable, Mapping, Sequence
 
@@ -37,10 +37,17 @@ class Tags:
                 await self._state.save_tags(changed, deleted)
             publish()
 
-    def prepare_reload(self, configured: Mapping[str, str]) -> Callable[[], None]:
+    def prepare_reload(self, configured: Mapping[str, str], *, is_reload: bool) -> Callable[[], None]:
         """Validate newly configured tags, and return a function that applies them."""
-        wanted = self._state.changed_tags(configured)
-        return self._prepare(wanted, tuple(key for key in self.current() if key not in wanted))
+        wanted = self._state.changed_tags(configured, is_reload=is_reload)
+        publish = self._prepare(wanted, tuple(key for key in self.current() if key not in wanted))
+
+        def apply() -> None:
+            if is_reload:
+                self._state.put_configured_tags(configured)
+            publish()
+
+        return apply
 
     def _prepare(self, changed: dict[str, str], deleted: tuple[str, ...]) -> Callable[[], None]:
         driver = self._driver

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
+import msgspec
 import trio
 
 from shoal.node.clock import unix_ms
@@ -71,6 +72,7 @@ class State:
         self.reserve = own.reserve
         self.left = own.left
         self.tag_changes: dict[str, str | None] = dict(own.tag_changes)
+        self._configured_tags = store.load_configured_tags()
         self.contacts = store.load_contacts()
         self.cursors = store.load_cursors()
         self._joined_ms = store.load_joined_ms()
@@ -228,13 +230,32 @@ class State:
         await self.store.commit_start()
         await self.files.renew_key_file(is_keyring_new=self._is_keyring_new)
 
-    def changed_tags(self, configured: Mapping[str, str]) -> dict[str, str]:
+    def changed_tags(self, configured: Mapping[str, str], *, is_reload: bool = False) -> dict[str, str]:
         """Return the configured tags with the runtime changes of this and earlier runs applied."""
-        tags: dict[str, str | None] = {**configured, **self.tag_changes}
-        return {key: value for key, value in tags.items() if value is not None}
+        changes = surviving_changes(self.tag_changes, self._configured_tags if is_reload else None, configured)
+        return {key: value for key, value in {**configured, **changes}.items() if value is not None}
+
+    async def start_with_tags(self, configured: Mapping[str, str]) -> None:
+        """Like `put_configured_tags`, but as part of the startup transaction."""
+        hidden = [key for key, value in configured.items() if self.tag_changes.get(key, value) != value]
+        if hidden and self._configured_tags is None:
+            _log.warning("tags changed at runtime override the configuration: %s; see `shoal tags`", ", ".join(hidden))
+        await self.store.save_meta(self._rebase_tags(configured))
+
+    def put_configured_tags(self, configured: Mapping[str, str]) -> None:
+        """Queue the configured tags, and discard the runtime changes to those that differ from last time."""
+        if configured != self._configured_tags:
+            self._meta.update(self._rebase_tags(configured))
+            self._wake()
+
+    def _rebase_tags(self, configured: Mapping[str, str]) -> dict[MetaKey, bytes]:
+        self.tag_changes = surviving_changes(self.tag_changes, self._configured_tags, configured)
+        self._configured_tags = dict(configured)
+        return {"tags": msgspec.json.encode(self.tag_changes), "configured_tags": msgspec.json.encode(dict(configured))}
 
     async def save_tags(self, changed: Mapping[str, str], deleted: Sequence[str]) -> None:
         """Store tags that were set or deleted at runtime."""
+        await self.flush()  # tags that a reload queued must not overwrite these
         changes = {**self.tag_changes, **dict.fromkeys(deleted), **changed}
         await self.store.save_tag_changes(changes)
         self.tag_changes = changes
@@ -260,6 +281,13 @@ class State:
                 self.store.close()
             except StoreError as error:
                 _log.error("could not save state at shutdown: %s", error)
+
+
+def surviving_changes(
+    changes: Mapping[str, str | None], before: Mapping[str, str] | None, configured: Mapping[str, str]
+) -> dict[str, str | None]:
+    """Return the runtime changes to tags that are configured as they were before; all of them if that is unknown."""
+    return {key: value for key, value in changes.items() if before is None or before.get(key) == configured.get(key)}
 
 
 async def _drain(queue: dict[K, T], save: Callable[[dict[K, T]], Awaitable[None]]) -> None:

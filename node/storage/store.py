@@ -27,7 +27,9 @@ DISPLAY_NAMES_MAX = CONTACTS_MAX
 TRIM_EVERY = 1_024
 """Contacts saved between two trims of the table, each of which scans an index."""
 
-MetaKey = Literal["reserve", "left", "joined_ms", "lone", "dismissed", "tags", "display_name", "license"]
+MetaKey = Literal[
+    "reserve", "left", "joined_ms", "lone", "dismissed", "tags", "configured_tags", "display_name", "license"
+]
 RunKey = tuple[MemberId, int]
 """A sender of user events, and one start of its process."""
 T = TypeVar("T")
@@ -111,6 +113,14 @@ class Store(Database):
     async def save_tag_changes(self, changes: Mapping[str, str | None]) -> None:
         """Replace the stored runtime tag changes. None marks a deleted tag."""
         await self.save_meta({"tags": msgspec.json.encode(dict(changes))})
+
+    def load_configured_tags(self) -> dict[str, str] | None:
+        """Read the configured tags that the runtime changes apply to; None if an earlier release stored none."""
+        try:
+            raw = self._load_meta("configured_tags", bytes)
+            return None if raw is None else msgspec.json.decode(raw, type=dict[str, str])
+        except ValueError:
+            raise self._damaged_meta() from None
 
     def load_license(self) -> str | None:
         """Read the license renewal that was applied at runtime, if any."""

@@ -21,7 +21,7 @@ from shoal.node.services.restore import open_services
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.key_file import read_key_file
 from shoal.node.storage.preview import preview_store
-from shoal.node.storage.state import check_cluster, read_stored_keyring
+from shoal.node.storage.state import check_cluster, read_stored_keyring, surviving_changes
 from shoal.node.storage.store import Store
 from shoal.node.transport.resolver import advertise_address, ip_versions, is_own_host, is_wildcard
 from shoal.node.version import VERSION
@@ -126,6 +126,7 @@ def _check_stored_state(config: Config, store: Store) -> Config:
         check_cluster(store, stored, read_key_file(config.key_file), config.key_file)
     open_licensing(config, store)
     trio.run(lambda: open_services(config, store, is_dry_run=True))
-    tags = {key: value for key, value in {**config.tags, **store.load_own().tag_changes}.items() if value is not None}
+    changes = surviving_changes(store.load_own().tag_changes, store.load_configured_tags(), config.tags)
+    tags = {key: value for key, value in {**config.tags, **changes}.items() if value is not None}
     name = store.load_display_name()
     return config.replace(tags=tags, display_name=config.display_name if name is None else name)

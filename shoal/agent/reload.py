@@ -73,7 +73,7 @@ class Reloader:
         async with node.record_lock, node.licensing.lock:  # keeps the checks valid until the changes are applied
             prepared = (
                 node.licensing.prepare_reload(fresh),
-                node.prepare_tags(fresh.tags),
+                node.prepare_tags(fresh.tags, is_reload=True),
                 self.prepare_tls(fresh),
             )
             switch_handlers = self.prepare_handlers(fresh)
@@ -104,9 +104,6 @@ class Reloader:
                 yield f"{setting.key}: {show_value(setting.kind, before)} -> {show_value(setting.kind, after)}"
 
     def _describe_tags(self, before: dict[str, str], after: dict[str, str]) -> Iterator[str]:
-        held = self._node.tags()
         for key in sorted(before.keys() | after.keys()):
             if before.get(key) != after.get(key):
-                line = f"tags.{key}: {before.get(key, 'none')} -> {after.get(key, 'none')}"
-                overridden = held.get(key) != after.get(key)
-                yield f"{line} (overridden by `shoal tags`: {held.get(key, 'deleted')})" if overridden else line
+                yield f"tags.{key}: {before.get(key, 'none')} -> {after.get(key, 'none')}"

@@ -74,10 +74,14 @@ async def test_reload_keeps_services_registered_over_http(tmp_path: Path) -> Non
         assert services.services()["api"].port == 2
 
 
-async def test_reload_keeps_and_reports_tags_set_at_runtime(tmp_path: Path) -> None:
+async def test_reload_replaces_runtime_tags_that_the_configuration_changes(tmp_path: Path) -> None:
     async with reloading(tmp_path, '[tags]\nrole = "web"\n') as me:
-        await me.node.set_tags({"role": "db"})
-        assert await me.write('[tags]\nrole = "api"\n') == ("tags.role: web -> api (overridden by `shoal tags`: db)",)
+        await me.node.set_tags({"role": "db", "own": "1"})
+        assert await me.write('[tags]\nrole = "api"\n') == ("tags.role: web -> api",)
+        assert me.node.tags() == {"role": "api", "own": "1"}
+        await me.node.set_tags({}, ["role"])
+    async with reloading(tmp_path, '[tags]\nrole = "api"\n') as me:
+        assert me.node.tags() == {"own": "1"}
 
 
 @pytest.mark.parametrize(
