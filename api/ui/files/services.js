@@ -18,7 +18,12 @@ export class ServicesView {
   #title = make("div", { class: "title" });
   #body = make("div", { class: "scroll" });
   #count = make("span", { class: "soft count", role: "status" });
-  #search = make("input", { type: "search", id: "service-search", oninput: () => setParams({ q: this.#search.value }) });
+  #search = make("input", {
+    type: "search",
+    id: "service-search",
+    "aria-label": "Search by name or tag",
+    oninput: () => setParams({ q: this.#search.value }),
+  });
   #status = make(
     "select", { id: "service-status", "aria-label": "Filter by health", onchange: () => setParams({ status: this.#status.value }, { push: true }) },
     make("option", { value: "" }, "Any health"), HEALTH.map((status) => make("option", {}, status)),
