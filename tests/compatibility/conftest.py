@@ -12,10 +12,10 @@ RELEASE = "9033d749"
 
 
 @pytest.fixture(scope="module")
-def released(tmp_path_factory):
-    """Return the command that runs the release's `shoal`."""
+def released(tmp_path_factory, request):
+    """Return the command that runs the `shoal` of `RELEASE`, or of the commit given as an indirect parameter."""
     folder = tmp_path_factory.mktemp("released")
-    source = export(RELEASE, folder)
+    source = export(getattr(request, "param", RELEASE), folder)
     python = ("env", f"PYTHONPATH={source}", sys.executable, "-P")
     assert run(*python, "-c", "import shoal; print(shoal.__file__)", cwd=folder).stdout.startswith(str(source))
     return (*python, "-m", "shoal")

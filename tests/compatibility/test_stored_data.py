@@ -2,9 +2,7 @@
 
 import json
 import tarfile
-import threading
 from contextlib import closing
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
@@ -14,6 +12,7 @@ from shoal.node.storage.store import Store
 from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
 from tests.compatibility.write_data import HANDLERS, cursor_rows, stored_state
 from tests.support.polling import wait_until
+from tests.support.webhook_receiver import receiving_webhooks
 
 pytestmark = pytest.mark.end_to_end
 
@@ -76,29 +75,16 @@ def test_event_cursors_are_restored(tmp_path, source):
 
 def test_queued_webhooks_are_delivered(tmp_path):
     """Only the data directory has them: a backup omits the queues, so that a restored node repeats no delivery."""
-    deploys, alerts = [], []
-
-    class Receiver(BaseHTTPRequestHandler):
-        def do_POST(self):
-            body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-            self.send_response(204)
-            self.end_headers()
-            if self.path == "/alerts":
-                alerts.extend(body)
-            else:
-                deploys.append([self.headers["webhook-id"], body])
-
     config = tmp_path / "handlers.toml"
     agent = AgentProcess("n1", tmp_path, ("--license", str(tmp_path / "first.license"), "--config", str(config)))
     expected = unpack("cb140179", "data directory", agent, tmp_path)
-    with HTTPServer(("127.0.0.1", 0), Receiver) as server:
-        config.write_text(HANDLERS.format(address=f"127.0.0.1:{server.server_port}"))
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+    with receiving_webhooks() as (address, received):
+        config.write_text(HANDLERS.format(address=address))
         try:
             agent.start()
-            wait_until("the queues are delivered", lambda: alerts and len(deploys) >= 3)
+            wait_until("the queues are delivered", lambda: received["/alerts"] and len(received["/deploys"]) >= 3)
         finally:
             agent.kill()
-            server.shutdown()
-    assert deploys == expected["deploys"]
+    assert received["/deploys"] == expected["deploys"]
+    [[_, alerts]] = received["/alerts"]
     assert [alert["labels"] for alert in alerts] == [alert["labels"] for _, alert in expected["alerts"]]

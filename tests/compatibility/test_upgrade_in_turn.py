@@ -1,0 +1,45 @@
+"""A cluster that runs cb140179 is upgraded one node at a time."""
+
+import signal
+
+import pytest
+
+from shoal.simulations.processes.cluster import Cluster
+from shoal.up.fork_server import COMMAND
+from tests.support.polling import hold_for, wait_until
+
+pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
+
+
+@pytest.mark.parametrize("released", ["cb140179"], indirect=True)
+def test_members_stay_healthy_throughout_a_rolling_upgrade(released, tmp_path):
+    """Each node restarts twice, so that the remaining old members also receive a restart announcement."""
+    cluster = Cluster(tmp_path, ("--profile", "lan"))
+    agents = cluster.agents
+
+    def all_have_event(name):
+        return all(agent.client().user_events(name)["events"] for agent in agents)
+
+    try:
+        for number in range(1, 6):
+            cluster.make(f"n{number}").command = released
+        cluster.start_made()
+        for agent in agents:
+            agent.command = COMMAND
+            assert agent.shoal("health").returncode == 0
+            for _ in range(2):
+                agent.send_signal(signal.SIGTERM)
+                assert agent.wait_end() == 0
+                agent.start()
+                cluster.wait_all_alive()
+                hold_for(
+                    1,
+                    "all are healthy",
+                    lambda: all(one.ask("GET", "/v1/agent/health").status == 200 for one in agents),
+                )
+            agent.client().fire(agent.name)
+            wait_until("both versions receive an event", lambda name=agent.name: all_have_event(name))
+            assert [one.drops("malformed") for one in agents] == [0] * 5
+        assert [entry for agent in agents for entry in agent.history("member-failed")] == []
+    finally:
+        cluster.take_down()
