@@ -31,6 +31,7 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Revocation, decode_statement
+from shoal.simulations.world.cpu import Cpu
 from shoal.simulations.world.digest import Digest
 from shoal.simulations.world.messaging import Messaging, MessagingEffect
 from shoal.simulations.world.network import Latency, Network
@@ -65,6 +66,8 @@ class World:
         self.settings = settings or Settings.lan()
         self.schedule = Schedule()
         self.network = Network(self.rng, latency)
+        self.cpu: Cpu | None = None
+        """The cores that the nodes share. By default, handling a message takes no time."""
         self.signatures = SignatureOracle()
         self.digest = Digest()
         self.nodes: list[Node] = []
@@ -434,6 +437,8 @@ class World:
                 self._carry(node, effect)
             else:
                 self._perform(node, effect)
+        if self.cpu is not None:
+            self.cpu.charge_step(node, effects, len(claims))
         self._arm(node)
 
     def _send(self, node: Node, effect: Send) -> None:
