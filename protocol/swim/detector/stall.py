@@ -3,6 +3,14 @@
 A timer that is overdue by more than a tenth of the probe timeout indicates a stall. All deadlines are then postponed by
 the length of the stall. They also get a grace period of one probe timeout, so that queued datagrams are read first.
 Grace periods are rate-limited, or a process that is paused half the time would never run a timer.
+
+Timers that are slightly but persistently late indicate a saturated host. Lifeguard misses this: a mostly idle process
+still gets its acks in time, while a busy one on the same cores falls seconds behind. Accusing and probing the busy one
+then keeps it behind. Lateness therefore sets a floor for the awareness score, which slows probes and gossip:
+
+floor = average lateness / (probe timeout / 50)            one point per 10 ms in the lan profile
+
+The floor rises by at most one point per probe timeout, so that a short burst of work costs little detection time.
 """
 
 from collections.abc import Callable
@@ -16,6 +24,8 @@ DOUBT_SHARE = 0.5
 restarts the current probe. Restarting after shorter stalls would starve the probe cycle."""
 LATE_WEIGHT = 0.25
 """Weight of a new sample in the moving average of timer lateness."""
+LOAD_SHARE = 0.02
+"""Average lateness per point of the awareness floor, as a fraction of the probe timeout."""
 GRACE_PAUSE = 2
 """Minimum number of probe intervals between two grace periods."""
 
@@ -28,7 +38,10 @@ class StallDetector:
         self._postpone = postpone
         self._context = context
         self._shortest_s = context.settings.probe_timeout_s * STALL_SHARE
-        self._last_grace_at = float("-inf")
+        self._last_grace_at = self._floor_raised_at = float("-inf")
+        self._point_s = context.settings.probe_timeout_s * LOAD_SHARE
+        self._load = 0.0
+        """Moving average of the lateness in points. Samples are capped, so that one long pause is soon forgotten."""
 
     def check(self, now: float, due: float) -> bool:
         """Postpone all deadlines if the earliest, `due`, is late enough. Return whether an ack could have been lost."""
@@ -36,6 +49,7 @@ class StallDetector:
         if now - context.timers.cut_at <= context.settings.probe_timeout_s * DOUBT_SHARE:
             return False  # a backlog of timers, with datagrams read between batches
         context.late_s += LATE_WEIGHT * (now - due - context.late_s)
+        self._track_load(now, (now - due) / self._point_s)
         if now - due <= self._shortest_s:
             return False
         settings = context.settings
@@ -50,3 +64,13 @@ class StallDetector:
         context.timers.postpone(context.stall_s, now + grace_s)
         self._postpone(context.stall_s)
         return is_long
+
+    def _track_load(self, now: float, points: float) -> None:
+        """Move the awareness floor toward the average lateness. A single late timer never raises it."""
+        awareness, settings, before = self._context.awareness, self._context.settings, self._load
+        self._load += LATE_WEIGHT * (min(points, settings.awareness_max) - before)
+        if self._load < awareness.floor:
+            awareness.set_floor(int(self._load))
+        elif min(before, points) >= awareness.floor + 1 and now - self._floor_raised_at >= settings.probe_timeout_s:
+            self._floor_raised_at = now
+            awareness.set_floor(awareness.floor + 1)

@@ -1,0 +1,41 @@
+"""Timers that are persistently late set a floor for the awareness score."""
+
+from collections.abc import Iterable
+from random import Random
+
+from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.detector.awareness import Awareness
+from shoal.protocol.swim.detector.stall import StallDetector
+from shoal.protocol.swim.settings import Settings
+from shoal.protocol.ulid import MemberId
+
+
+def after_timers(lateness_s: Iterable[float], gap_s: float = 1.0, *, lha_probe: bool = True) -> Awareness:
+    """Return the awareness of a node whose timers were this late, and whose probes all succeeded."""
+    context = Context(MemberId(bytes(16)), Settings.lan(lha_probe=lha_probe), Random(1), lambda *_: None)
+    detector, now = StallDetector(context, lambda _: None), 0.0
+    for late_s in lateness_s:
+        now += max(gap_s, late_s)
+        detector.check(now, now - late_s)
+        context.awareness.apply_delta(-1)
+    return context.awareness
+
+
+def test_score_follows_the_lateness_up_to_its_maximum() -> None:
+    assert [after_timers([late_s] * 20).score for late_s in (0.009, 0.035, 0.2)] == [0, 3, 7]
+
+
+def test_score_recovers_once_timers_are_on_time() -> None:
+    assert after_timers([0.2] * 20 + [0.0] * 8).score == 0
+
+
+def test_single_pause_sets_no_floor() -> None:
+    assert after_timers([60.0]).floor == after_timers([60.0, 0.0]).floor == 0
+
+
+def test_short_burst_raises_the_floor_by_one_point() -> None:
+    assert after_timers([0.045] * 10, gap_s=0.0).floor == 1
+
+
+def test_no_floor_without_local_health() -> None:
+    assert after_timers([0.2] * 20, lha_probe=False).score == 0
