@@ -8,7 +8,6 @@ moved coordinate is gossiped to all members.
 """
 
 import math
-import os
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -29,13 +28,6 @@ from shoal.up.agent_log import LogEntry
 
 BATCH = 10
 """Agents started together. More would only compete for the CPU while importing."""
-BATCH_WORK_MAX = 500
-"""New agents times running agents, each of which handles every join. Larger bursts saturate a small machine: probes
-time out, and gossiping the suspicions keeps it overloaded."""
-BUSY_SHARE_MAX = 0.5
-"""The next batch waits until the agents use less than this share of the cores."""
-BUSY_WINDOW_S = 0.5
-BUSY_WAIT_MAX_S = 15.0
 POLL_S = 0.1
 """Times come from the logs, so slow polling does not affect them."""
 KNOWN_MAX_S = 60.0
@@ -43,8 +35,8 @@ MAX_PER_NODE_S = 0.5
 """Each joining agent creates work for every running one."""
 QUIET_S = 3.0
 """The pause between changes, which lets the previous broadcasts finish."""
-START_S = 0.9
-"""Wall time per agent on two cores, including the pauses between batches."""
+START_S = 0.25
+"""Wall time per agent, ten at once on two cores."""
 PATIENCE = 4.0
 """The timeout is a multiple of the formula's value plus a few seconds. Slower events count as missing."""
 PATIENCE_S = 20.0
@@ -77,24 +69,13 @@ class RealCluster:
     def _start(self, nodes: int) -> None:
         agents = self.cluster.agents
         while len(agents) < nodes:
-            if len(agents) > BATCH:
-                self._wait_calm()
-            batch = max(1, min(BATCH, BATCH_WORK_MAX // len(agents))) if agents else 1
-            for _ in range(min(batch, nodes - len(agents))):
+            for _ in range(min(BATCH if agents else 1, nodes - len(agents))):
                 self.cluster.spawn(has_http=not agents)
             self._wait_all("listening", lambda agent: bool(agent.logged("listening")), START_TIMEOUT_S, nodes)
         self.witness.wait_listening()
         others = len(agents) - 1
         took_s = self._wait_all("aware of each other", lambda agent: _joined_count(agent) >= others, KNOWN_MAX_S, nodes)
         self._progress.report(f"converged {took_s:.1f} s after the last start")
-
-    def _wait_calm(self) -> None:
-        """Wait until the agents have absorbed the last batch, for `BUSY_WAIT_MAX_S` at most."""
-        until = time.monotonic() + BUSY_WAIT_MAX_S
-        while time.monotonic() < until:
-            self.cluster.check_running()
-            if sum(_cpu_shares(self.cluster.agents, BUSY_WINDOW_S)) < BUSY_SHARE_MAX * len(os.sched_getaffinity(0)):
-                return
 
     def _wait_all(self, what: str, is_ready: Callable[[AgentProcess], bool], least_s: float, nodes: int) -> float:
         """Wait up to `least_s` plus 0.5 s per node for all agents to be ready. Return the elapsed seconds."""
