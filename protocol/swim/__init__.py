@@ -8,6 +8,7 @@ Read in this order:
     settings, timers    the tunables, and the queue of deadlines
     own_record          this node's record, incarnation and refutations
     updates             merging claims into the member list; dispatch handles the other messages
+    late_accusations    deferring the outdated accusations that arrive when a partition heals
     reaper              removing members; revocation_handler applies revocations
     lifecycle, leave    starting, rejoining and leaving
     stop                announcing a restart

@@ -26,6 +26,7 @@ from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.gossip.gossiper import Gossiper, Room, default_capacity
 from shoal.protocol.swim.keys.repair import KeyRepair
 from shoal.protocol.swim.keys.sharing import KeySharing
+from shoal.protocol.swim.late_accusations import LateAccusations
 from shoal.protocol.swim.leave import LeaveSequence
 from shoal.protocol.swim.member_events import Publish
 from shoal.protocol.swim.members.address_proof import Credit
@@ -86,8 +87,9 @@ class Components:
         self.datagram_check = check = DatagramCheck(context, pinger)
         self.reaper = reaper = Reaper(context, gossip, facts, keys, suspicions)
         self.revocation_handler = RevocationHandler(context, gossip, keys, reaper)
+        late = LateAccusations(context, gossip, pinger)
         self.updates = updates = UpdateHandler(
-            context, gossip, local, facts, suspicions, reaper, self.revocation_handler, self.restarts
+            context, gossip, local, facts, suspicions, reaper, self.revocation_handler, self.restarts, late
         )
         self.streams = streams = Streams(context, gossip, local, pinger, prober, corroborator, check, updates, keys)
         facts.push = streams.push.record_fact

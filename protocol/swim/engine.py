@@ -103,6 +103,7 @@ class Engine(Components):
             Timer.PING: self.pinger.handle_timer,
             Timer.SUSPICION: self.suspicions.handle_timer,
             Timer.CORROBORATION: self.corroborator.handle_timer,
+            Timer.LATE_ACCUSATION: self.updates.merge_deferred,
             Timer.WATCH: self.watches.handle_timer,
             Timer.RESTART: self.restarts.expire,
             Timer.STOP: self.stop_sequence.republish,

@@ -67,6 +67,8 @@ class Timer(IntEnum):
     """Probe a member that announced a restart and has not returned."""
     STOP = auto()
     """This node's stop grace period is over and it is still running: withdraw the announcement."""
+    LATE_ACCUSATION = auto()
+    """Merge the deferred accusations of a member."""
 
 
 TimerKey = tuple[Timer, MemberId | int | None]

@@ -14,6 +14,7 @@ from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.effects import ChangeKind, KeyChangeReceived
 from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.late_accusations import LateAccusations
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import NEVER, Member
 from shoal.protocol.swim.members.membership import MergeOutcome, MergeResult
@@ -62,6 +63,7 @@ class UpdateHandler:
         reaper: Reaper,
         revocations: RevocationHandler,
         restarts: PlannedRestarts,
+        late: LateAccusations,
     ) -> None:
         self._context = context
         self._gossip = gossip
@@ -71,6 +73,7 @@ class UpdateHandler:
         self._reaper = reaper
         self._revocations = revocations
         self._restarts = restarts
+        self._late = late
         self._accusations = Budget(context.settings.probe_interval_s, ACCUSATIONS_BURST)
         self._records = Budget(context.settings.probe_interval_s * RECORDS_PERIOD, RECORDS_BURST)
         self._relays_revocation = True
@@ -180,16 +183,21 @@ class UpdateHandler:
         if context.silent or statement_subject(statement) == context.own_id:
             self._answer_claim(now, sender, claim)
             return True
-        if isinstance(statement, Accusation) and (statement.subject, statement.incarnation) in self._evicted:
-            self._end_grace(now, statement)
-        if isinstance(statement, Accusation) and self._is_excused(statement):
-            return True
-        if isinstance(statement, Accusation) and not self._allows_accusation(now, statement):
-            context.counters.accusations_over_budget += 1
+        if isinstance(statement, Accusation) and not self._admit_accusation(now, statement, claim.age_s):
             return True
         if isinstance(statement, Record) and not self._allows_record(now, statement):
             context.counters.records_over_budget += 1
             return True
+        return self._merge(now, sender, claim)
+
+    def merge_deferred(self, now: float, id: MemberId) -> None:
+        """Merge the late accusations of a member. They have no effect if it has refuted them."""
+        for claim in self._late.pop(id):
+            if not self._context.silent and id not in self._context.membership.restarting:
+                self._merge(now, self._context.own_id, claim)
+
+    def _merge(self, now: float, sender: MemberId, claim: Claim) -> bool:
+        context, statement = self._context, claim.statement
         applied = context.membership.apply(now, claim)
         member = applied.member
         match applied.outcome:
@@ -238,6 +246,26 @@ class UpdateHandler:
         """Send this node's leave to a peer that introduces itself, using the key from its introduction."""
         if self._may_correct(now, record.id, self._context.own_id):
             self._gossip.send_to_former(record.id, record.public_key, record.address, Claim(self._local.record))
+
+    def _admit_accusation(self, now: float, accusation: Accusation, age_s: int) -> bool:
+        """Return whether to merge an accusation now. Otherwise it is dropped, or deferred because it is late."""
+        is_evicted = (accusation.subject, accusation.incarnation) in self._evicted
+        if is_evicted:
+            self._end_grace(now, accusation)
+        if self._is_excused(accusation):
+            return False
+        is_late = self._late.is_late(now, accusation, age_s)
+        defers = is_late and not is_evicted and accusation.subject not in self._unannounced
+        if accusation in self._late:  # already charged to its accuser
+            return not defers
+        if defers and self._late.is_full(accusation):
+            return False
+        if not self._allows_accusation(now, accusation):
+            self._context.counters.accusations_over_budget += 1
+            return False
+        if defers:
+            self._late.defer(now, accusation, age_s)
+        return not defers
 
     def _end_grace(self, now: float, accusation: Accusation) -> None:
         """End a stop grace period for an eviction later in the message, so that this accusation is not dropped."""

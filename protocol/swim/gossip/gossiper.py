@@ -3,6 +3,9 @@
 While the queue is not empty, each gossip interval sends it to a few random members (SWIM, section 4.1, and memberlist's
 gossip). To prevent amplification attacks, an unverified address gets no gossip, and responses to it are no larger than
 what it has sent.
+
+Suspects and failed members get no gossip on pings, and no queued accusations at all. Most of them are dead, and the
+rest learn that they are accused from the pings of corroborating members.
 """
 
 from collections import OrderedDict
@@ -32,12 +35,12 @@ from shoal.protocol.wire.message import (
     TwinPing,
 )
 from shoal.protocol.wire.packet import encode_packet
-from shoal.protocol.wire.statement import Statement
+from shoal.protocol.wire.statement import Accusation, Statement
 
 MESSAGE_SIZE_MAX = 48
 """Encoded size of any control message, rounded up."""
-ACCUSATIONS_MAX = 2
-"""Accusations sent to their subject. One suffices; the second helps if the subject does not know the accuser."""
+ACCUSATIONS_MAX = 1
+"""Accusations sent to their subject. If it does not know the accuser, `request_refutation` follows."""
 FACT_BROADCASTS_MAX = 256
 """The size of the fact queue, which has lower priority than claims about members. Syncs deliver the excess."""
 FACT_RETRANSMITS = 6
@@ -114,10 +117,18 @@ class Gossiper:
             self._send_unproven(now, to, address, messages, claims, introduce=introduce)
             return
         packed: tuple[Claim, ...] = ()
-        if claims or (piggyback and self.has_broadcasts):  # messages alone always fit
+        piggyback = piggyback and self.has_broadcasts
+        if piggyback and messages and type(messages[0]) in (Ping, PingReq):
+            piggyback = not self._is_unresponsive(to)
+        if claims or piggyback:  # messages alone always fit
             packed = self._pack(now, to, len(messages), claims, introduce=introduce, piggyback=piggyback)
         if messages or packed:
             context.emit(Send(to, address, Packet(messages, packed), introduce))
+
+    def _is_unresponsive(self, id: MemberId) -> bool:
+        """Return whether gossip is probably wasted on a peer. Without corroboration, a suspect depends on gossip."""
+        member = self._context.membership.get(id)
+        return self._context.settings.corroborate and (member is None or member.status is not Status.ALIVE)
 
     def _send_unproven(
         self,
@@ -179,6 +190,8 @@ class Gossiper:
         limit = retransmit_limit(self._context.settings.retransmit_mult, membership.live_count)
         had = len(self.queue)
         chosen = self.queue.take(room, limit if counts else None, reserve=reserve)
+        if not counts and self._is_unresponsive(to):
+            chosen = [claim for claim in chosen if type(claim.statement) is not Accusation]
         if had and not len(self.queue):
             self.quiet_since = now
         if len(self.fact_queue):
