@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from shoal.node.config.schema import Kind, show_value
 from shoal.node.node import Node
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import GONE, Evidence, PathKind, PathResult, PathTried
-from shoal.protocol.swim.detector.suspicion import restart_grace_s
+from shoal.protocol.swim.detector.evidence import GONE, HOST_SILENT, Evidence, PathKind, PathResult, PathTried
+from shoal.protocol.swim.detector.suspicion import host_timeout_s, restart_grace_s
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId, format_ulid
 
@@ -109,6 +109,9 @@ def _describe(node: Node, member: Member, evidence: Evidence) -> str:
             return "did not return from its announced restart: its port still refuses connections"
         grace = show_value(Kind.GRACE, float(restart_grace_s(node.engine.context.settings)))
         return f"did not refute in time: its port refuses connections, so the restart grace period of {grace} applied"
+    if evidence.event == "member-failed" and evidence.note == HOST_SILENT:
+        timeout = show_value(Kind.GRACE, float(host_timeout_s(node.engine.context.settings)))
+        return f"did not refute in time: its host does not respond, so the host timeout of {timeout} applied"
     text = _TEXTS.get(evidence.event, evidence.event)
     if evidence.event == "member-leave":
         text = "left" if evidence.by == member.id else "was marked as left because it failed and was evicted"
@@ -143,6 +146,8 @@ def _path(node: Node, path: PathTried) -> str:
         PathResult.NACK: "the relay responded, but could not reach the member",
         PathResult.SILENCE: "no answer",
         PathResult.REFUSED: "refused",
+        PathResult.ACCEPTED: "its host accepted the connection, so the process may be paused or overloaded",
+        PathResult.UNKNOWN: "inconclusive",
     }[path.result]
     if path.kind is PathKind.RELAY and path.result is PathResult.SILENCE:
         result = "the relay did not respond"

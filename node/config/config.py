@@ -135,6 +135,7 @@ class Given(TypedDict, total=False):
     piggyback_probe: bool
     watch_connections: bool
     restart_grace: str | float | None
+    host_timeout: str | float | None
     stop_grace: str | float
 
 
@@ -284,7 +285,7 @@ class Config:
         "Probe a suspect one last time before declaring it failed.")] = True
     corroborate: Annotated[bool, Setting(Kind.FLAG,
         "Probe a member when another node suspects it, and shorten the suspicion timeout to --restart-grace if its "
-        "port refuses connections.")] = True
+        "port refuses connections, or to --host-timeout if its host is silent.")] = True
     piggyback_probe: Annotated[bool, Setting(Kind.FLAG,
         "When responding to a ping, also send this node's next probe if it is due soon. This reduces idle CPU use.",
         )] = True
@@ -295,6 +296,11 @@ class Config:
         "How long a member whose port refuses connections may take to restart before it is declared failed, up to "
         "10m. 0 gives the fastest failover. Use the same value on all members.",
         "3s; 2s with --profile local, 15s with wan")] = None
+    """Seconds. None selects the profile's default."""
+    host_timeout: Annotated[float | None, Setting(Kind.GRACE,
+        "How long a suspect whose host does not respond at all has before it is declared failed, up to 10m. Raise it "
+        "to tolerate longer network outages. Use the same value on all members.",
+        "4s; 3s with --profile local, 30s with wan")] = None
     """Seconds. None selects the profile's default."""
     stop_grace: Annotated[float, Setting(Kind.GRACE,
         "On SIGTERM, announce that this node will be back within this time, up to 10m. Until then, members keep it "
@@ -374,7 +380,11 @@ class Config:
         """Return the profile's engine settings, with this configuration's switches and `changes` applied."""
         profiles = {"lan": Settings.lan, "wan": Settings.wan, "local": Settings.local}
         switches = {one.name: getattr(self, one.name) for one in fields(Settings) if one.type is bool}
-        durations = {"reap_after_s": self.reap_after, "restart_grace_s": self.restart_grace}
+        durations = {
+            "reap_after_s": self.reap_after,
+            "restart_grace_s": self.restart_grace,
+            "host_timeout_s": self.host_timeout,
+        }
         return profiles[self.profile](**(durations | switches | _rename_arguments(changes)))
 
     def public_view(self) -> dict[str, object]:

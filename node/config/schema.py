@@ -65,7 +65,7 @@ GROUPS = {
     "Leaving and rejoining": ("leave", "rejoin", "stay_out", "reap"),
     "Failure detection": (
         "profile", "lha", "buddy", "stream_fallback", "coordinates", "final_probe", "corroborate", "piggyback_probe",
-        "watch_connections", "restart_grace", "stop_grace",
+        "watch_connections", "restart_grace", "host_timeout", "stop_grace",
     ),
     "Events": ("event_handlers",),
     "Logging": ("log",),

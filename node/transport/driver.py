@@ -192,6 +192,8 @@ class Driver:
         if late_s > LATE_S:
             self.datagrams.drain(self.handle_datagram)
             now = self.clock()
+        if self.datagrams.is_behind:
+            self.engine.handle_backlog(now)
         self.perform(self.engine.handle_timer(now))
 
 

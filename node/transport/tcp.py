@@ -41,7 +41,8 @@ STREAM_LONGEST_S = 120.0
 KEEPALIVE_S = 120
 """The idle time before a TCP keepalive on a watch connection. Cloud NATs drop idle flows after four minutes or more."""
 
-PEER_DOWN_ERRORS = (errno.ECONNREFUSED, errno.ECONNRESET, errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.EHOSTDOWN)
+HOST_DOWN_ERRORS = (errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.EHOSTDOWN)
+PEER_DOWN_ERRORS = (errno.ECONNREFUSED, errno.ECONNRESET, *HOST_DOWN_ERRORS)
 """Expected when a member has failed, which the failure detector reports. Other errors point to this machine."""
 
 _log = logging.getLogger("shoal.stream")
@@ -143,8 +144,9 @@ class StreamServer:
             self._report_closed(effect.stream, None, "canceled")
 
     async def _dial_out(self, effect: Dial) -> None:
+        driver = self._driver
         try:
-            stream = await connect(effect.address, self._driver.engine.context.settings.stream_timeout_s)
+            stream = await connect(effect.address, driver.engine.context.settings.stream_timeout_s)
         except OSError as error:
             self.handshakes["unreachable"] += 1
             reason = f"{effect.address}: {_reason(error)}"
@@ -152,9 +154,14 @@ class StreamServer:
                 _log.warning("cannot open a TCP connection to %s: %s", effect.address, describe_error(error))
             if error.errno == errno.ECONNREFUSED:
                 self._report_refused(effect.stream, reason)
+            elif error.errno in HOST_DOWN_ERRORS:
+                driver.perform(driver.engine.handle_host_unreachable(driver.now, effect.stream, reason))
             else:
                 self._report_closed(effect.stream, None, reason)
             return
+        driver.perform(driver.engine.handle_stream_connected(driver.now, effect.stream))
+        if self._dials[effect.stream].cancel_called:  # the engine needs no handshake
+            await stream.aclose()  # closes the socket, then raises Cancelled
         if effect.purpose is Purpose.WATCH:
             _enable_keepalive(stream)
         hello = self.compose_hello(effect.purpose)

@@ -27,6 +27,8 @@ BATCH_MAX = 64
 """Datagrams handled before other tasks run: about 2 ms of work."""
 BUFFER_SIZE = 4 * 1024 * 1024
 """The requested receive buffer, which holds traffic during a stall. The kernel may grant less."""
+ACCEPT_QUEUE_MAX = 4_096
+"""The requested TCP backlog. Every member dials a paused process once. The kernel may grant less."""
 QUIET_S = 0.01
 """After this long without traffic, only one datagram is read."""
 SO_MEMINFO = 55
@@ -76,6 +78,8 @@ class DatagramSocket:
         self._other_sender: socket.socket | None = None
         """Created when it is first needed."""
         self.traffic = Traffic()
+        self.is_behind = False
+        """Whether the last read filled a whole batch, so that more datagrams are probably waiting."""
         self._received_at = -math.inf
 
     @property
@@ -127,6 +131,7 @@ class DatagramSocket:
             try:
                 datagram = receive(READ_SIZE)
             except BlockingIOError:
+                self.is_behind = False
                 return count
             except OSError as error:
                 if error.errno in (errno.ECONNREFUSED, errno.ECONNRESET):
@@ -135,6 +140,7 @@ class DatagramSocket:
             traffic.datagrams_in += 1
             traffic.bytes_in += len(datagram)
             handle(datagram)
+        self.is_behind = batch_max == BATCH_MAX
         return batch_max
 
     async def receive_forever(self, handle: Callable[[bytes], None]) -> None:
@@ -149,7 +155,7 @@ class DatagramSocket:
         After a quiet period only one datagram is read. There is probably no second one, and finding that out costs an
         exception.
         """
-        self.drain(handle, 1 if now - self._received_at > QUIET_S else BATCH_MAX)
+        self.drain(handle, 1 if now - self._received_at > QUIET_S and not self.is_behind else BATCH_MAX)
         self._received_at = now
 
     @property
@@ -207,7 +213,7 @@ def _bind_stream(address: Address) -> socket.socket:
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         listener.bind(socket_address(address))
-        listener.listen(128)
+        listener.listen(ACCEPT_QUEUE_MAX)
     except OSError:
         listener.close()
         raise

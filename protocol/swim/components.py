@@ -15,6 +15,7 @@ from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.planned_restart import PlannedRestarts
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.detector.relayed_ack import RelayedAckCheck
+from shoal.protocol.swim.detector.ring_check import RingCheck
 from shoal.protocol.swim.detector.stall import StallDetector
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.detector.watch import Watches
@@ -81,6 +82,7 @@ class Components:
         self.relayed_acks = relayed_acks = RelayedAckCheck(context, gossip, pinger, suspicions.accuse)
         self.prober = prober = Prober(context, gossip, relayed_acks, suspicions.accuse, measure)
         self.corroborator = corroborator = Corroborator(context, gossip, pinger, suspicions)
+        self.ring_check = RingCheck(context, pinger, suspicions, corroborator)
         self.watches = Watches(context, corroborator)
         self.restarts = PlannedRestarts(context, prober, corroborator, self.watches)
         self.stop_sequence = StopSequence(context, local, pinger, self.watches)

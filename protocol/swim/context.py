@@ -109,6 +109,8 @@ class Context:
         self.stalled_at = float("-inf")
         self.stall_s = 0.0
         """The time and duration of this process's last stall."""
+        self.behind_at = float("-inf")
+        """When a response may last have been waiting unread, because of a long stall or a backlog of datagrams."""
         self.late_s = 0.0
         """Moving average of how late timers fire. It also estimates how long incoming datagrams wait."""
         self.answered_at = float("-inf")

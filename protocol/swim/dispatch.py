@@ -100,7 +100,7 @@ class Dispatcher:
             case RecordReq():
                 self._pinger.relay_record_req(now, sender, message)
             case Nack():
-                self._prober.handle_nack(sender, message.number)
+                self._prober.handle_nack(now, sender, message.number)
                 self._corroborator.handle_nack(now, sender, message.number)
             case Forgotten():
                 self._updates.handle_forgotten(now, message.subject, message.incarnation, 0)
@@ -126,7 +126,7 @@ class Dispatcher:
         return (
             self._prober.handle_ack(now, sender, number)
             or self._pinger.handle_ack(now, sender, number)
-            or self._corroborator.handle_ack(sender, number)
+            or self._corroborator.handle_ack(now, sender, number)
         )
 
     def _answer_twin_ping(self, now: float, sender: MemberId, ping: TwinPing) -> None:

@@ -17,6 +17,7 @@ from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim import lifecycle
 from shoal.protocol.swim.components import Components
 from shoal.protocol.swim.context import Sign
+from shoal.protocol.swim.detector.evidence import PathResult
 from shoal.protocol.swim.dispatch import with_one_question
 from shoal.protocol.swim.effects import ChangeKind, Contact, Effect, StreamClose
 from shoal.protocol.swim.gossip.gossiper import Room
@@ -81,7 +82,11 @@ class Engine(Components):
                 self.streams.handle_alive,
                 self.seat_conflict.handle_alive,
             ),
-            MemberEvent.SUSPECTED: (self.corroborator.begin,),
+            MemberEvent.SUSPECTED: (
+                self.prober.handle_suspected,
+                self.corroborator.begin,
+                self.ring_check.handle_suspected,
+            ),
             MemberEvent.FAILED: (self.watches.forget, self.reaper.handle_failed),
             MemberEvent.UNREACHABLE: (self.reconnector.handle_failed,),
             MemberEvent.LEFT: (self.reconnector.forget, self.watches.forget),
@@ -137,7 +142,12 @@ class Engine(Components):
         """Detect a stall of this process, and retry the current probe after a long one. Inputs call this first."""
         due = self.context.timers.next_at()
         if due is not None and due <= now and self.stall_detector.check(now, due):
+            self.handle_backlog(now)
             self.prober.begin_anew(now)
+
+    def handle_backlog(self, now: float) -> None:
+        """Record that input may be waiting unread, so that a missing response does not show that a host is silent."""
+        self.context.behind_at = now
 
     # --- lifecycle ------------------------------------------------------------------------------
 
@@ -420,6 +430,18 @@ class Engine(Components):
     def new_stream(self) -> int:
         """Allocate an ID for an accepted stream."""
         return self.context.new_stream()
+
+    def handle_stream_connected(self, now: float, stream: int) -> list[Effect]:
+        """Handle a dial that the peer's kernel has accepted. Its host is up, whether or not a handshake follows."""
+        self.check_stall(now)
+        self.streams.handle_dial_result(now, stream, PathResult.ACCEPTED, "")
+        return self.context.drain()
+
+    def handle_host_unreachable(self, now: float, stream: int, reason: str) -> list[Effect]:
+        """Handle a dial that timed out before it connected, or for which the network reported the host as down."""
+        self.check_stall(now)
+        self.streams.handle_dial_result(now, stream, PathResult.SILENCE, reason)
+        return self.handle_stream_closed(now, stream, None, reason)
 
     def handle_stream_proposed(self, now: float, stream: int, candidate: Candidate, *, dialled: bool) -> list[Effect]:
         """Decide whether to admit an authenticated peer. A `StreamVerdict` follows, at once or after a ping."""

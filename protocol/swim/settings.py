@@ -67,6 +67,9 @@ class Settings:
     restart_grace_s: float | None = None
     """How long a process that has provably exited may take to return before it is declared failed. None selects
     two or three probe intervals: 3 s in the lan profile, 2 s in local, and 15 s in wan."""
+    host_timeout_s: float | None = None
+    """How long a suspect's host may stay silent before the member is declared failed, at any cluster size. None selects
+    alpha probe intervals: 4 s in the lan profile, 3 s in local, and 30 s in wan. It needs `corroborate`."""
 
     piggyback_probe: bool = True
     """Start this interval's probe when answering a ping, so that an idle process wakes up once for both. This is

@@ -373,7 +373,7 @@ class UpdateHandler:
         if self._is_routine_update(member, applied):
             self._announce(now, member, applied)
             return
-        self._suspicions.clear(member.id)
+        self._suspicions.handle_refuted(now, member.id)
         if record.has_left:
             context.publish(now, MemberEvent.LEFT, member.id)
             self._reaper.schedule(now, member)

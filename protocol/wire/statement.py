@@ -154,6 +154,8 @@ class Accusation:
     accuser: MemberId
     subject: MemberId
     incarnation: int
+    host_silent: bool = False
+    """Whether the accuser knows of no response from the subject's host either. Older releases never set it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,9 +258,10 @@ def encode_record(
     return bytes((KIND_RECORD,)) + pack(body)
 
 
-def encode_accusation(accuser: MemberId, subject: MemberId, incarnation: int) -> bytes:
+def encode_accusation(accuser: MemberId, subject: MemberId, incarnation: int, host_silent: bool = False) -> bytes:
     """Return the kind and body of an accusation, ready to be signed."""
-    return bytes((KIND_ACCUSATION,)) + pack((accuser, subject, incarnation))
+    fields = (accuser, subject, incarnation)
+    return bytes((KIND_ACCUSATION,)) + pack((*fields, True) if host_silent else fields)
 
 
 def encode_eviction(issuer: MemberId, subject: MemberId, incarnation: int, prune: bool) -> bytes:
@@ -287,7 +290,8 @@ def decode_statement(raw: bytes) -> Statement:
         return _read_record(raw, body)
     if kind == KIND_ACCUSATION:
         accuser, subject, incarnation = expect_fields(body, "accusation", 3)
-        return Accusation(raw, expect_id(accuser), expect_id(subject), expect_incarnation(incarnation))
+        host_silent = any(field is True for field in body[3:4])
+        return Accusation(raw, expect_id(accuser), expect_id(subject), expect_incarnation(incarnation), host_silent)
     if kind == KIND_EVICTION:
         issuer, subject, incarnation, prune = expect_fields(body, "eviction", 4)
         return Eviction(

@@ -182,6 +182,7 @@ class Config:
     # These are Shoal's own; see docs/tuning.md.
     watch_connections: bool = True
     restart_grace: float | str | None = None
+    host_timeout: float | str | None = None
 
     # These are validated, but have no effect.
     expected_confirmations: int = 3
@@ -289,6 +290,7 @@ class Config:
             "meta": {"tags": to_tags(self.meta)},
             "watch_connections": {"watch_connections": self.watch_connections},
             "restart_grace": {"restart_grace": self.restart_grace},
+            "host_timeout": {"host_timeout": self.host_timeout},
         }
 
     def _find_problems(self) -> Iterator[tuple[str, str]]:
@@ -343,6 +345,7 @@ READERS: Mapping[object, Callable[[Any], object]] = {
     "keys": lambda value: [] if value is None else values.read_list(value, values.read_key),
     "meta": lambda value: {} if value is None else read_meta(value),
     "restart_grace": lambda value: value if value is None or isinstance(value, str) else values.read_seconds(value),
+    "host_timeout": lambda value: value if value is None or isinstance(value, str) else values.read_seconds(value),
     int | None: lambda value: None if value is None else values.read_count(value),
     int: values.read_count,
     float: values.read_seconds,

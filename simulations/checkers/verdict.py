@@ -3,8 +3,10 @@
 from dataclasses import dataclass
 from math import log10
 
+from shoal.protocol.purpose import Purpose
 from shoal.protocol.status import Status
-from shoal.protocol.swim.effects import Change, ChangeKind, Send
+from shoal.protocol.swim.detector.evidence import PathKind, PathResult
+from shoal.protocol.swim.effects import Change, ChangeKind, Dial, Send
 from shoal.protocol.swim.members.long_lived_peers import LONG_LIVED_MAX
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
@@ -35,11 +37,16 @@ class OpenSuspicion:
 
 
 class VerdictInTime(Checker):
-    """No member is declared failed before the minimum suspicion timeout; no dead one is suspect past the maximum.
+    """No member is declared failed before the timeout for its kind of failure; no dead one is suspect past the maximum.
 
-    A process that has exited gets the restart grace period instead, but a silent host does not. A member that announced
-    a restart is not suspected during its stop grace period, and gets no second one. The formulas are
-    deliberately duplicated here to catch mistakes in the engine.
+    * A process that has exited gets the restart grace period.
+    * A silent host gets the host timeout. The verdict must cite the observer's own unanswered dial and a relay's
+      nack, and the host must really have been down or behind a faulty link.
+    * Any other member, including a paused one, gets at least Lifeguard's minimum. A longer host timeout applies too,
+      unless its host can have responded.
+
+    A member that announced a restart is not suspected during its stop grace period, and gets no second one. The
+    formulas are deliberately duplicated here to catch mistakes in the engine.
     """
 
     name = "verdict-in-time"
@@ -51,6 +58,18 @@ class VerdictInTime(Checker):
         """The announced deadlines in virtual time, by member and incarnation."""
         self._died_at: dict[MemberId, float] = {}
         self._returned_at: dict[MemberId, float] = {}
+        self._lost_dial_at: dict[tuple[int, MemberId], float] = {}
+        """When each observer last dialed a member over a path that could lose the dial, in virtual time."""
+
+    def see_step(self, step: Step, touched: tuple[MemberId, ...]) -> None:
+        """Record the probes' dials that the network may leave unanswered."""
+        network = self.world.network
+        for effect in step.effects:
+            if type(effect) is Dial and effect.purpose is Purpose.PING and effect.to is not None:
+                host = self.world.host_at(effect.address)
+                ways = () if host is None else ((step.node, host), (host, step.node))
+                if any(network.is_cut(*way) or network.loss_between(*way) for way in ways):
+                    self._lost_dial_at[step.node.index, effect.to] = step.at
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
         """Record when members died, in virtual time."""
@@ -86,7 +105,7 @@ class VerdictInTime(Checker):
                 return
             if step.node.engine.membership.revocations.is_revoked(change.id):  # revoked, so its responses do not matter
                 return
-            waited_s, least_s = change.at - opened.at, opened.least_s
+            waited_s, least_s = change.at - opened.at, self._least_s(step.node, change, opened)
             if step.node.settings.corroborate and self._was_down(change.id, opened.since):
                 spent_s = 0.0 if back_by is None else grace_s(step.node.settings)
                 least_s = min(least_s, gone_s(step.node.settings) - spent_s)
@@ -96,6 +115,19 @@ class VerdictInTime(Checker):
                     f"{least_s:.3f} s)"
                 )
                 self.violate(step.at, step.node, text)
+
+    def _least_s(self, node: Node, change: Change, opened: OpenSuspicion) -> float:
+        """Return the minimum timeout for a member whose port was not closed."""
+        settings, subject = node.settings, self.world.find(change.id)
+        if not settings.corroborate:
+            return opened.least_s
+        died_at = self._died_at.get(change.id) if subject is not None and subject.is_host_down else None
+        was_lost = self._lost_dial_at.get((node.index, change.id), float("-inf")) >= opened.since
+        if (was_lost or died_at is not None) and _cites_silence(change):
+            return host_s(settings)
+        return (
+            max(opened.least_s, host_s(settings)) if died_at is not None and died_at < opened.since else opened.least_s
+        )
 
     def _was_down(self, id: MemberId, since: float) -> bool:
         """Return whether a member's port may have been closed at any time since then, or its identity is fake."""
@@ -155,7 +187,7 @@ class VerdictInTime(Checker):
         if died_at is None:
             return
         looks_s = 2 * settings.awareness_max * settings.probe_timeout_s + 2 * settings.probe_interval_s
-        bound_s = max(suspicion.longest_s, gone_s(settings)) + looks_s
+        bound_s = max(suspicion.longest_s, gone_s(settings), host_s(settings)) + looks_s
         waited_s = min(now - suspicion.running_from, self.world.now - died_at)
         if waited_s > bound_s:
             subject = self.world.find(id)
@@ -242,6 +274,19 @@ def grace_s(settings: Settings) -> float:
 def gone_s(settings: Settings) -> float:
     """Return the timeout for a process that has exited: the grace period plus a tenth, at most one probe timeout."""
     return min(1.1 * grace_s(settings), grace_s(settings) + settings.probe_timeout_s)
+
+
+def host_s(settings: Settings) -> float:
+    """Return the timeout for a silent host: the setting, or else Lifeguard's minimum among ten members."""
+    return shortest_s(settings, 10) if settings.host_timeout_s is None else settings.host_timeout_s
+
+
+def _cites_silence(change: Change) -> bool:
+    """Return whether a verdict cites an unanswered dial, and a nack if there was a relay to ask."""
+    results = {(path.kind, path.result) for path in change.evidence.paths} if change.evidence else set()
+    relayed = {result for kind, result in results if kind is PathKind.RELAY}
+    is_witnessed = not relayed or (PathResult.NACK in relayed and PathResult.ACK not in relayed)
+    return (PathKind.STREAM, PathResult.SILENCE) in results and is_witnessed
 
 
 def _honors_announcement(node: Node, id: MemberId) -> bool:

@@ -21,6 +21,9 @@ BACKLOG_MAX = 2_048
 A socket buffer of 212,992 bytes holds about this many small datagrams, and the kernel drops the rest.
 """
 
+ACCEPT_QUEUE_MAX = 128
+"""Connections that the kernel accepts for a stalled process: the limit of macOS and of older releases."""
+
 Arrival = tuple[Callable[[Any], None], Any]
 
 
@@ -132,6 +135,9 @@ class Node:
     streams_dialled: int = 0
     dropped: int = 0
     """Arrivals dropped because the backlog was full."""
+    unaccepted: int = 0
+    unaccepted_until: float = 0.0
+    """The dials that have arrived during the current stall, and when that stall ends."""
 
     def now(self, virtual: float) -> float:
         """Return the process's monotonic time."""
@@ -154,6 +160,12 @@ class Node:
     def is_stalled(self, now: float) -> bool:
         """Return whether the process is currently unable to handle input."""
         return now < self.paused_until or now < self.blocked_until
+
+    def queue_connection(self, now: float) -> bool:
+        """Return whether the kernel accepts a connection. It ignores the dial if the accept queue is full."""
+        self.unaccepted = self.unaccepted + 1 if now < self.unaccepted_until else 1
+        self.unaccepted_until = max(self.paused_until, self.blocked_until)
+        return self.unaccepted <= ACCEPT_QUEUE_MAX
 
     def enqueue(self, queue: deque[Arrival], arrival: Arrival) -> None:
         """Append to the input or output queue, unless it is full."""

@@ -123,6 +123,8 @@ class SealedStreams:
             if host is None or not host.is_host_down:
                 self._call_later(REFUSED_S, end, self._refuse_connection)
             return
+        if not target.queue_connection(world.now):
+            return
         far = StreamEnd(target, target.engine.new_stream(), world.now, dialled=False, far=end)
         end.far = far
         self._ends_of(target)[far.number] = far
@@ -137,6 +139,10 @@ class SealedStreams:
             self._fail_refused(end)
 
     def _greet(self, end: StreamEnd) -> None:
+        effects = end.node.engine.handle_stream_connected(end.node.now(self._world.now), end.number)
+        self._world.perform(end.node, "stream", effects)
+        if not self._holds(end):
+            return
         guard = self._guard_of(end.node)
         hello = _own_hello(end.node, end.purpose)
         end.machine = Initiator(guard.identity, guard.keyring, hello, self._entropy, end.wanted)
@@ -398,6 +404,13 @@ class SealedStreams:
         self.handshakes["unreachable"] += 1
         self._report(end, reason, None, own_echo=False)
 
+    def _fail_unanswered(self, end: StreamEnd) -> None:
+        """Tell the engine that the host did not respond."""
+        self.handshakes["unreachable"] += 1
+        self._forget(end)
+        effects = end.node.engine.handle_host_unreachable(end.node.now(self._world.now), end.number, "timed out")
+        self._world.perform(end.node, "stream", effects)
+
     def _fail_refused(self, end: StreamEnd) -> None:
         """Tell the engine that the connection was refused."""
         self.handshakes["unreachable"] += 1
@@ -437,7 +450,7 @@ class SealedStreams:
         elif now < end.due:
             self._world.schedule.plan(end.due, self._handle_deadline, end)
         elif end.machine is None:
-            self._fail(end, "timed out")
+            self._fail_unanswered(end)
         elif now >= end.began_at + STREAM_LONGEST_S:
             self._end(end, "the stream took too long")
         else:

@@ -109,24 +109,40 @@ class ObjectStreams:
         """Open a stream, or fail as a socket would."""
         world = self._world
         node.streams_dialled += 1
-        timeout_s = node.settings.stream_timeout_s
         target = world.node_at(effect.address)
         host = world.host_at(effect.address)
         if host is not None and (world.network.is_cut(node, host) or world.network.is_cut(host, node)):
-            self._fail(node, effect.stream, "timed out", timeout_s)
+            self._leave_unanswered(node, effect.stream)
         elif target is None:
             self._refuse(node, effect.stream)
+        elif not target.queue_connection(world.now):
+            self._leave_unanswered(node, effect.stream)
         elif target is node:
             self._fail(node, effect.stream, "led back to this node", REFUSED_S, own_echo=True)
         elif target.id == node.id:
             refusal = Refusal.ID_IN_USE
             self._fail(node, effect.stream, refusal.sentence, REFUSED_S, refusal=refusal)
         elif effect.to is not None and target.id != effect.to:
+            self._report_connected(node, effect.stream, REFUSED_S)
             self._fail(node, effect.stream, "another identity answered", REFUSED_S)
         elif effect.purpose is not Purpose.WATCH and self._accepted[target.index] >= PROVEN_MAX:
+            self._report_connected(node, effect.stream, REFUSED_S)
             self._fail(node, effect.stream, Refusal.BUSY.sentence, REFUSED_S, refusal=Refusal.BUSY)
         else:
             self._shake_hands(node, effect.stream, target, effect.purpose)
+
+    def _report_connected(self, node: Node, stream: int, delay_s: float) -> None:
+        def handle(_: object) -> None:
+            self._world.perform(node, "stream", node.engine.handle_stream_connected(node.now(self._world.now), stream))
+
+        self._world.deliver(node, delay_s, handle)
+
+    def _leave_unanswered(self, node: Node, stream: int) -> None:
+        def handle(_: object) -> None:
+            effects = node.engine.handle_host_unreachable(node.now(self._world.now), stream, "timed out")
+            self._world.perform(node, "stream", effects)
+
+        self._world.deliver(node, node.settings.stream_timeout_s, handle)
 
     def _fail(
         self,
@@ -161,6 +177,10 @@ class ObjectStreams:
         world, ways = self._world, [self._world.network.stream_delay_s(node, target) for _ in range(HANDSHAKE_WAYS)]
         timeout_s = node.settings.stream_timeout_s
         took_s = reduce(add, [way for way in ways if way is not None], 0.0)  # sum() differs from Python 3.12 on
+        if ways[0] is None or ways[1] is None or ways[0] + ways[1] > timeout_s:
+            self._leave_unanswered(node, stream)
+            return
+        self._report_connected(node, stream, ways[0] + ways[1])
         if None in ways or took_s > timeout_s:
             self._fail(node, stream, "timed out", timeout_s)
             return

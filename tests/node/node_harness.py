@@ -39,6 +39,10 @@ class FakeDatagrams:
         """Add a datagram to `sent`."""
         self.sent.append((datagram, to))
 
+    @property
+    def is_behind(self) -> bool:
+        return False
+
     def drain(self, handle: Callable[[bytes], None]) -> int:
         """Handle what waits."""
         count = len(self.waiting)

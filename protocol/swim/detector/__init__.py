@@ -9,6 +9,7 @@ Read in this order:
     ping             pings outside the probe cycle, including those relayed for other members
     corroboration    checking another member's accusation directly
     watch            idle connections that close when a process exits
+    ring_check       finding the other victims when several hosts fail together
     planned_restart  waiting for members that announced a restart
     relayed_ack      checking a member that answers only through relays
     datagram_check   detecting blocked UDP

@@ -11,20 +11,23 @@ responds, a relay sends a nack and the TCP connection is refused, then the host 
 (`evidence.is_gone`). This member then waits only for the restart grace period. A refused connection cuts the second
 step short and gives the relays only the short wait, so that the result is known before that period ends.
 
-A dead host, a paused process and a partition refuse no connections, so they get the normal timeout. A firewall that
-rejects packets instead of dropping them does look like an exited process, and so does an on-path attacker who drops the
-traffic and forges a reset. Either one makes a member fail sooner than silence would.
+If the host accepts the connection, the process is paused or overloaded. The corroboration ends there, without a
+handshake or relays, which would add to its backlog. If the dial gets no response and a relay sends a nack, the host is
+down or cut off (`evidence.is_host_silent`). While that is the expected result, pings are plain and one relay is asked.
 
-If the port is closed and every relay is silent, other relays are tried, since a whole rack may have failed. An accuser
-whose own relays were silent does the same.
+A firewall that rejects packets instead of dropping them looks like an exited process, and so does an on-path attacker
+who drops the traffic and forges a reset. Either one makes a member fail sooner than silence would.
+
+If every relay is silent, other relays are tried, since a whole rack may have failed. An accuser whose own relays were
+silent does the same.
 
 In a large cluster about 64 members corroborate immediately. The rest wait for a random delay and go ahead only if there
 has been no refutation. A live suspect therefore sees little traffic, and every member still confirms an exit.
 
 A closed watch connection starts the same probe at its second step (`check`). If that one fails, it ends in an
-accusation.
+accusation. So does a ring check (`check_host`), but only with conclusive evidence.
 
-This is an extension to SWIM and Lifeguard, controlled by `Settings.corroborate`. A failure costs each member about
+This is an extension to SWIM and Lifeguard, controlled by `Settings.corroborate`. A failure costs each member six to
 fifteen datagrams and one connection. A false accusation costs 64 members one ping and ack each.
 """
 
@@ -32,10 +35,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.evidence import PathResult, is_gone
+from shoal.protocol.swim.detector.evidence import PathResult, is_gone, is_host_silent
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe_attempt import ProbeAttempt
-from shoal.protocol.swim.detector.suspicion import gone_timeout_s, grace_margin_s
+from shoal.protocol.swim.detector.suspicion import gone_timeout_s, grace_margin_s, host_timeout_s
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.effects import StreamClose
 from shoal.protocol.swim.gossip.gossiper import Gossiper
@@ -47,15 +50,20 @@ CORROBORATORS = 64
 connections would overwhelm a suspect that is only slow."""
 LATE_MIN, LATE_MAX = 0.8, 5.0
 """The other members corroborate in the second half of the timeout for an exited process, which is clamped to this
-range of probe intervals. A refutation spreads within one interval."""
+range of probe intervals. A refutation spreads within one interval. For a silent host, they start early enough to
+finish within the host timeout."""
 ROUNDS_MAX = 4
 """Sets of relays to try while all are silent. If a third of 60 members fail together, some observers pick only dead
 relays, and with a single round they would need 45 s instead of 9 s."""
 DIALS_MAX = 3
 """Dials per check of a watched member. An exiting process may close its listener after its connections, and a dial
 that arrives in between is reset instead of refused."""
-CORROBORATIONS_MAX = 32
-"""Concurrent corroborations. Further suspects get the normal suspicion timeout."""
+CORROBORATIONS_MAX = 56
+"""Concurrent corroborations, which leaves the probe cycle some of the transport's 64 dials. Further suspects wait."""
+CHECKS_RESERVED = 4
+"""Slots kept for members that nobody has accused yet, since the whole cluster waits for those results."""
+ATTEMPTS_MAX = 4
+"""Corroborations per suspicion of a silent host, while they are inconclusive."""
 
 
 @dataclass(slots=True)
@@ -65,7 +73,9 @@ class Corroboration(ProbeAttempt):
     short_s: float = 0.0
     """The short wait."""
     accuses: bool = False
-    """Whether a closed watch connection started it, rather than an accusation."""
+    """Whether a closed watch connection or a ring check started it, rather than an accusation."""
+    expects_silence: bool = False
+    """Whether the host is probably down."""
     dial_count: int = 0
     round_count: int = 0
     """Number of relay sets tried so far."""
@@ -73,8 +83,15 @@ class Corroboration(ProbeAttempt):
     """Whether the port is closed and the short wait is over, so that a nack completes the evidence."""
 
     @property
+    def is_watch_check(self) -> bool:
+        """Whether it ends in an accusation even without conclusive evidence."""
+        return self.accuses and not self.expects_silence
+
+    @property
     def has_no_witness(self) -> bool:
-        """Whether the port is closed and every relay is silent, so the relays may have failed too."""
+        """Whether the evidence lacks only a relay's nack. The relays may have failed too."""
+        if self.expects_silence and self.stream_result is PathResult.SILENCE:
+            return not is_host_silent(self.paths())
         return (
             self.stream_result is PathResult.REFUSED
             and bool(self.relays)
@@ -108,7 +125,10 @@ class Corroborator:
         context, settings = self._context, self._context.settings
         live_count = context.membership.live_count
         if settings.corroborate and live_count > CORROBORATORS and context.rng.random() * live_count >= CORROBORATORS:
-            first = min(LATE_MAX, max(LATE_MIN, gone_timeout_s(settings) / settings.probe_interval_s)) / 2
+            latest_s, suspicion = gone_timeout_s(settings), self._suspicion_table.suspicion(id)
+            if suspicion is not None and suspicion.lacks_evidence:
+                latest_s = min(latest_s, host_timeout_s(settings) - 2 * settings.probe_interval_s)
+            first = min(LATE_MAX, max(LATE_MIN, latest_s / settings.probe_interval_s)) / 2
             span = min(first, live_count / CORROBORATORS - 1.0)  # about CORROBORATORS per interval, if they fit
             wait_s = (first + span * context.rng.random()) * settings.probe_interval_s
             context.timers.arm(now + wait_s, Timer.CORROBORATION, id)
@@ -117,12 +137,32 @@ class Corroborator:
 
     def handle_timer(self, now: float, id: MemberId) -> None:
         """Corroborate an accusation that nobody has refuted yet."""
-        context = self._context
-        if not context.settings.corroborate or self._suspicion_table.suspicion(id) is None:
+        context, suspicion = self._context, self._suspicion_table.suspicion(id)
+        if not context.settings.corroborate or context.silent or suspicion is None or suspicion.is_silent:
+            return
+        if suspicion.lacks_evidence and self._is_checking(id):
             return
         short_s = max(grace_margin_s(context.settings), self._pinger.shortest_wait_s(id))
         if attempt := self._register(id, short_s, accuses=False):
+            suspicion.corroboration_count += 1
+            attempt.expects_silence = suspicion.lacks_evidence
             self._ping(now, attempt, short_s, self._probe_directly)
+        else:
+            self._retry(now, id)
+
+    def _retry(self, now: float, id: MemberId) -> None:
+        self._context.timers.arm(now + self._context.settings.probe_timeout_s, Timer.CORROBORATION, id)
+
+    def _is_checking(self, id: MemberId) -> bool:
+        return any(one.subject == id and self._is_wanted(one) for one in self._in_flight.values())
+
+    def check_host(self, now: float, id: MemberId) -> None:
+        """Probe a member that missed a ring check's ping, and accuse it if its host is silent or its port is closed."""
+        if not self._is_checking(id) and (
+            attempt := self._register(id, self._pinger.shortest_wait_s(id), accuses=True)
+        ):
+            attempt.expects_silence = True
+            self._probe_directly(now, attempt)
 
     def check(self, now: float, id: MemberId) -> None:
         """Probe a member whose watch connection has closed, and accuse it if it does not respond."""
@@ -132,7 +172,8 @@ class Corroborator:
     def _register(self, id: MemberId, short_s: float, *, accuses: bool) -> Corroboration | None:
         context = self._context
         member = context.membership.get(id)
-        if member is None or context.silent or self._pinger.is_busy or len(self._in_flight) >= CORROBORATIONS_MAX:
+        limit = CORROBORATIONS_MAX if accuses else CORROBORATIONS_MAX - CHECKS_RESERVED
+        if member is None or context.silent or self._pinger.is_busy or len(self._in_flight) >= limit:
             return None
         number = context.number()  # for the relays; direct pings use their own numbers
         if number in self._in_flight:
@@ -149,7 +190,9 @@ class Corroborator:
         round_count = attempt.round_count
 
         def done(at: float, answered: bool) -> None:
-            if answered or not self._is_wanted(attempt):
+            if answered:
+                self._succeed(at, attempt)
+            elif not self._is_wanted(attempt):
                 self._end(attempt)
             elif attempt.round_count == round_count:
                 next_step(at, attempt)
@@ -158,7 +201,12 @@ class Corroborator:
             self._end(attempt)
             return
         wait_s, claims = self._context.awareness.scale(wait_s), self._gossip.accusations_against(now, attempt.subject)
-        self._pinger.ask(now, attempt.subject, wait_s, done, claims=claims, introduce=True, is_brief=True)
+        is_plain = attempt.expects_silence
+        if is_plain and attempt.dial_count:
+            claims = ()
+        self._pinger.ask(
+            now, attempt.subject, wait_s, done, claims=claims, introduce=True, is_brief=True, is_plain=is_plain
+        )
 
     def _is_wanted(self, attempt: Corroboration) -> bool:
         if self._in_flight.get(attempt.number) is not attempt or self._context.silent:
@@ -175,6 +223,7 @@ class Corroborator:
 
     def _dial(self, attempt: Corroboration) -> None:
         attempt.dial_count += 1
+        attempt.record_dial(PathResult.SILENCE, "no answer")
         stream = attempt.dial(self._context)
         if stream is not None:
             self._streams[stream] = attempt.number
@@ -190,8 +239,9 @@ class Corroborator:
     def _ask_relays(self, now: float, attempt: Corroboration, wait_s: float, next_step: Step) -> None:
         attempt.round_count += 1
         attempt.awaits_nack = False
-        attempt.relays.clear()
-        attempt.ask_relays(now, self._context, self._gossip, self._context.awareness.scale(wait_s))
+        needs_one = attempt.expects_silence and attempt.round_count == 1 and not attempt.accuses
+        count = 1 if needs_one else self._context.settings.indirect_probes
+        attempt.ask_relays(now, self._context, self._gossip, self._context.awareness.scale(wait_s), count)
         self._ping(now, attempt, wait_s, next_step)
 
     def _end_short_round(self, now: float, attempt: Corroboration) -> None:
@@ -203,18 +253,26 @@ class Corroborator:
             self._ping(now, attempt, self._round_s, self._end_round)
 
     def _end_round(self, now: float, attempt: Corroboration) -> None:
-        if attempt.has_no_witness and not attempt.accuses and attempt.round_count < ROUNDS_MAX:
+        if attempt.has_no_witness and not attempt.is_watch_check and attempt.round_count < ROUNDS_MAX:
             self._probe_indirectly(now, attempt)
         else:
             self._report(now, attempt)
 
     def _report(self, now: float, attempt: Corroboration) -> None:
         self._end(attempt)
-        member = self._context.membership.get(attempt.subject)
-        if attempt.accuses and member is not None:
-            self._suspicion_table.accuse(now, member, attempt.paths())
-        else:
-            self._suspicion_table.handle_corroborated(now, attempt.subject, attempt.paths())
+        id, paths = attempt.subject, attempt.paths()
+        member, suspicion = self._context.membership.get(id), self._suspicion_table.suspicion(id)
+        if suspicion is not None and not attempt.is_watch_check:
+            self._suspicion_table.handle_corroborated(now, id, paths)
+            if suspicion.lacks_evidence and suspicion.corroboration_count < ATTEMPTS_MAX:
+                self._retry(now, id)
+        elif member is not None and (attempt.is_watch_check or is_host_silent(paths) or is_gone(paths)):
+            self._suspicion_table.accuse(now, member, paths)
+
+    def _succeed(self, now: float, attempt: Corroboration) -> None:
+        if self._is_wanted(attempt):
+            self._suspicion_table.handle_sign_of_life(now, attempt.subject)
+        self._end(attempt)
 
     def _end(self, attempt: Corroboration) -> None:
         if self._in_flight.get(attempt.number) is not attempt:
@@ -225,12 +283,12 @@ class Corroborator:
 
     # --- responses ------------------------------------------------------------------------------
 
-    def handle_ack(self, sender: MemberId, number: int) -> bool:
+    def handle_ack(self, now: float, sender: MemberId, number: int) -> bool:
         """Handle an ack forwarded by a relay. Return False if no corroboration is waiting for it."""
         attempt = self._in_flight.get(number)
         if attempt is None or sender not in attempt.relays:
             return False
-        self._end(attempt)
+        self._succeed(now, attempt)
         return True
 
     def handle_nack(self, now: float, sender: MemberId, number: int) -> None:
@@ -238,24 +296,27 @@ class Corroborator:
         attempt = self._in_flight.get(number)
         if attempt is None:
             return
-        attempt.handle_nack(sender)
+        attempt.handle_nack(now, self._context, sender)
         if attempt.awaits_nack and is_gone(attempt.paths()) and self._is_wanted(attempt):
             self._report(now, attempt)
 
-    def handle_stream_opened(self, stream: int) -> bool:
+    def handle_stream_opened(self, now: float, stream: int) -> bool:
         """Return whether a corroboration dialed this stream. If so, the suspect is alive."""
         number = self._streams.pop(stream, None)
         if number in self._in_flight:
-            self._end(self._in_flight[number])
+            self._succeed(now, self._in_flight[number])
         return number is not None
 
-    def handle_stream_failed(self, now: float, stream: int, reason: str, *, refused: bool) -> None:
-        """Record a failed dial. `refused` means that the host reported the port as closed."""
-        attempt = self._in_flight.get(self._streams.pop(stream, -1))
+    def handle_dial_result(self, now: float, stream: int, result: PathResult, detail: str) -> None:
+        """Record how the host responded to a dial. Any result but `ACCEPTED` ends the stream."""
+        number = self._streams.get(stream, -1) if result is PathResult.ACCEPTED else self._streams.pop(stream, -1)
+        attempt = self._in_flight.get(number)
         if attempt is None or not self._is_wanted(attempt):
             return
-        attempt.handle_stream_failed(reason, refused=refused)
-        if refused and not attempt.round_count:
+        attempt.record_dial(result, detail)
+        if result is PathResult.REFUSED and not attempt.round_count:
             self._ask_relays(now, attempt, attempt.short_s, self._end_short_round)
-        elif not refused and attempt.accuses and attempt.dial_count < DIALS_MAX:
+        elif result is PathResult.ACCEPTED and not attempt.is_watch_check:
+            self._report(now, attempt)
+        elif result is PathResult.UNKNOWN and attempt.is_watch_check and attempt.dial_count < DIALS_MAX:
             self._dial(attempt)

@@ -9,6 +9,8 @@ from shoal.protocol.ulid import MemberId
 REPLACED = "another member has taken over its name"
 LISTED_ACCUSED = "it was already accused when this node learned of it"
 GONE = "connection refused: the process has exited"
+HOST_SILENT = "no response from its host"
+RELAY_BUSY = "the relay was too busy to try"
 
 
 class PathKind(Enum):
@@ -27,6 +29,10 @@ class PathResult(Enum):
     SILENCE = "silence"
     REFUSED = "refused"
     """The host reported the port as closed."""
+    ACCEPTED = "accepted"
+    """The host's kernel accepted the connection, as it does for a paused process too."""
+    UNKNOWN = "unknown"
+    """The dial says nothing about the host, for example because it never left this node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +56,24 @@ def is_gone(paths: tuple[PathTried, ...]) -> bool:
     return (
         (PathKind.STREAM, PathResult.REFUSED) in results
         and ((PathKind.RELAY, PathResult.NACK) in results or all(path.kind is not PathKind.RELAY for path in paths))
+        and not any(path.result is PathResult.ACK for path in paths)
+    )
+
+
+def dial_result(paths: tuple[PathTried, ...]) -> PathResult:
+    """Return the outcome of a probe's dial."""
+    return next((path.result for path in paths if path.kind is PathKind.STREAM), PathResult.UNKNOWN)
+
+
+def is_host_silent(paths: tuple[PathTried, ...]) -> bool:
+    """Return whether a probe got nothing from the member's host, although a relay responded and tried too.
+
+    As in `is_gone`, a cluster of two needs no relay.
+    """
+    relays = [path for path in paths if path.kind is PathKind.RELAY]
+    return (
+        dial_result(paths) is PathResult.SILENCE
+        and (not relays or any(path.result is PathResult.NACK and path.detail != RELAY_BUSY for path in relays))
         and not any(path.result is PathResult.ACK for path in paths)
     )
 

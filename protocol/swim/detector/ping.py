@@ -85,6 +85,7 @@ class Pinger:
         claims: Sequence[Claim] = (),
         introduce: bool = False,
         is_brief: bool = False,
+        is_plain: bool = False,
         at: Address | None = None,
         message: Callable[[int], Message] = Ping,
         times: int = 1,
@@ -100,10 +101,12 @@ class Pinger:
             introduce: Whether to attach this node's record.
             is_brief: Send only the bare ping if the address is unproven. This prevents amplification when another
                 member triggered the ping.
+            is_plain: Attach no introduction and no gossip, because the host is probably down. Of several
+                transmissions, only the first and the last carry `claims`.
             at: An address to use in place of the listed one. It gets only the bare ping.
             message: Builds the request from the sequence number that the ack will echo.
-            times: Number of transmissions, spread over `wait_s`. The last of several is never brief, because the peer
-                may not know this node.
+            times: Number of transmissions, spread over `wait_s`. The last of several is never brief or plain, because
+                the peer may not know this node.
         """
         context = self._context
         address = at or context.address(target)
@@ -120,6 +123,9 @@ class Pinger:
             if at is not None or is_bare:
                 self._gossip.proofs.record_challenge(target, number, address)
                 context.emit(Send(target, address, Packet((message(number),)), is_plain=True))
+            elif is_plain and not is_last_chance:
+                attached = tuple(claims[:1]) if self._outstanding[number].left == times - 1 else ()
+                context.emit(Send(target, address, Packet((message(number),), attached), is_plain=True))
             else:
                 self._gossip.send(at_s, target, (message(number),), claims, introduce=introduce)
 
@@ -178,8 +184,10 @@ class Pinger:
         self._relays[origin] = self._relays.get(origin, 0) + 1
         self._relay_count += 1
         wait_s = min(request.budget_ms / 1000, context.settings.probe_timeout_s) * NACK_SHARE
+        member = context.membership.get(request.target)
+        is_plain = member is not None and any(one.host_silent for one in member.entry.accusations)
         claims = self._gossip.buddy_claims(now, request.target)
-        self.ask(now, request.target, wait_s, done, claims=claims, is_brief=True)
+        self.ask(now, request.target, wait_s, done, claims=claims, is_brief=True, is_plain=is_plain)
 
     def relay_record_req(self, now: float, origin: MemberId, request: RecordReq) -> None:
         """Forward a record request to its target, or answer it if a newer record is already known."""

@@ -72,6 +72,8 @@ class Prober:
         self._probe: Probe | None = None
         self._dialled: dict[int, Probe] = {}
         """The probe that owns each pending dial. A dial can outlast its probe."""
+        self._missed_relays: set[MemberId] = set()
+        """The silent relays that last raised the awareness score."""
 
     @property
     def current(self) -> Probe | None:
@@ -171,7 +173,7 @@ class Prober:
         self._gossip.send(
             now, probe.subject, (Ping(probe.number),), self._gossip.buddy_claims(now, probe.subject), introduce=True
         )
-        probe.ask_relays(now, context, self._gossip, left_s)
+        probe.ask_relays(now, context, self._gossip, left_s, context.settings.indirect_probes)
         if context.settings.stream_fallback and probe.dial(context) is not None and probe.stream is not None:
             self._dialled[probe.stream] = probe
 
@@ -196,11 +198,11 @@ class Prober:
             return True
         return False
 
-    def handle_nack(self, sender: MemberId, number: int) -> None:
+    def handle_nack(self, now: float, sender: MemberId, number: int) -> None:
         """Record that a relay is healthy but could not reach the target."""
         probe = self._probe
         if probe is not None and probe.relay_number == number:
-            probe.handle_nack(sender)
+            probe.handle_nack(now, self._context, sender)
 
     def handle_pong(self, sender: MemberId, number: int) -> None:
         """Handle a pong over the stream: the target is alive even if datagrams don't reach it."""
@@ -219,11 +221,21 @@ class Prober:
         self._relayed_acks.end(probe.subject)
         return True
 
-    def handle_stream_failed(self, stream: int, reason: str, *, refused: bool) -> None:
-        """Record why the dial failed. `refused` means that the host reported the port as closed."""
-        probe = self._dialled.pop(stream, self._probe)
-        if probe is not None and probe.stream == stream:
-            probe.handle_stream_failed(reason, refused=refused)
+    def handle_dial_result(self, stream: int, result: PathResult, detail: str) -> None:
+        """Record how the host responded to a dial. Any result but `ACCEPTED` ends the stream."""
+        probe = self._dialled.get(stream) if result is PathResult.ACCEPTED else self._dialled.pop(stream, None)
+        if probe is not None:
+            probe.record_dial(result, detail)
+
+    def handle_suspected(self, now: float, id: MemberId) -> None:
+        """Undo a silent relay's effect on the awareness score if another member found its host silent too."""
+        del now
+        context, member = self._context, self._context.membership.get(id)
+        if id not in self._missed_relays or member is None:
+            return
+        if any(one.host_silent and one.accuser != context.own_id for one in member.entry.accusations):
+            self._missed_relays.remove(id)
+            context.awareness.apply_delta(-1)
 
     def _record_rtt(self, now: float, probe: Probe) -> None:
         context, subject, began_at = self._context, probe.subject, probe.began_at
@@ -246,13 +258,23 @@ class Prober:
 
         A nack from a long-lived peer shows that this node is healthy. Without that rule, thousands of silent fake
         identities would raise every real member's score and slow its probes sevenfold.
+
+        If the target's host is silent, the relays may have failed with it, so a response from any member will do.
         """
+        if (
+            self._context.settings.corroborate
+            and probe.stream_result is PathResult.SILENCE
+            and self._context.answered_at > probe.began_at
+        ):
+            return 0
         long_lived = self._context.long_lived_peers
         if long_lived.is_active and any(
             result is PathResult.NACK and id in long_lived for id, result in probe.relays.items()
         ):
             return 0
-        return sum(result is not PathResult.NACK and self._is_proven(now, id) for id, result in probe.relays.items())
+        silent = (id for id, result in probe.relays.items() if result is not PathResult.NACK)
+        self._missed_relays = {id for id in silent if self._is_proven(now, id)}
+        return len(self._missed_relays)
 
     def _is_proven(self, now: float, relay: MemberId) -> bool:
         """Return whether a relay's silence counts against this node's health.

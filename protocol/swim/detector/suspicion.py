@@ -5,10 +5,17 @@ expected = alpha - 2: the further accusers that are waited for; 0 if the cluster
 timeout  = max(shortest, longest - (longest - shortest) * ln(C + 1) / ln(expected + 1))
 
 C is the number of confirmations. They never push the timeout below `shortest`, because an insider can create any number
-of identities. A member that has seen for itself that the process exited (`evidence.is_gone`) uses another timeout,
-regardless of cluster size and confirmations, because no refutation has to spread:
+of identities. Only this node's own probe of the suspect can. It has asked the suspect itself, so no refutation has to
+spread, and neither cluster size nor confirmations matter:
 
-gone     = grace + margin                                  margin = min(grace / 10, probe timeout)
+the port is closed (`evidence.is_gone`)          gone = grace + margin, where margin = min(grace / 10, probe timeout)
+the host is silent (`evidence.is_host_silent`)   the host timeout
+the host accepts connections                     the timeout above
+no conclusion                                    the timeout above, or the host timeout if that is longer
+
+Silence is inconclusive once anything suggests that the host is up, including an accusation without `host_silent`. A
+paused process looks like a dead host once its accept queue is full, but its first accuser dialed before that. An
+unhealthy observer multiplies the host timeout by its awareness score + 1, up to the timeout for no conclusion.
 
 The margin is the wait for the final probe's last ping, which is sent once the restart grace period is over. A closed
 port without a relay's nack cannot shorten the timeout, but it does extend it to `gone` if the grace period is longer.
@@ -46,6 +53,13 @@ def gone_timeout_s(settings: Settings) -> float:
     return restart_grace_s(settings) + grace_margin_s(settings)
 
 
+def host_timeout_s(settings: Settings) -> float:
+    """Return the suspicion timeout for a silent host: the setting, or else the shortest one among ten members."""
+    if settings.host_timeout_s is not None and settings.corroborate:
+        return settings.host_timeout_s
+    return settings.suspicion_alpha * settings.probe_interval_s
+
+
 def suspicion_shortest_s(alpha: int, live_count: int, probe_interval_s: float) -> float:
     """Return the shortest wait among `live_count` members (alive or suspect, self included)."""
     return alpha * max(1.0, log10(max(1, live_count))) * probe_interval_s
@@ -76,6 +90,8 @@ class Suspicion:
     expected: int
     gone_s: float
     """The timeout if `seen_gone`."""
+    host_s: float = 0.0
+    """The timeout if `is_silent`."""
     accusers: set[MemberId] = field(default_factory=set)
     seen_gone: bool = False
     """Whether this node has first-hand evidence that the process exited."""
@@ -83,6 +99,15 @@ class Suspicion:
     """Whether this node found the port closed, with or without a relay's nack."""
     gone_paths: tuple[PathTried, ...] = ()
     """The probe results behind `seen_gone`, which the verdict cites."""
+    silent_paths: tuple[PathTried, ...] = ()
+    """The results of this node's probe that found the host silent, if any did."""
+    seen_accepted: bool = False
+    """Whether the host accepted a connection from this node."""
+    may_be_up: bool = False
+    """Whether anything, first-hand or not, suggests that the host is up. It is never reset."""
+    awareness: int = 0
+    """This node's awareness score when the timer last fired."""
+    corroboration_count: int = 0
 
     @classmethod
     def begin(
@@ -92,9 +117,11 @@ class Suspicion:
         shortest = suspicion_shortest_s(settings.suspicion_alpha, live_count, settings.probe_interval_s)
         gone = grace_margin_s(settings) if is_overdue else gone_timeout_s(settings)
         if not settings.lha_suspicion:
-            return cls(incarnation, now, shortest, shortest, 0, gone)
+            return cls(incarnation, now, shortest, shortest, 0, gone, host_timeout_s(settings))
         expected = confirmations_expected(settings.suspicion_alpha, live_count)
-        return cls(incarnation, now, shortest, shortest * settings.suspicion_beta, expected, gone)
+        return cls(
+            incarnation, now, shortest, shortest * settings.suspicion_beta, expected, gone, host_timeout_s(settings)
+        )
 
     def confirm(self, accuser: MemberId) -> bool:
         """Count an accuser once; return whether its confirmation was still needed (and is worth passing on)."""
@@ -108,12 +135,27 @@ class Suspicion:
         self.longest_s = self.shortest_s
 
     @property
+    def is_silent(self) -> bool:
+        """Whether this node found the host silent, and nothing contradicts that."""
+        return bool(self.silent_paths) and not self.may_be_up
+
+    @property
+    def lacks_evidence(self) -> bool:
+        """Whether the host is reported to be silent, but this node has yet to see that for itself."""
+        return not (self.silent_paths or self.may_be_up)
+
+    @property
     def timeout_s(self) -> float:
         """The current timeout. The first accuser opens the suspicion, and the others confirm it."""
         if self.seen_gone:
             return self.gone_s
         timeout_s = suspicion_timeout_s(self.shortest_s, self.longest_s, self.expected, max(0, len(self.accusers) - 1))
-        return max(timeout_s, self.gone_s) if self.seen_refused else timeout_s
+        if self.seen_refused:
+            return max(timeout_s, self.gone_s)
+        if self.seen_accepted:
+            return timeout_s
+        timeout_s = max(timeout_s, self.host_s)
+        return min(timeout_s, self.host_s * (self.awareness + 1)) if self.is_silent else timeout_s
 
     @property
     def deadline(self) -> float:

@@ -1,6 +1,6 @@
 """Tracks suspects from their first accusation until they refute or are declared failed.
 
-Just before a suspicion expires, the suspect gets a final probe of three pings. If it responds, it is not declared
+Just before a suspicion expires, the suspect gets a final probe of a few pings. If it responds, it is not declared
 failed.
 """
 
@@ -9,7 +9,17 @@ from collections.abc import Callable
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context, Sign
-from shoal.protocol.swim.detector.evidence import GONE, LISTED_ACCUSED, REPLACED, PathResult, PathTried, is_gone
+from shoal.protocol.swim.detector.evidence import (
+    GONE,
+    HOST_SILENT,
+    LISTED_ACCUSED,
+    REPLACED,
+    PathResult,
+    PathTried,
+    dial_result,
+    is_gone,
+    is_host_silent,
+)
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.suspicion import Suspicion, grace_margin_s
 from shoal.protocol.swim.effects import ChangeKind
@@ -33,12 +43,12 @@ FINAL_PROBES_MAX = 128
 one probe timeout."""
 FINAL_PINGS = 3
 """Pings per final probe. At 14 % packet loss, one ping fails one time in 4, and three fail one time in 57."""
+SILENT_FINAL_PINGS = 5
+"""Pings per final probe of a silent host, whose refutation has had less time to arrive by gossip."""
+RESUMED_INTERVALS = 10
+"""For this many probe intervals after a pause, a member's silence is inconclusive: its accept queue may be full."""
 CHECKS_MAX = 16_384
 """The capacity of the member list."""
-
-
-def _is_refused(paths: tuple[PathTried, ...]) -> bool:
-    return any(path.result is PathResult.REFUSED for path in paths)
 
 
 class SuspicionTable:
@@ -58,6 +68,13 @@ class SuspicionTable:
         """Return a member's running suspicion."""
         return self._suspicions.get(id)
 
+    def is_in_mass_failure(self, id: MemberId) -> bool:
+        """Return whether a member is one of several suspects whose hosts are reported to be silent."""
+        suspicion = self._suspicions.get(id)
+        if suspicion is None or suspicion.may_be_up:
+            return False
+        return any(other is not suspicion and not other.may_be_up for other in self._suspicions.values())
+
     # --- accusing -------------------------------------------------------------------------------
 
     def accuse(self, now: float, member: Member, paths: tuple[PathTried, ...]) -> None:
@@ -66,16 +83,42 @@ class SuspicionTable:
         member = context.membership.writable(member.id)
         context.record_evidence(now, member, "probe-failed", by=context.own_id, paths=paths)
         self._paths[member.id] = paths
-        body = encode_accusation(context.own_id, member.id, member.record.incarnation)
-        accusation = Accusation(self._sign(body) + body, context.own_id, member.id, member.record.incarnation)
-        status_before = member.status
-        context.membership.apply(now, Claim(accusation))
-        self.handle_accused(now, member, Claim(accusation), status_before)
         if context.settings.corroborate:
-            self._apply_grace(now, member.id, paths)
-            suspicion = self._suspicions.get(member.id)
-            if suspicion is not None and not suspicion.seen_gone and _is_refused(paths):  # no nack: try other relays
+            self._apply_evidence(now, member.id, paths)
+        if (suspicion := self._suspicions.get(member.id)) is None:
+            host_silent = dial_result(paths) is PathResult.SILENCE and not self._may_be_up(now, member.id, paths)
+        elif self.is_in_mass_failure(member.id):  # the host timeout needs no confirmations
+            return
+        else:
+            host_silent = not suspicion.may_be_up
+        fields = (context.own_id, member.id, member.record.incarnation, host_silent)
+        body = encode_accusation(*fields)
+        claim = Claim(Accusation(self._sign(body) + body, *fields))
+        status_before = member.status
+        context.membership.apply(now, claim)
+        self.handle_accused(now, member, claim, status_before)
+        if context.settings.corroborate and (suspicion := self._suspicions.get(member.id)) is not None:
+            self._apply_evidence(now, member.id, paths)
+            lacks_nack = dial_result(paths) is PathResult.REFUSED and not suspicion.seen_gone
+            if lacks_nack or not suspicion.may_be_up:
                 context.publish(now, MemberEvent.SUSPECTED, member.id)
+
+    def _may_be_up(self, now: float, id: MemberId, paths: tuple[PathTried, ...] = ()) -> bool:
+        """Return whether this node has its own reason not to take a member's host for dead."""
+        settings, times = self._context.settings, self._context.times.find(id)
+        return (
+            not settings.corroborate
+            or (times is not None and now - times.resumed_at < RESUMED_INTERVALS * settings.probe_interval_s)
+            or any(path.result in (PathResult.ACK, PathResult.ACCEPTED, PathResult.REFUSED) for path in paths)
+        )
+
+    def handle_sign_of_life(self, now: float, id: MemberId) -> None:
+        """Rule out the host timeout for the rest of a member's suspicion."""
+        suspicion = self._suspicions.get(id)
+        if suspicion is not None and not suspicion.may_be_up:
+            suspicion.may_be_up = True
+            if suspicion.silent_paths:
+                self._arm(now, id, suspicion)
 
     def handle_corroborated(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
         """Record that a suspect did not respond to this node's corroboration."""
@@ -83,14 +126,23 @@ class SuspicionTable:
             now, self._context.membership.writable(id), "corroborated", by=self._context.own_id, paths=paths
         )
         self._paths.setdefault(id, paths)
-        self._apply_grace(now, id, paths)
+        self._apply_evidence(now, id, paths)
 
-    def _apply_grace(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
-        """Apply the restart grace period if `paths` show that the port is closed."""
-        suspicion = self._suspicions.get(id)
-        if suspicion is not None and not suspicion.seen_gone and _is_refused(paths):
+    def _apply_evidence(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
+        """Record what this node's own probe showed about a suspect, and move its timer accordingly."""
+        context, suspicion, result = self._context, self._suspicions.get(id), dial_result(paths)
+        if suspicion is None or suspicion.seen_gone:
+            return
+        timeout_s = suspicion.timeout_s
+        suspicion.may_be_up |= self._may_be_up(now, id, paths)
+        if result is PathResult.REFUSED:
             suspicion.seen_refused, suspicion.seen_gone = True, is_gone(paths)
             suspicion.gone_paths = paths if suspicion.seen_gone else ()
+        elif result is PathResult.ACCEPTED:
+            suspicion.seen_accepted = True
+        elif is_host_silent(paths) and now - context.behind_at > context.settings.probe_interval_s:
+            suspicion.silent_paths = paths
+        if result is PathResult.REFUSED or suspicion.timeout_s != timeout_s:
             self._arm(now, id, suspicion)
 
     def evict(self, now: float, member: Member, *, prune: bool) -> Claim:
@@ -112,10 +164,14 @@ class SuspicionTable:
             live, is_overdue = context.membership.live_count, member.record.stop_grace_s > 0
             suspicion = Suspicion.begin(now, accusation.incarnation, live, context.settings, is_overdue=is_overdue)
             self._suspicions[member.id] = suspicion
+        if not accusation.host_silent or self._may_be_up(now, member.id):
+            self.handle_sign_of_life(now, member.id)
         if not suspicion.confirm(accusation.accuser):
             return
-        self._arm(now, member.id, suspicion)
-        self._gossip.broadcast(now, claim)
+        if not suspicion.is_silent:
+            self._arm(now, member.id, suspicion)
+        if opened or not self.is_in_mass_failure(member.id):
+            self._gossip.broadcast(now, claim)
         confirmations = len(suspicion.accusers) - 1
         if opened or status_before is Status.ALIVE:
             context.counters.suspicions += 1
@@ -136,8 +192,14 @@ class SuspicionTable:
 
     # --- verdicts -------------------------------------------------------------------------------
 
+    def handle_refuted(self, now: float, id: MemberId) -> None:
+        """End a suspicion because of a newer record, and remember if the member had been paused."""
+        if (suspicion := self._suspicions.get(id)) is not None and suspicion.seen_accepted:
+            self._context.times.of(id).resumed_at = now
+        self.clear(id)
+
     def clear(self, id: MemberId) -> None:
-        """End a suspicion after a refutation or a leave."""
+        """End a suspicion without a verdict."""
         self._paths.pop(id, None)
         if self._suspicions.pop(id, None) is not None:
             self._context.timers.disarm(Timer.SUSPICION, id)
@@ -150,6 +212,11 @@ class SuspicionTable:
     def handle_timer(self, now: float, id: MemberId) -> None:
         """Start a suspect's final probe, or declare it failed if final probes are disabled."""
         suspicion = self._suspicions.get(id)
+        if suspicion is not None and suspicion.is_silent:
+            suspicion.awareness = self._context.awareness.score
+            if suspicion.awareness and now < (at := self._timer_at(id, suspicion)):  # poll, since it may improve
+                self._context.timers.arm(min(at, now + self._context.settings.probe_timeout_s), Timer.SUSPICION, id)
+                return
         if suspicion is None or not self._context.settings.final_probe:
             self._declare_failed(now, id)
         elif suspicion.seen_gone and now < self._timer_at(id, suspicion):  # local health has improved since
@@ -195,11 +262,13 @@ class SuspicionTable:
             if self._suspicions.get(id) is not suspicion:
                 return
             if answered:  # alive, but its refutations are rate-limited
-                suspicion.seen_gone = False
+                suspicion.seen_gone, suspicion.may_be_up = False, True
                 self._gossip.request_refutation(at, id)
                 context.timers.arm(at + context.settings.probe_interval_s, Timer.SUSPICION, id)
-            elif suspicion.seen_refused and suspicion.timeout_s > timeout_s and suspicion.deadline > at:
-                self._arm(at, id, suspicion)  # the grace period began to apply
+            elif suspicion.timeout_s > timeout_s and suspicion.deadline > at:
+                self._arm(at, id, suspicion)  # new evidence extended the timeout
+            elif suspicion.is_silent and context.behind_at > now and at < suspicion.started_at + suspicion.longest_s:
+                self._arm(at, id, suspicion)  # the ack may be waiting in the socket
             else:
                 self._declare_failed(at, id)
 
@@ -214,7 +283,11 @@ class SuspicionTable:
             if suspicion.seen_refused and (member := context.membership.get(id)) is not None:
                 # The acks of a process that restarted below this incarnation look like replays until it learns of it.
                 claims = (Claim(member.record), *claims)
-            self._pinger.ask(now, id, wait_s, done, claims=claims, introduce=True, is_brief=True, times=FINAL_PINGS)
+            is_plain = suspicion.is_silent
+            times = SILENT_FINAL_PINGS if is_plain else FINAL_PINGS
+            self._pinger.ask(
+                now, id, wait_s, done, claims=claims, introduce=True, is_brief=True, is_plain=is_plain, times=times
+            )
 
     def _declare_failed(self, now: float, id: MemberId) -> None:
         suspicion = self._suspicions.pop(id, None)
@@ -228,11 +301,13 @@ class SuspicionTable:
         context.membership.mark_failed(now, member)
         context.counters.failures += 1
         paths = self._paths.pop(id, ())
+        note = LISTED_ACCUSED if was_listed_accused else ""
         if suspicion.seen_gone:
-            paths = suspicion.gone_paths
+            paths, note = suspicion.gone_paths, GONE
+        elif suspicion.is_silent:
+            paths, note = suspicion.silent_paths, note or HOST_SILENT
         kind = ChangeKind.LEAVE if member.entry.eviction else ChangeKind.FAILED
         by = member.entry.eviction.issuer if member.entry.eviction else None
-        note = GONE if suspicion.seen_gone else LISTED_ACCUSED if was_listed_accused else ""
         status, confirmations = None, max(0, len(suspicion.accusers) - 1)
         if (successor := context.membership.successor(member)) is not None:
             kind, status, by, note = ChangeKind.LEAVE, Status.LEFT, by or successor.id, REPLACED

@@ -17,6 +17,7 @@ This is an extension to SWIM, controlled by `Settings.watch_connections`.
 """
 
 from bisect import bisect_right
+from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
 from operator import itemgetter
@@ -40,6 +41,13 @@ resets it."""
 
 _position = itemgetter(slice(TIME_SIZE, None))
 """Returns a member's position on the ring, given its ID."""
+
+
+def ring_successors(context: Context) -> Iterator[MemberId]:
+    """Return the other live members that are not restarting, in ring order from this node."""
+    ring = sorted(context.membership.live_ids(), key=_position)
+    after = bisect_right(ring, _position(context.own_id), key=_position)
+    return (id for id in ring[after:] + ring[:after] if id != context.own_id and context.membership.is_available(id))
 
 
 @dataclass(slots=True)
@@ -131,11 +139,8 @@ class Watches:
 
     def _successors(self) -> list[MemberId]:
         """Return the next live members on the ring that accept watch connections and are not restarting."""
-        context, restarting = self._context, self._context.membership.restarting
-        ring = sorted(context.membership.live_ids(), key=_position)
-        after = bisect_right(ring, _position(context.own_id), key=_position)
-        others = (id for id in ring[after:] + ring[:after] if id != context.own_id and id not in restarting)
-        return list(islice((id for id in others if context.is_capable(id, CAN_WATCH)), WATCHED_COUNT))
+        capable = (id for id in ring_successors(self._context) if self._context.is_capable(id, CAN_WATCH))
+        return list(islice(capable, WATCHED_COUNT))
 
     def _distance(self, id: MemberId) -> tuple[bool, bytes]:
         """Return a sort key that puts this node's successor first and its predecessor last."""

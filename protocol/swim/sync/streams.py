@@ -10,6 +10,7 @@ from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.corroboration import Corroborator
 from shoal.protocol.swim.detector.datagram_check import DatagramCheck
+from shoal.protocol.swim.detector.evidence import PathResult
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.duplicate_identity import IdRefusal
@@ -223,7 +224,7 @@ class Streams:
             return
         if self._datagram_check.handle_stream_opened(now, stream):
             return
-        if self._corroborator.handle_stream_opened(stream):
+        if self._corroborator.handle_stream_opened(now, stream):
             context.emit(StreamClose(stream))
             return
         state = self._streams.get(stream)
@@ -297,17 +298,20 @@ class Streams:
             case _:
                 raise MalformedMessage(f"unexpected {type(message).__name__} at this point in the stream")
 
+    def handle_dial_result(self, now: float, stream: int, result: PathResult, detail: str) -> None:
+        """Tell the failure detector how a host responded to a dial."""
+        self._prober.handle_dial_result(stream, result, detail)
+        self._corroborator.handle_dial_result(now, stream, result, detail)
+
     def handle_port_refused(self, now: float, stream: int, reason: str) -> None:
         """Handle a dial that failed because the port is closed."""
-        self._prober.handle_stream_failed(stream, reason, refused=True)
-        self._corroborator.handle_stream_failed(now, stream, reason, refused=True)
+        self.handle_dial_result(now, stream, PathResult.REFUSED, reason)
         self.handle_closed(now, stream, None, reason, own_echo=False)
 
     def handle_closed(self, now: float, stream: int, refusal: Refusal | None, reason: str, *, own_echo: bool) -> None:
         """Handle a stream that failed to open or ended early."""
         why = reason or (refusal.sentence if refusal else "")
-        self._prober.handle_stream_failed(stream, why, refused=False)
-        self._corroborator.handle_stream_failed(now, stream, why, refused=False)
+        self.handle_dial_result(now, stream, PathResult.UNKNOWN, why)
         self._datagram_check.handle_stream_failed(stream)
         state = self._streams.pop(stream, None)
         if state is None:

@@ -5,7 +5,7 @@ from itertools import pairwise
 import pytest
 
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.corroboration import CORROBORATIONS_MAX, CORROBORATORS, LATE_MIN
+from shoal.protocol.swim.detector.corroboration import CHECKS_RESERVED, CORROBORATIONS_MAX, CORROBORATORS, LATE_MIN
 from shoal.protocol.swim.detector.evidence import PathKind, PathResult, PathTried, is_gone
 from shoal.protocol.swim.detector.suspicion import Suspicion, suspicion_shortest_s
 from shoal.protocol.swim.effects import Dial, Effect, Send, StreamClose
@@ -240,13 +240,12 @@ def test_corroborations_are_bounded() -> None:
     crowd = [author(number) for number in range(10, 10 + 2 * CORROBORATIONS_MAX)]
     engine = started(ME, Settings.lan(members_max=500), *(who.record(FIRST) for who in crowd))
     engine.prober.stop()
-    for who in crowd[1:]:
-        deliver_claim(engine, 0.0, crowd[0].accuse(who.id, FIRST), sender=crowd[0])
-        if len(engine.corroborator) == CORROBORATIONS_MAX:
-            break
-    before = len(engine.corroborator)
-    deliver_claim(engine, 0.0, crowd[1].accuse(crowd[0].id, FIRST), sender=crowd[1])
-    assert len(engine.corroborator) == before <= CORROBORATIONS_MAX
+    for accuser, who in pairwise(crowd):
+        deliver_claim(engine, 0.0, accuser.accuse(who.id, FIRST), sender=accuser)
+    assert len(engine.corroborator) == CORROBORATIONS_MAX - CHECKS_RESERVED
+    for who in crowd:
+        engine.corroborator.check(0.0, who.id)
+    assert len(engine.corroborator) == CORROBORATIONS_MAX
 
 
 def test_large_cluster_has_few_corroborators() -> None:
@@ -257,7 +256,7 @@ def test_large_cluster_has_few_corroborators() -> None:
     looked = 0
     for accuser, who in pairwise(crowd[1:]):
         looked += len(pings(deliver_claim(engine, 0.0, accuser.accuse(who.id, FIRST), sender=accuser), who))
-        if len(engine.corroborator) == CORROBORATIONS_MAX:
+        if len(engine.corroborator) == CORROBORATIONS_MAX - CHECKS_RESERVED:
             break
     accused_count = engine.counters.suspicions
     assert 0.5 * CORROBORATORS / 249 < looked / accused_count < 2 * CORROBORATORS / 249

@@ -195,7 +195,7 @@ def test_failed_probe_accuses_with_evidence() -> None:
     bench.time_out()
     relays = [who for who in PEOPLE if who.id in bench.probe.relays]
     deliver_message(bench.engine, bench.now, Nack(bench.relay_number), sender=relays[0])
-    bench.engine.handle_stream_closed(bench.now, bench.probe.stream or 0, None, "connection refused")
+    bench.engine.handle_host_unreachable(bench.now, bench.probe.stream or 0, "connection refused")
     bench.fail()
     member = bench.engine.membership.get(bench.target.id)
     assert member is not None

@@ -1,0 +1,96 @@
+"""Dead hosts, racks and partitions get the host timeout. Pauses and short outages fail nobody."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from shoal.protocol.swim.detector.evidence import HOST_SILENT
+from shoal.protocol.swim.effects import Change, ChangeKind
+from shoal.protocol.swim.settings import Settings
+from shoal.simulations.checkers import Watch
+from shoal.simulations.checkers.verdict import VerdictInTime
+from shoal.simulations.world import Node, ObjectTransport, World
+from shoal.simulations.world.sealed_transport import SealedTransport
+
+FAULT_AT = 2.0
+both_transports = pytest.mark.parametrize("transport", [ObjectTransport, SealedTransport])
+
+
+@contextmanager
+def cluster(size: int, transport=ObjectTransport, **settings) -> Iterator[tuple[World, list[Node]]]:
+    """Yield a settled cluster, and check the timing of its verdicts afterward."""
+    world = World(1, Settings.lan(**settings), transport=transport)
+    nodes = world.settled(size)
+    watch = Watch(world, (VerdictInTime,))
+    world.watch(watch)
+    world.run(FAULT_AT)
+    yield world, nodes
+    assert not watch.finish()
+
+
+def changes(nodes: list[Node], kind: ChangeKind = ChangeKind.FAILED) -> list[Change]:
+    return [change for node in nodes for change in node.changes if change.kind is kind]
+
+
+@both_transports
+@pytest.mark.parametrize(("setting", "timeout_s"), [(None, 4), (2, 2), (45, 45)])
+def test_dead_host_gets_the_host_timeout(transport, setting, timeout_s):
+    with cluster(20, transport, host_timeout_s=setting) as (world, (victim, *survivors)):
+        world.crash(victim, host=True)
+        world.run(timeout_s + 8)
+    for node in survivors:
+        (suspected,), (failed,) = changes([node], ChangeKind.SUSPECT), changes([node])
+        assert failed.at - suspected.at == pytest.approx(timeout_s)
+        assert failed.evidence.note == HOST_SILENT
+
+
+def test_dead_rack_is_found_at_once():
+    with cluster(100) as (world, nodes):
+        for victim in nodes[:25]:
+            world.crash(victim, host=True)
+        world.run(9)
+    assert len(changes(nodes[25:])) == 25 * 75
+    assert {change.id for change in changes(nodes, ChangeKind.SUSPECT)} == {node.id for node in nodes[:25]}
+
+
+def test_each_half_of_a_split_fails_only_the_other_and_stays_healthy():
+    with cluster(60) as (world, nodes):
+        left, right = nodes[:30], nodes[30:]
+        world.network.cut(left, right)
+        world.run(12)
+    for own, other in ((left, right), (right, left)):
+        assert len(changes(own)) == 30 * 30
+        assert {change.id for change in changes(own, ChangeKind.SUSPECT)} == {node.id for node in other}
+    assert not any(change.evidence.awareness for change in changes(nodes))
+
+
+@pytest.mark.parametrize(
+    ("size", "cut", "outage_s", "setting"), [(100, 1, 3, None), (100, 25, 3, None), (10, 1, 28, 30)]
+)
+def test_outage_shorter_than_the_host_timeout_fails_nobody(size, cut, outage_s, setting):
+    with cluster(size, host_timeout_s=setting) as (world, nodes):
+        world.network.cut(nodes[:cut], nodes[cut:])
+        world.run(outage_s)
+        world.network.heal()
+        world.run(12)
+    assert changes(nodes, ChangeKind.SUSPECT)
+    assert not changes(nodes)
+
+
+@both_transports
+@pytest.mark.parametrize("accept_queue", [128, 8])
+def test_six_second_pause_fails_nobody_even_with_a_full_accept_queue(transport, accept_queue, monkeypatch):
+    monkeypatch.setattr("shoal.simulations.world.node.ACCEPT_QUEUE_MAX", accept_queue)
+    with cluster(100, transport, host_timeout_s=2) as (world, nodes):
+        world.pause(nodes[0], 6)
+        world.run(12)
+    assert changes(nodes, ChangeKind.SUSPECT)
+    assert not changes(nodes)
+
+
+def test_long_host_timeout_does_not_apply_to_a_hung_process():
+    with cluster(10, host_timeout_s=60) as (world, nodes):
+        world.pause(nodes[0], 60)
+        world.run(15)
+    assert len(changes(nodes)) == 9
