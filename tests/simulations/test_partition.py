@@ -4,11 +4,11 @@ import pytest
 
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
-from shoal.protocol.swim.effects import Contact
+from shoal.protocol.swim.effects import ChangeKind, Contact
 from shoal.protocol.swim.settings import Settings
 from shoal.simulations.world import World
 from shoal.simulations.world.object_transport import ObjectTransport
-from tests.simulations.playbook import HOUR_S, all_alive, all_see, lan_cluster, local_cluster, sent, status
+from tests.simulations.playbook import HOUR_S, all_alive, all_see, changes, lan_cluster, local_cluster, sent, status
 from tests.support.effort import long_cases
 
 RETRY_CAP_S = 60.0
@@ -39,6 +39,19 @@ def test_even_split_heals_in_seconds_without_false_stall_detection(size: int) ->
     world.network.heal()
     assert world.run_until(lambda: all_alive(nodes), 15.0) is not None
     assert sum(node.engine.counters.stalls for node in nodes) == 0
+
+
+@pytest.mark.parametrize("size", [20, *long_cases(100)])
+def test_heal_raises_no_suspicions_within_a_side(size: int) -> None:
+    world = World(1, Settings.lan(), transport=ObjectTransport)
+    nodes = world.settled(size)
+    sides = nodes[::2], nodes[1::2]
+    world.network.cut(*sides)
+    world.run(40.0)
+    world.network.heal()
+    assert world.run_until(lambda: all_alive(nodes), 5.0) is not None
+    world.run(5.0)
+    assert not any(changes(one, ChangeKind.SUSPECT, other) for side in sides for one in side for other in side)
 
 
 def test_one_hour_partition_heals_within_30_s() -> None:

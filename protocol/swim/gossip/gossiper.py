@@ -54,6 +54,8 @@ which would then wait seconds for a sync."""
 PIGGYBACKS_BURST = 3
 """How many pings and acks in a burst may carry one of a claim's last `RETRANSMITS_MIN` transmissions; after that, one
 per gossip round. Without this limit, a member that pings continuously would receive every copy."""
+SPARE_TARGETS = 8
+"""Members sampled to replace the suspects among a round's targets. It is enough if half of the cluster is suspect."""
 FORMER_KEYS_MAX = 512
 """Public keys of recently revoked peers, kept so that the driver can encrypt a last datagram to them. No single message
 revokes more."""
@@ -306,9 +308,12 @@ class Gossiper:
                 self.send(now, id, (), claims, piggyback=False)
 
     def _choose_targets(self, now: float) -> list[MemberId]:
-        """Choose random members. Include a long-lived peer if needed, and occasionally a recently failed member."""
+        """Choose random members, suspects last. Include a long-lived peer if needed, and sometimes a failed member."""
         context, settings = self._context, self._context.settings
         targets = self._sample_proven(settings.gossip_fanout)
+        if any(map(self._is_unresponsive, targets)):
+            candidates = dict.fromkeys((*targets, *self._sample_proven(SPARE_TARGETS)))
+            targets = sorted(candidates, key=self._is_unresponsive)[: settings.gossip_fanout]
         recent = context.book.failed_since(now - settings.gossip_to_failed_s)
         old = context.long_lived_peers.sample()
         if old is not None and old not in targets:
