@@ -164,7 +164,7 @@ async def test_invalid_tags_are_not_stored(node: Node, tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest):
         await node.set_tags({"long": "x" * 10_000})
     connection = sqlite3.connect(tmp_path / DATABASE_NAME)
-    assert connection.execute("SELECT value FROM meta WHERE key = 'tags'").fetchall() == []
+    assert connection.execute("SELECT value FROM meta WHERE key = 'tags'").fetchall() == [(b"{}",)]
     connection.close()
 
 

@@ -150,7 +150,9 @@ def test_sigterm_ends_without_leaving(five: Cluster) -> None:
     assert stopped.wait_end() == 0
     about_leaving = [line for line in stopped.messages().splitlines() if "leaving" in line]
     assert about_leaving == ["exiting without leaving the cluster: SIGTERM"]
-    five.wait_seen("n5", "failed", timeout_s=FAILED_WITHIN_S)
+    stop_grace_s = 10
+    hold_for(stop_grace_s / 2, "n5 is alive", lambda: five.seed.sees("n5", "alive"))
+    five.wait_seen("n5", "failed", timeout_s=stop_grace_s / 2 + FAILED_WITHIN_S)
 
     stopped.start()
     five.wait_seen("n5", "alive", timeout_s=RETURNED_WITHIN_S)

@@ -98,7 +98,7 @@ def test_engine_that_does_not_repair_is_caught(monkeypatch):
 
 def test_newcomer_that_delivers_old_events_is_caught(monkeypatch):
     start = EventLog.start
-    monkeypatch.setattr(EventLog, "start", lambda self, now, cursors, **_: start(self, now, cursors, is_returning=True))
+    monkeypatch.setattr(EventLog, "start", lambda self, now, cursors, _: start(self, now, cursors, float("-inf")))
     assert broken_laws(EVENTS) == {"no-old-events"}
 
 
