@@ -41,7 +41,7 @@ def test_even_split_heals_in_seconds_without_false_stall_detection(size: int) ->
     assert sum(node.engine.counters.stalls for node in nodes) == 0
 
 
-@pytest.mark.parametrize("size", [20, *long_cases(100)])
+@pytest.mark.parametrize("size", [40, *long_cases(100)])
 def test_heal_raises_no_suspicions_within_a_side(size: int) -> None:
     world = World(1, Settings.lan(), transport=ObjectTransport)
     nodes = world.settled(size)
