@@ -195,7 +195,7 @@ def test_failed_probe_accuses_with_evidence() -> None:
     bench.time_out()
     relays = [who for who in PEOPLE if who.id in bench.probe.relays]
     deliver_message(bench.engine, bench.now, Nack(bench.relay_number), sender=relays[0])
-    bench.engine.handle_host_unreachable(bench.now, bench.probe.stream or 0, "connection refused")
+    bench.engine.handle_host_unreachable(bench.now, bench.probe.stream or 0, "no route to host")
     bench.fail()
     member = bench.engine.membership.get(bench.target.id)
     assert member is not None
@@ -207,7 +207,7 @@ def test_failed_probe_accuses_with_evidence() -> None:
         (PathKind.RELAY, PathResult.NACK),
         (PathKind.STREAM, PathResult.SILENCE),
     ]
-    assert failed.paths[-1].detail == "connection refused"
+    assert failed.paths[-1].detail == "no route to host"
     assert failed.awareness == 5  # 3 before, and two relays of three sent no nack
 
 
