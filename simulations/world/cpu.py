@@ -106,6 +106,8 @@ class Cpu:
         due = node.engine.next_deadline()
         if due is not None and due <= node.now(now) and (not has_input or process.input_count >= BATCH_MAX):
             process.input_count = 0
+            if has_input:
+                node.engine.handle_backlog(node.now(now))
             self._world.perform(node, "timer", node.engine.handle_timer(node.now(now)))
             return True
         if has_input:
