@@ -8,7 +8,7 @@ Timers that are slightly but persistently late indicate a saturated host. Lifegu
 still gets its acks in time, while a busy one on the same cores falls seconds behind. Accusing and probing the busy one
 then keeps it behind. Lateness therefore sets a floor for the awareness score, which slows probes and gossip:
 
-floor = average lateness / (probe timeout / 50)            one point per 10 ms in the lan profile
+floor = average lateness / (probe interval / 100)          one point per 10 ms in the lan profile
 
 The floor rises by at most one point per probe timeout, so that a short burst of work costs little detection time.
 """
@@ -24,8 +24,8 @@ DOUBT_SHARE = 0.5
 restarts the current probe. Restarting after shorter stalls would starve the probe cycle."""
 LATE_WEIGHT = 0.25
 """Weight of a new sample in the moving average of timer lateness."""
-LOAD_SHARE = 0.02
-"""Average lateness per point of the awareness floor, as a fraction of the probe timeout."""
+LOAD_SHARE = 0.01
+"""Average lateness per point of the awareness floor, as a fraction of the probe interval."""
 GRACE_PAUSE = 2
 """Minimum number of probe intervals between two grace periods."""
 
@@ -39,7 +39,7 @@ class StallDetector:
         self._context = context
         self._shortest_s = context.settings.probe_timeout_s * STALL_SHARE
         self._last_grace_at = self._floor_raised_at = float("-inf")
-        self._point_s = context.settings.probe_timeout_s * LOAD_SHARE
+        self._point_s = context.settings.probe_interval_s * LOAD_SHARE
         self._load = 0.0
         """Moving average of the lateness in points. Samples are capped, so that one long pause is soon forgotten."""
 

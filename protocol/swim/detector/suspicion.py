@@ -17,6 +17,9 @@ Silence is inconclusive once anything suggests that the host is up, including an
 paused process looks like a dead host once its accept queue is full, but its first accuser dialed before that. An
 unhealthy observer multiplies the host timeout by its awareness score + 1, up to the timeout for no conclusion.
 
+If the host may be up, an observer whose own host is saturated multiplies the timeout by its awareness floor + 1
+(`stall`), up to `longest`. The suspect may be waiting for the same cores.
+
 The margin is the wait for the final probe's last ping, which is sent once the restart grace period is over. A closed
 port without a relay's nack cannot shorten the timeout, but it does extend it to `gone` if the grace period is longer.
 
@@ -107,6 +110,8 @@ class Suspicion:
     """Whether anything, first-hand or not, suggests that the host is up. It is never reset."""
     awareness: int = 0
     """This node's awareness score when the timer last fired."""
+    load: int = 0
+    """The highest awareness floor that this node had when it set the timer or ended a final probe."""
     corroboration_count: int = 0
 
     @classmethod
@@ -152,6 +157,8 @@ class Suspicion:
         timeout_s = suspicion_timeout_s(self.shortest_s, self.longest_s, self.expected, max(0, len(self.accusers) - 1))
         if self.seen_refused:
             return max(timeout_s, self.gone_s)
+        if self.may_be_up:
+            timeout_s = min(self.longest_s, timeout_s * (self.load + 1))
         if self.seen_accepted:
             return timeout_s
         timeout_s = max(timeout_s, self.host_s)

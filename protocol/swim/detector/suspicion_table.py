@@ -225,6 +225,7 @@ class SuspicionTable:
             self._probe_finally(now, id, suspicion)
 
     def _arm(self, now: float, id: MemberId, suspicion: Suspicion) -> None:
+        suspicion.load = max(suspicion.load, self._context.awareness.floor)
         at = max(now, self._timer_at(id, suspicion))  # a past deadline would look like a stall
         self._context.timers.arm(at, Timer.SUSPICION, id)
 
@@ -261,6 +262,7 @@ class SuspicionTable:
             self._final_probe_count -= 1
             if self._suspicions.get(id) is not suspicion:
                 return
+            suspicion.load = max(suspicion.load, context.awareness.floor)
             if answered:  # alive, but its refutations are rate-limited
                 suspicion.seen_gone, suspicion.may_be_up = False, True
                 self._gossip.request_refutation(at, id)

@@ -3,11 +3,16 @@
 from collections.abc import Iterable
 from random import Random
 
+import pytest
+
+from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.awareness import Awareness
 from shoal.protocol.swim.detector.stall import StallDetector
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
+from tests.protocol.swim.bench import FIRST, ME, SUBJECT, advance, deliver_claim, started
+from tests.protocol.wire.sample import author
 
 
 def after_timers(lateness_s: Iterable[float], gap_s: float = 1.0, *, lha_probe: bool = True) -> Awareness:
@@ -39,3 +44,16 @@ def test_short_burst_raises_the_floor_by_one_point() -> None:
 
 def test_no_floor_without_local_health() -> None:
     assert after_timers([0.2] * 20, lha_probe=False).score == 0
+
+
+@pytest.mark.parametrize(("floor", "timeout_s"), [(0, 4.0), (2, 12.0), (7, 24.0)])
+def test_floor_stretches_a_suspicion_up_to_the_longest(floor: int, timeout_s: float) -> None:
+    accuser = author(10)
+    engine = started(ME, None, SUBJECT.record(FIRST), accuser.record(FIRST))
+    engine.prober.stop()
+    advance(engine, 0.0)  # a timer that fires on time would clear the floor
+    engine.context.awareness.set_floor(floor)
+    deliver_claim(engine, 0.0, accuser.accuse(SUBJECT.id, FIRST), sender=accuser)
+    for at, expected in ((timeout_s - 0.01, Status.SUSPECT), (timeout_s + 0.01, Status.FAILED)):
+        advance(engine, at)
+        assert engine.membership.writable(SUBJECT.id).status is expected
