@@ -50,6 +50,7 @@ class Fields(NamedTuple):
     defaults: Mapping[str, Any] = MappingProxyType({})
     grows: bool = True  # later versions may add fields
     bare: bool = False  # an array of one is written as its item
+    hints: tuple[str, ...] = ()  # flags for which any other type counts as absent
 
 
 Schema: TypeAlias = Value | Many | Fields
@@ -75,6 +76,8 @@ def read(schema: Schema, value: Any) -> Any:
     require(all(map(_may_be_added, value[len(names) :])), "a field of a type that is never added")
     fields = dict(defaults)
     for name, item in zip(names, value, strict=False):
+        if name in schema.hints and type(item) is not bool and _may_be_added(item):
+            continue
         absent = item is None and name in defaults and defaults[name] is None
         fields[name] = None if absent else read(schema.fields[name], item)
     return fields
@@ -245,7 +248,10 @@ STATEMENTS: Final[Table] = {  # `id` is who signs: subject, accuser, issuer or o
             defaults={"capabilities": 0, "stop_grace": 0},
         ),
     ),
-    2: ("accusation", fields("id:b16 subject:b16 incarnation:version")),
+    2: (
+        "accusation",
+        fields("id:b16 subject:b16 incarnation:version silent:flag", defaults={"silent": False}, hints=("silent",)),
+    ),
     3: ("eviction", fields("id:b16 subject:b16 incarnation:version prune:flag")),
     4: ("revocation", fields("id:b16 public_key:b32 subject:b16 version:version revoked:flag")),
     5: ("fact", fields("id:b16 key:fact_key version:version value:fact_value")),

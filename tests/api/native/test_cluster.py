@@ -167,6 +167,18 @@ async def test_explain_uses_the_restart_grace(grace: str, timeout_s: float) -> N
     assert grace in answer["entries"][-1]["text"]
 
 
+@pytest.mark.parametrize(("setting", "timeout_s"), [("2s", 2), ("1m", 60)])
+async def test_explain_uses_the_host_timeout(setting: str, timeout_s: float) -> None:
+    view = MemoryNode(host_timeout=setting)
+    member, paths = view.node.membership.get(identity(2).id), (PathTried(PathKind.STREAM, PathResult.SILENCE),)
+    view.node.engine.suspicions.accuse(view.node.driver.now, member, paths)
+    assert (await fetch(view, "GET", "/v1/cluster/explain/n2")).json["fails_in_s"] == pytest.approx(timeout_s)
+
+    view.set_status(2, Status.FAILED)
+    answer = (await fetch(view, "GET", "/v1/cluster/explain/n2")).json
+    assert f"host timeout of {setting}" in answer["entries"][-1]["text"]
+
+
 @pytest.mark.parametrize("node", ["n9", "a/b", "%00", "%ff", "x" * 500, "n2%2F", "..%2F..%2Fetc", "%F0%9F%90%9F"])
 async def test_explain_returns_404_for_an_unknown_member(node: str) -> None:
     answer = await fetch(MemoryNode(), "GET", f"/v1/cluster/explain/{node}")

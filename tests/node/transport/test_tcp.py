@@ -2,6 +2,7 @@
 
 import errno
 import os
+import socket
 from collections.abc import AsyncIterator
 from functools import partial
 from typing import cast
@@ -19,6 +20,7 @@ from shoal.protocol.security.handshake import Initiator
 from shoal.protocol.security.handshake_failure import HandshakeRefused
 from shoal.protocol.security.handshake_state import HandshakeState
 from shoal.protocol.security.hello import OwnHello
+from shoal.protocol.swim.detector.evidence import PathResult
 from shoal.protocol.swim.effects import Contact, Dial, JoinEnded, StreamClose, StreamSend, StreamVerdict
 from shoal.protocol.wire.message import StreamPing
 from shoal.protocol.wire.statement import Revocation
@@ -152,6 +154,24 @@ async def test_other_streams_cannot_use_up_the_sync_slots(served: Served, purpos
         while served.server._dials:
             await trio.testing.wait_all_tasks_blocked()
     assert cast(dict[str, int], served.server.handshakes) == {"unreachable": tcp.DIALED_MAX[purpose] + 1}
+
+
+@pytest.mark.parametrize(
+    ("code", "expected"),
+    [(0, PathResult.ACCEPTED), (errno.EHOSTUNREACH, PathResult.SILENCE), (errno.EMFILE, PathResult.UNKNOWN)],
+)
+async def test_engine_learns_how_the_host_responded_to_a_dial(served: Served, monkeypatch, code, expected) -> None:
+    async def fail(*_: object) -> None:
+        raise OSError(code, os.strerror(code))
+
+    engine, results = served.parts.engine, []
+    monkeypatch.setattr(engine.prober, "handle_dial_result", lambda _stream, result, _detail: results.append(result))
+    if code:
+        monkeypatch.setattr(tcp, "connect", fail)
+    with socket.create_server(("127.0.0.1", 0)) as paused:
+        served.parts.driver.perform([Dial(engine.new_stream(), None, Address(*paused.getsockname()), Purpose.PING)])
+        await until(lambda: results, DONE_WITHIN_S)
+    assert results[0] is expected
 
 
 async def open_and_hold(parts: NodeHarness, address: Address) -> trio.SocketStream:

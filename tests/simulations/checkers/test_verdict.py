@@ -5,6 +5,7 @@ import pytest
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.detector.stall import StallDetector
 from shoal.protocol.swim.detector.suspicion import Suspicion
+from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from tests.simulations.checkers.checker_harness import CheckerHarness
@@ -33,6 +34,14 @@ def test_verdict_in_time_reports_a_silent_host_that_gets_only_the_grace_period(m
     harness = CheckerHarness()
     harness.world.crash(harness.nodes[4], host=True)
     harness.world.run(15.0)
+    assert harness.complainers() == {"verdict-in-time"}
+
+
+def test_verdict_in_time_reports_a_paused_process_that_gets_the_host_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Engine, "handle_stream_connected", lambda self, now, stream: [])
+    harness = CheckerHarness(20)
+    harness.world.pause(harness.nodes[4], 15.0)
+    harness.world.run(14.0)
     assert harness.complainers() == {"verdict-in-time"}
 
 
