@@ -1,9 +1,11 @@
 """Read Linux's process and network counters: CPU, context switches, memory, packets and bound ports."""
 
+import time
 from dataclasses import dataclass
 from pathlib import Path
 
 PROC = Path("/proc")
+ETHERNET_HEADER_SIZE = 14
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +50,11 @@ def read_used(pid: int) -> Used:
     return Used(cpu_ns, switch_counts)
 
 
+def read_cpu_s(pid: int) -> float:
+    """Return a process's CPU seconds, including threads that have ended. Raises OSError if it has exited."""
+    return time.clock_gettime(~pid << 3 | 2)  # the clock ID that clock_getcpuclockid(3) returns on Linux
+
+
 def read_memory_mib(pid: int) -> tuple[float, float]:
     """Return RSS and PSS, in MiB.
 
@@ -88,6 +95,13 @@ def parse_carried(text: str) -> Carried:
             byte_count, packet_count = counts.split()[:2]
             return Carried(int(packet_count), int(byte_count))
     return Carried(0, 0)
+
+
+def read_sent_bytes(pid: int) -> int:
+    """Return the IP bytes sent through eth0 in a process's network namespace. Raises as `read_carried`."""
+    counts = (PROC / str(pid) / "net" / "dev").read_text().partition(" eth0:")[2].split()
+    byte_count, packet_count = map(int, counts[8:10])
+    return byte_count - ETHERNET_HEADER_SIZE * packet_count
 
 
 def read_bound_ports(pid: int) -> set[int]:

@@ -4,7 +4,7 @@ import os
 import signal
 import time
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -32,7 +32,9 @@ class ProductCluster:
         self.network = network
         seed_port, _ = network.ports(1)
         self._specs = {
-            name: NodeSpec(number, *network.ports(number), seed_port, directory, key)
+            name: NodeSpec(
+                number, *network.ports(number), seed_port, directory, key, network.host(number), network.host(1)
+            )
             for number, name in enumerate(self.names, 1)
         }
         self.nodes: dict[str, NodeProcess] = {}
@@ -69,10 +71,13 @@ class ProductCluster:
         return self.start_nodes(others) if others else self.listening_at[first]
 
     def start_nodes(self, names: Iterable[str]) -> float:
-        """Start nodes concurrently, and return the time when the last one listens. Raises as `start`."""
+        """Start or restart nodes concurrently, and return the time when the last one listens. Raises as `start`."""
         names = list(names)
-        with self.network.inside():
-            for name in names:
+        for name in names:
+            if name in self.nodes:
+                self.log_reader.remove(self.nodes[name])
+                self.nodes[name].close()
+            with self.network.inside(self._specs[name].number):
                 command, environ = self.product.command(self._specs[name]), self.product.environ()
                 self.nodes[name] = NodeProcess(name, command, environ)
         for name in names:
@@ -84,12 +89,17 @@ class ProductCluster:
 
     def _all_listen(self, names: list[str]) -> bool:
         """Return whether all nodes are listening. A node counts as up once its port is seen to be bound."""
-        bound = read_bound_ports(self._any_pid())
+        waiting = [self._specs[name] for name in names if name not in self.listening_at]
+        pids = {spec.host: self.nodes[spec.name].pid for spec in waiting}
+        try:
+            bound = {host: read_bound_ports(pid) for host, pid in pids.items()}
+        except OSError:
+            return False  # a node has exited, which the log reader reports along with its last output
         at = time.monotonic()
-        for name in names:
-            if name not in self.listening_at and self._specs[name].port in bound:
-                self.listening_at[name] = at
-                self.events.mark_up(name)
+        for spec in waiting:
+            if spec.port in bound[spec.host]:
+                self.listening_at[spec.name] = at
+                self.events.mark_up(spec.name)
         return all(name in self.listening_at for name in names)
 
     def _any_pid(self) -> int:
@@ -115,8 +125,6 @@ class ProductCluster:
 
     def restart(self, name: str) -> tuple[float, float]:
         """Restart a killed node. Return when it was launched and when it began listening. Raises as `start`."""
-        self.log_reader.remove(self.nodes[name])
-        self.nodes[name].close()
         listening_at = self.start_nodes([name])
         return self.nodes[name].started_at, listening_at
 
@@ -131,12 +139,14 @@ class ProductCluster:
 
 
 @contextmanager
-def open_cluster(product: Product, node_count: int, *, is_encrypted: bool = True) -> Iterator[ProductCluster]:
+def open_cluster(
+    product: Product, node_count: int, *, is_encrypted: bool = True, network: ClusterNetwork | None = None
+) -> Iterator[ProductCluster]:
     """Create a cluster without starting its nodes, and clean it up when the block ends."""
     key = os.urandom(KEY_SIZE) if is_encrypted else b""
-    with TemporaryDirectory(prefix="compare-") as folder, open_network() as network:
+    with TemporaryDirectory(prefix="compare-") as folder, nullcontext(network) if network else open_network() as opened:
         product.prepare(Path(folder), key)
-        cluster = ProductCluster(product, node_count, Path(folder), network, key)
+        cluster = ProductCluster(product, node_count, Path(folder), opened, key)
         try:
             yield cluster
         finally:

@@ -9,8 +9,10 @@ import click
 
 from shoal.benchmarks.arguments import NodeCounts, Seconds, json_option, tiny_option
 from shoal.benchmarks.compare.comparison import Comparison
+from shoal.benchmarks.compare.faults import FAULT_PRODUCTS
 from shoal.benchmarks.compare.lifecycle import STAGES, ComparisonScale
 from shoal.benchmarks.compare.messaging.stage import CLIENTS
+from shoal.benchmarks.compare.network import why_no_switch
 from shoal.benchmarks.compare.page import compose_page
 from shoal.benchmarks.compare.plan import ComparisonOptions, make_plan
 from shoal.benchmarks.compare.products.bare import Bare
@@ -18,7 +20,7 @@ from shoal.benchmarks.compare.products.kinship import Kinship
 from shoal.benchmarks.compare.products.product import Product
 from shoal.benchmarks.compare.products.serf import Serf
 from shoal.benchmarks.compare.products.shoal import Shoal
-from shoal.benchmarks.compare.row import EVENTS, NO_GRACE, WATCH
+from shoal.benchmarks.compare.row import EVENTS, FAULT_NODES, FAULTS, NO_GRACE, WATCH
 from shoal.benchmarks.compare.table import format_table
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.processes.child import signals_interrupt
@@ -26,9 +28,10 @@ from shoal.simulations.report.document import write_document
 
 PEERS: dict[str, Product] = {product.name: product for product in (Serf(), Kinship(), Bare())}
 USUAL_PEERS = "serf,kinship"
-NODES_MIN, NODES_MAX = 3, 150
+NODES_MIN, NODES_MAX = 3, 160
 NODES, TINY_NODES = (5, 20, 50), (3,)
 EVENTS_NODES = (10,)
+ALL_STAGES = (*STAGES, NO_GRACE, WATCH, EVENTS, *FAULTS)
 REPETITIONS = 3
 COUNT = click.IntRange(1, 1_000)
 INTERRUPTED = 130
@@ -55,8 +58,8 @@ def read_peers(text: str) -> list[Product]:
 @click.option("--nodes", type=NodeCounts(NODES_MIN, NODES_MAX), metavar="COUNTS",
               help="Cluster sizes (default: 5,20,50).")  # fmt: skip
 @click.option("--repetitions", type=COUNT, metavar="R", help="Clusters per product and size (default: 3).")
-@click.option("--only", multiple=True, type=click.Choice([*STAGES, NO_GRACE, WATCH, EVENTS]), metavar="STAGE",
-              help=f"Measure only {', '.join(STAGES)}, {NO_GRACE}, {WATCH} or {EVENTS}. Repeatable.")  # fmt: skip
+@click.option("--only", multiple=True, type=click.Choice(ALL_STAGES), metavar="STAGE",
+              help=f"Measure only this stage: {', '.join(ALL_STAGES)}. Repeatable.")  # fmt: skip
 @click.option("--starts", type=COUNT, metavar="K", help="Time K starts of the largest cluster.")
 @click.option("--hog-s", type=Seconds(), metavar="S", help="Run for S seconds with one busy loop per core.")
 @click.option("--idle-s", type=Seconds(), metavar="S", help="Seconds to measure idle cost for (default: 30).")
@@ -84,6 +87,11 @@ def command(
     The events stage (user events and queries, Shoal and Serf) runs only with --only events. On its own it defaults to
     one cluster of 10 nodes per product.
 
+    The fault stages (Shoal and Serf) also run only when named, and need root, ip and nft. host cuts the power of one
+    node, rack cuts that of a quarter, and partition splits the cluster in halves and heals it. transient counts false
+    verdicts after short outages and pauses. They share one cluster per product, of 100 nodes if no other stage is
+    named. host and rack run R times on it, partition at most twice, and transient once.
+
     Two more stages run only when named, and only for Shoal: no-grace times a crash with --restart-grace 0, and watch
     compares the idle cost with and without watch connections, for 120 seconds by default.
 
@@ -94,9 +102,16 @@ def command(
     is_events_only = {*only} == {EVENTS} and not (starts or hog_s)
     if is_events_only:
         peers = [product for product in peers if product.name in CLIENTS]
+    usual_nodes = EVENTS_NODES if is_events_only else NODES
+    faults = [stage for stage in FAULTS if stage in only]
+    if faults and {*only} == {*faults} and not (starts or hog_s):
+        peers, usual_nodes = [product for product in peers if product.name in FAULT_PRODUCTS], FAULT_NODES
+    stages = only or (() if starts or hog_s else STAGES)
+    if no_switch := faults and why_no_switch():
+        stages = tuple(stage for stage in stages if stage not in faults)
     selection = ComparisonOptions(
-        node_counts=nodes or (TINY_NODES if is_tiny else EVENTS_NODES if is_events_only else NODES),
-        stages=only or (() if starts or hog_s else STAGES),
+        node_counts=nodes or (TINY_NODES if is_tiny else usual_nodes),
+        stages=stages,
         repetitions=repetitions or (1 if is_tiny or is_events_only else REPETITIONS),
         starts=starts or 0,
         hog_s=hog_s or 0.0,
@@ -107,6 +122,8 @@ def command(
     comparison = Comparison(
         products, absent, f"python -m shoal.benchmarks {shlex.join(sys.argv[1:])}", selection, scale
     )
+    if no_switch:
+        comparison.notes.append(f"Skipping {', '.join(faults)}: {no_switch}.")
     out = sys.stderr if as_json else sys.stdout
     for line in comparison.introduction():
         print(line, file=out, flush=True)

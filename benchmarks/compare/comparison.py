@@ -61,7 +61,8 @@ class Comparison:
                 self.notes.append(f"{turn.title} failed: {error}.")
                 print(self.notes[-1], file=out, flush=True)
                 continue
-            self.summary.add(turn.product.name, turn.node_count, result.readings)
+            for readings in (result.readings, *result.rounds):
+                self.summary.add(turn.product.name, turn.node_count, readings)
             self.notes += [f"{turn.title}: {note}." for note in result.notes]
             self._turns.append(
                 {
@@ -70,10 +71,12 @@ class Comparison:
                     "node_count": turn.node_count,
                     "number": turn.number,
                     "readings": result.readings,
+                    "rounds": result.rounds,
                     "notes": result.notes,
                 }
             )
-            print(format_turn(turn.title, result.readings, result.notes), file=out, flush=True)
+            if not result.rounds:  # rounds are reported as they finish
+                print(format_turn(turn.title, result.readings, result.notes), file=out, flush=True)
         self.is_complete = True
 
     def as_json(self) -> dict[str, Any]:

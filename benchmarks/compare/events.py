@@ -1,6 +1,6 @@
 """A product-neutral record of the membership events that a cluster's nodes log."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum
 
@@ -66,6 +66,11 @@ class EventHistory:
         if logged.status in ALARMS and logged.subject in self._up:
             self.false_alarms.append(logged)
 
+    @property
+    def last_at(self) -> float:
+        """The time of the latest observation."""
+        return self._logged[-1].at if self._logged else float("-inf")
+
     def mark_up(self, name: str) -> None:
         """Record that a node is listening, so that further alarms about it are false."""
         self._up.add(name)
@@ -80,6 +85,10 @@ class EventHistory:
         alive = self._alive.get(observer, set())
         return all(name in alive for name in names if name != observer)
 
+    def lists_any(self, observer: str, names: Collection[str]) -> bool:
+        """Return whether a node still considers any of these members alive or suspect."""
+        return not self._alive.get(observer, set()).isdisjoint(names)
+
     def all_list(self, observers: Iterable[str], names: Collection[str]) -> bool:
         """Return whether every given observer lists every given member."""
         return all(self.lists(observer, names) for observer in observers)
@@ -91,6 +100,17 @@ class EventHistory:
             if logged.at >= since and logged.status is status and logged.subject == subject:
                 times.setdefault(logged.observer, logged.at)
         return times
+
+    def detection_times(self, victims: Mapping[str, Collection[str]], since: float) -> dict[str, float]:
+        """Return when each observer declared the last of its victims failed, omitting those that still list one."""
+        return {
+            logged.observer: logged.at
+            for logged in self._logged
+            if logged.at >= since
+            and logged.status is ObservedStatus.FAILED
+            and logged.subject in victims.get(logged.observer, ())
+            and not self.lists_any(logged.observer, victims[logged.observer])
+        }
 
     def count_false(self, status: ObservedStatus, since: float = float("-inf")) -> int:
         """Count the false alarms of one kind, however many observers logged each."""

@@ -57,6 +57,14 @@ class ComparisonScale:
     burst_events: int = 5_000
     drain_s: float = 30.0
     """How long to wait for missing events after the last one was fired: one period of Serf's push-pulls."""
+    fault_max_s: float = 120.0
+    """The timeout for detecting a fault, and for recovering from it. At 100 nodes, Serf's push-pulls are 90 s apart."""
+    quiet_s: float = 3.0
+    """How long a cluster must be quiet before the next fault."""
+    settle_max_s: float = 60.0
+    aftermath_s: float = 8.0
+    """The minimum wait for verdicts after a transient fault: Serf's shortest suspicion timeout at 100 nodes."""
+    freeze_s: float = 30.0
 
     @classmethod
     def tiny(cls) -> Self:
@@ -73,6 +81,9 @@ class ComparisonScale:
             steady_s=0.25,
             burst_events=100,
             drain_s=5.0,
+            quiet_s=1.0,
+            aftermath_s=1.0,
+            freeze_s=2.0,
         )
 
     def with_idle(self, rest_s: float | None, idle_s: float | None) -> "ComparisonScale":
@@ -93,6 +104,8 @@ class LifecycleResult:
     """Uses the keys and units defined in `row`."""
     notes: list[str] = field(default_factory=list)
     """One message for each timeout."""
+    rounds: list[dict[str, float]] = field(default_factory=list)
+    """Further readings, from stages that repeat on one cluster."""
 
 
 class Lifecycle:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from random import Random
 
 from shoal.benchmarks.compare.cpu_load import run_under_load
+from shoal.benchmarks.compare.faults import FAULT_PRODUCTS, run_faults
 from shoal.benchmarks.compare.lifecycle import (
     ComparisonScale,
     LifecycleResult,
@@ -15,7 +16,7 @@ from shoal.benchmarks.compare.lifecycle import (
 )
 from shoal.benchmarks.compare.messaging.stage import CLIENTS, run_events
 from shoal.benchmarks.compare.products.product import Product
-from shoal.benchmarks.compare.row import EVENTS, HOG, NO_GRACE, STARTS, WATCH
+from shoal.benchmarks.compare.row import EVENTS, FAULTS, HOG, NO_GRACE, STARTS, WATCH
 from shoal.benchmarks.compare.summary import OURS
 from shoal.benchmarks.compare.watch import run_watch_cost, run_without_grace
 
@@ -41,7 +42,7 @@ class ProductTurn:
     """One cluster of one product."""
 
     kind: str
-    """`cycle`, `plain`, `events`, `no-grace`, `watch`, `starts` or `hog`."""
+    """`cycle`, `plain`, `events`, `faults`, `no-grace`, `watch`, `starts` or `hog`."""
     product: Product
     node_count: int
     number: int
@@ -68,6 +69,10 @@ class ProductTurn:
                 return run_plain(self.product, self.node_count, scale, report)
             case "events":
                 return run_events(self.product, self.node_count, scale, report)
+            case "faults":
+                return run_faults(
+                    self.product, self.node_count, selection.stages, selection.repetitions, scale, rng, report
+                )
             case "starts":
                 return run_start(self.product, self.node_count, scale, report)
             case "hog":
@@ -82,7 +87,7 @@ def make_plan(products: Sequence[Product], selection: ComparisonOptions, scale: 
 
 
 def _cycles(products: Sequence[Product], selection: ComparisonOptions) -> Iterator[ProductTurn]:
-    stages = {*selection.stages} - {EVENTS, NO_GRACE, WATCH}
+    stages = {*selection.stages} - {EVENTS, NO_GRACE, WATCH, *FAULTS}
     for number in range(1, selection.repetitions + 1):
         for node_count in selection.node_counts:
             for product in _in_turn(products, number):
@@ -92,6 +97,8 @@ def _cycles(products: Sequence[Product], selection: ComparisonOptions) -> Iterat
                     yield ProductTurn("plain", product, node_count, number)
                 if EVENTS in selection.stages and product.name in CLIENTS:
                     yield ProductTurn(EVENTS, product, node_count, number)
+                if number == 1 and {*FAULTS} & {*selection.stages} and product.name in FAULT_PRODUCTS:
+                    yield ProductTurn("faults", product, node_count, number)
                 for kind in (NO_GRACE, WATCH):
                     if kind in selection.stages and product.name == OURS:
                         yield ProductTurn(kind, product, node_count, number)

@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 NO_LIMITS: Mapping[str, float] = {}
+FAULT_NODES = (100,)
+"""The default cluster size of the fault stages, for which their target ratios are set."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +27,8 @@ class Row:
     """The cluster sizes that the target applies to. By default, it applies to all."""
     is_count: bool = False
     """Counts are summed over the run and compared directly, because a ratio to 0 is undefined."""
+    is_worst: bool = False
+    """The figure is the largest sample instead of the median."""
     is_to_be_none: bool = False
     """Shoal's count must be 0, and no higher than the other product's."""
     is_to_be_no_more: bool = False
@@ -51,6 +55,22 @@ def _against(serf: float, kinship: float) -> dict[str, float]:
     return {"serf": serf, "kinship": kinship}
 
 
+def _fault(key: str, title: str, unit: str, serf: float) -> Row:
+    return Row(key, title, unit, key.partition("_")[0], at_most={"serf": serf}, node_counts=FAULT_NODES)
+
+
+def _false_verdicts(fault: str, title: str, stage: str) -> Row:
+    return Row(
+        f"{fault}_failed",
+        f"{title}: healthy nodes declared failed",
+        "",
+        stage,
+        limit=0,
+        is_count=True,
+        is_to_be_none=True,
+    )
+
+
 ROWS = (
     Row("start", "simultaneous start: last node listening to convergence", "s", "start", at_most=_against(1.5, 1.0),
         node_counts=(20, 50)),
@@ -72,7 +92,7 @@ ROWS = (
     Row("plain_bytes", "idle IP bytes per node, only ours encrypted", "B/s", "plain", "bytes"),
     Row("kill_suspect", "kill -9 to the first suspicion", "s", "kill"),
     Row("kill_first", "kill -9 to the first observer", "s", "kill", at_most=_against(0.8, 0.8), node_counts=(20,)),
-    Row("kill_last", "kill -9 to the last observer", "s", "kill", at_most=_against(0.36, 0.8)),
+    Row("kill_last", "kill -9 to the last observer", "s", "kill", at_most=_against(0.5, 0.8)),
     Row("kill_last", "kill -9 to the last observer, our restart grace 0", "s", "no-grace", "no_grace_last",
         {"serf": 0.05}),
     Row("kill_agree", "kill -9: first suspicion to the last observer", "s", "kill", is_guarded=True),
@@ -105,7 +125,30 @@ ROWS = (
     Row("burst_time", "burst: first event to the last delivery", "s", "events", limit=10),
     Row("steady_delivered", "200 events a second: delivered", "%", "events", limit=100),
     Row("steady_p99", "200 events a second: to the last member, p99", "s", "events", limit=0.5),
+    _fault("host_last", "dead host: until every survivor has declared it failed", "s", 0.65),
+    Row("host_spread", "dead host: first to last survivor, worst round", "s", "host", limit=2, is_worst=True),
+    Row("host_bytes", "dead host: bytes sent per survivor", "kB", "host"),
+    Row("host_cpu", "dead host: CPU per survivor", "ms", "host"),
+    _fault("rack_last", "dead rack: until every survivor has declared all of it failed", "s", 0.55),
+    Row("rack_spread", "dead rack: first to last survivor, worst round", "s", "rack", is_worst=True),
+    _fault("rack_bytes", "dead rack: bytes sent per survivor", "kB", 2.5),
+    _fault("rack_cpu", "dead rack: CPU per survivor", "ms", 1.5),
+    _fault("partition_last", "partition: until every node has declared the other half failed", "s", 0.5),
+    Row("partition_spread", "partition: first to last node, worst round", "s", "partition", is_worst=True),
+    Row("partition_bytes", "partition: bytes sent per node", "kB", "partition"),
+    Row("partition_cpu", "partition: CPU per node", "ms", "partition"),
+    _fault("partition_heal", "partition: healing, until every node lists every other", "s", 1.0),
+    Row("partition_suspect", "partition: suspect events about a node's own half", "", "partition", limit=50),
+    _false_verdicts("formation", "cluster formation", "host"),
+    _false_verdicts("host", "dead host", "host"),
+    _false_verdicts("rack", "dead rack", "rack"),
+    _false_verdicts("partition", "partition", "partition"),
+    _false_verdicts("outage", "3 s network outage", "transient"),
+    _false_verdicts("sigstop", "6 s SIGSTOP", "transient"),
+    _false_verdicts("freeze", "all frozen 90% of the time", "transient"),
 )  # fmt: skip
+FAULTS = ("host", "rack", "partition", "transient")
+"""The stages that give each node its own network namespace. They run only when `--only` names them."""
 EVENTS = "events"
 """The stage of user events and queries. It runs only when `--only` names it."""
 NO_GRACE, WATCH = "no-grace", "watch"

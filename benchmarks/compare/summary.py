@@ -95,6 +95,8 @@ class ComparisonSummary:
 
 
 def _figure(row: Row, samples: Sequence[float]) -> Figure:
+    if row.is_worst:
+        return figure(row.title, row.unit, [max(samples)])
     if not row.is_count:
         return figure(row.title, row.unit, samples)
     total = sum(samples)
@@ -112,7 +114,7 @@ def compare(row: Row, node_count: int, peer: str, ours: Figure, theirs: Figure) 
             else AimResult(None, "", None)
         )
     if row.limit is not None:
-        aim = f"Shoal {'>=' if row.is_percentage else '<='} {row.limit:g} {row.unit}"
+        aim = f"Shoal {'>=' if row.is_percentage else '<='} {row.limit:g} {row.unit}".strip()
         return AimResult(None, aim, row.is_within_limit(ours.median))
     ratio = ours.median / theirs.median if theirs.median else None
     at_most = row.at_most.get(peer)

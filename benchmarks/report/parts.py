@@ -76,7 +76,7 @@ def _reading(figure: Output) -> Reading:
 
 
 def _read_comparison(output: Output) -> Readings:
-    if len(output["turns"]) < output["planned_turns"]:
+    if not output["turns"] or len(output["turns"]) < output["planned_turns"]:
         raise PartFailed(" ".join(output["notes"]))
     return {
         f"{product}: {line['our_key']}": _reading(figure)
@@ -126,6 +126,16 @@ PARTS = {
         _read_comparison,
         peers=USUAL_PEERS,
     ),
+    "faults": Part(
+        "compare --only host --only rack --only partition --only transient",
+        "--nodes 100",
+        _read_comparison,
+        peers="serf",
+        is_optional=True,
+    ),
+    "rack160": Part(
+        "compare --only rack --repetitions 1", "--nodes 160", _read_comparison, peers="serf", is_optional=True
+    ),
     "idle": Part("compare --only idle --repetitions 1", f"--nodes {NODE_COUNT}", _read_comparison, peers=USUAL_PEERS),
     "hogs": Part("compare --peers= --hog-s 30", "", _read_comparison, is_optional=True),
     "watch": Part(
@@ -139,4 +149,4 @@ PARTS = {
     "dns": Part("dns", "", _read_figures, is_optional=True),
     "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
 }
-"""Sized so that all of them together take about half an hour on two cores."""
+"""Sized so that all of them together take about 45 minutes on two cores."""

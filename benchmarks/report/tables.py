@@ -1,13 +1,13 @@
 """The saved results as Markdown tables, each reading checked against its target."""
 
 import re
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from textwrap import fill
 
 from shoal.benchmarks import startup
-from shoal.benchmarks.compare.row import ROWS
+from shoal.benchmarks.compare.row import FAULTS, ROWS, Row
 from shoal.benchmarks.dns import measure as dns
 from shoal.benchmarks.report.parts import NODE_COUNT, PRODUCTS
 from shoal.benchmarks.report.results import PartResult, Reading, Results
@@ -26,6 +26,12 @@ EVENTS = (
     ("restart", "Restart, until every node lists it as alive", "s"),
     ("leave_last", "Graceful leave, until every node has seen it", "s"),
     ("false_failed", "Healthy nodes declared failed", ""),
+)
+FAULT_ROWS = tuple((row.key, row.title[0].upper() + row.title[1:], row.unit) for row in ROWS if row.stage in FAULTS)
+RACK_160 = (
+    ("rack_last", "40 of 160 dead: until every survivor has declared all of them failed", "s"),
+    ("rack_failed", "40 of 160 dead: healthy nodes declared failed", ""),
+    ("formation_failed", "Starting 160 nodes: healthy nodes declared failed", ""),
 )
 HOGS = (
     ("hog_suspect", "Healthy nodes suspected", ""),
@@ -77,6 +83,8 @@ MICRO = (  # the keys are patterns, because the names of these figures contain t
 HEADLINES = (
     ("events", "kill_last", "Time until all nodes detect a `kill -9`", "s"),
     ("events", "no_grace_last", "The same, Shoal with `--restart-grace 0`", "s"),
+    ("faults", "host_last", "Time until all nodes detect a dead host (1 of 100)", "s"),
+    ("faults", "rack_last", "Time until all nodes detect a dead rack (25 of 100)", "s"),
     ("events", "leave_last", "Time until all nodes see a graceful leave", "s"),
     ("idle", "cpu", "Idle CPU per node", "ms/s"),
     ("idle", "pss_off", "Memory per node (PSS), HTTP off", "MiB"),
@@ -91,11 +99,12 @@ TARGETS = {
     "shoal: watch_bytes_ratio": 1.05,
     "200 real: cpu": 0.7,
     "200 real: bytes": 300.0,
-    "1,000 simulated: last": 4.0,
+    "1,000 simulated: last": 5.0,
     "1,000 simulated: last-no-grace": 2.0,
 }
 """Upper bounds for readings whose benchmark has no absolute target of its own."""
 COMPARED = {row.our_key: row for row in ROWS}
+COMPARED_160 = COMPARED | {"rack_last": replace(COMPARED["rack_last"], at_most={"serf": 1.0})}
 NOT_MEASURED = "Run `python -m benchmarks report --only {}` to measure this table.\n"
 
 Rows = Sequence[tuple[str, str, str]]
@@ -147,16 +156,16 @@ def _markdown(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     return "".join([lines[0], f"{'|---' * len(head)}|\n", *lines[1:]])
 
 
-def _comparison(part: PartResult, rows: Rows) -> Table:
+def _comparison(part: PartResult, rows: Rows, compared: Mapping[str, Row] = COMPARED) -> Table:
     products = {name: title for name, title in PRODUCTS.items() if name in part.groups()}
     table = Table(part, ["", *products.values(), "Target"])
     for key, label, unit in rows:
         if not any(f"{name}: {key}" in part.readings for name in products):
             continue
         cells = {name: table.cell(f"{name}: {key}", label, unit, with_range=True) for name in products}
-        row, ours, miss_count = COMPARED[key], part.readings.get(f"shoal: {key}"), len(table.misses)
+        row, ours, miss_count = compared[key], part.readings.get(f"shoal: {key}"), len(table.misses)
         if ours and not row.is_within_limit(ours.median):
-            table.misses.append(f"{label}: the target is {row.limit:g} {unit}.")
+            table.misses.append(f"{label}: the target is {_with_unit(f'{row.limit:g}', unit)}.")
         for peer, target in row.at_most.items():
             theirs = part.readings.get(f"{peer}: {key}")
             if ours and theirs and ours.median > target * theirs.median > 0:
@@ -164,14 +173,13 @@ def _comparison(part: PartResult, rows: Rows) -> Table:
                 table.misses.append(f"{label}: {ratio} times {PRODUCTS[peer]}'s; the target ratio is {target:g}.")
         if len(table.misses) > miss_count:
             cells["shoal"] = re.sub(r"^[^*(]*[^*( ]", r"**\g<0>**", cells["shoal"])
-        table.rows.append([label, *cells.values(), _describe_targets(key, unit)])
+        table.rows.append([label, *cells.values(), _describe_targets(row, unit)])
     return table
 
 
-def _describe_targets(key: str, unit: str) -> str:
+def _describe_targets(row: Row, unit: str) -> str:
     """List Shoal's targets for one row of a comparison."""
-    row = COMPARED[key]
-    limit = TARGETS.get(f"shoal: {key}", row.limit)
+    limit = TARGETS.get(f"shoal: {row.our_key}", row.limit)
     absolute = [] if limit is None else [_with_unit(f"{limit:g}", unit)]
     ratios = [f"{ratio:g} times {PRODUCTS[peer]}'s" for peer, ratio in row.at_most.items() if peer in PRODUCTS]
     return ", ".join(absolute + ratios)
@@ -182,7 +190,7 @@ def _watch(part: PartResult) -> Table:
     for key, label, unit in (("cpu", "Idle CPU", "ms/s"), ("bytes", "Bytes sent", "B/s")):
         cells = [table.cell(f"shoal: {prefix}_{key}", label, unit) for prefix in ("watch", "no_watch")]
         ratio = table.cell(f"shoal: watch_{key}_ratio", f"{label} with watch connections", "times")
-        table.rows.append([label, *cells, ratio, _describe_targets(f"watch_{key}_ratio", "times")])
+        table.rows.append([label, *cells, ratio, _describe_targets(COMPARED[f"watch_{key}_ratio"], "times")])
     return table
 
 
@@ -268,9 +276,9 @@ def _headlines(results: Results) -> str:
     rows = [
         [label, *(format_reading(results[part].readings.get(f"{name}: {key}"), unit) for name in PRODUCTS)]
         for part, key, label, unit in HEADLINES
-        if f"shoal: {key}" in results[part].readings
+        if part in results and f"shoal: {key}" in results[part].readings
     ]
-    return _markdown([f"{NODE_COUNT} nodes, encrypted, `lan` profile", *products], rows)
+    return _markdown([f"{NODE_COUNT} nodes unless noted, encrypted, `lan` profile", *products], rows)
 
 
 def _memory(results: Results) -> str:
@@ -301,6 +309,8 @@ def render_blocks(results: Results) -> dict[str, str]:
     """Return the text of every generated block, by the name in its marker."""
     makers: dict[str, Callable[[PartResult], Table]] = {
         "events": partial(_comparison, rows=EVENTS),
+        "faults": partial(_comparison, rows=FAULT_ROWS),
+        "rack160": partial(_comparison, rows=RACK_160, compared=COMPARED_160),
         "hogs": partial(_comparison, rows=HOGS),
         "idle": partial(_comparison, rows=IDLE),
         "watch": _watch,

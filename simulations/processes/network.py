@@ -36,7 +36,7 @@ class NamespaceNetwork:
         self.hosts = [f"{self._prefix}-{number}" for number in range(1, host_count + 1)]
         try:
             self._make()
-        except OSError:
+        except BaseException:  # including Ctrl-C, since a large network takes seconds to create
             self.take_down()
             raise
 
@@ -67,6 +67,42 @@ class NamespaceNetwork:
                         add rule ip cut {chain} {rule}
                     """)  # fmt: skip
 
+    def use_static_arp(self) -> None:
+        """Give each host a permanent ARP entry for every other.
+
+        A dead host is then silent, as it is behind a router, instead of causing EHOSTUNREACH. Permanent entries also
+        don't count toward the size limit of the neighbor table, which all namespaces share.
+        """
+        macs = {number: f"02:00:00:00:00:{number:02x}" for number in range(1, len(self.hosts) + 1)}
+        entries = [
+            f"neigh replace {address_of(number)} lladdr {macs[number]} dev eth0 nud permanent" for number in macs
+        ]
+        for number, host in enumerate(self.hosts, 1):
+            commands = [f"link set eth0 address {macs[number]}", *entries]
+            _run("ip", "-netns", host, "-batch", "-", stdin="\n".join(commands))
+
+    def split(self, numbers: Sequence[int], duration_s: float | None = None) -> None:
+        """Make the switch drop traffic between these hosts and the rest, until `unsplit` or for a duration.
+
+        Unlike `cut`, this takes effect on all hosts at once and senders get no error. The kernel times the duration,
+        so it is exact on a busy machine. Call `unsplit` before the next split.
+        """
+        timeout = "" if duration_s is None else f" timeout {round(duration_s * 1e3)}ms"
+        with inside(self.switch):
+            _run("nft", f"""
+                add table bridge split
+                add set bridge split side {{ type ipv4_addr; flags timeout; }}
+                add element bridge split side {{ {", ".join(address_of(number) + timeout for number in numbers)} }}
+                add chain bridge split forward {{ type filter hook forward priority 0; }}
+                add rule bridge split forward ip saddr @side ip daddr != @side drop
+                add rule bridge split forward ip saddr != @side ip daddr @side drop
+            """)  # fmt: skip
+
+    def unsplit(self) -> None:
+        """Undo `split`."""
+        with inside(self.switch):
+            _run("nft", "delete table bridge split")
+
     def lease(self, number: int, address: str) -> None:
         """Replace a host's address and default route, as a new DHCP lease would."""
         host = self.hosts[number - 1]
@@ -89,7 +125,7 @@ class NamespaceNetwork:
         return sum(_packets(self._inside(host, "nft", "-j", "list", "ruleset")) for host in self.hosts)
 
     def heal(self) -> None:
-        """Remove all partitions and packet loss."""
+        """Undo `cut` and `lose`."""
         for host in self.hosts:
             self._inside(host, "nft", "flush ruleset")
 
@@ -156,8 +192,8 @@ def _packets(ruleset: str) -> int:
     )
 
 
-def _run(*command: str) -> str:
-    done = subprocess.run(command, check=False, capture_output=True, text=True)
+def _run(*command: str, stdin: str | None = None) -> str:
+    done = subprocess.run(command, input=stdin, check=False, capture_output=True, text=True)
     if done.returncode:
         raise OSError(f"{' '.join(command[:6])}: {done.stderr.strip()[:200]}")
     return done.stdout

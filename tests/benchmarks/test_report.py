@@ -69,6 +69,12 @@ def test_absolute_target_of_the_events_stage_applies_to_shoal_only(key, value, i
         ("events", {"shoal: no_grace_last": 0.3}, {"serf: no_grace_last": 7}, False),
         ("events", {"shoal: no_grace_last": 0.4}, {"serf: no_grace_last": 7}, True),
         ("events", {"shoal: kill_suspect": 0.06}, {}, True),
+        ("faults", {"shoal: rack_last": 8}, {"serf: rack_last": 16}, False),
+        ("faults", {"shoal: rack_last": 9}, {"serf: rack_last": 16}, True),
+        ("faults", {"shoal: freeze_failed": 0}, {"serf: freeze_failed": 15}, False),
+        ("faults", {"shoal: freeze_failed": 1}, {"serf: freeze_failed": 15}, True),
+        ("rack160", {"shoal: rack_last": 15}, {"serf: rack_last": 16}, False),
+        ("rack160", {"shoal: rack_last": 17}, {"serf: rack_last": 16}, True),
         ("hogs", {"shoal: hog_failed": 0}, {}, False),
         ("hogs", {"shoal: hog_failed": 1}, {}, True),
         ("watch", {"shoal: watch_bytes_ratio": 1.04}, {}, False),
@@ -82,6 +88,24 @@ def test_detection_and_watch_targets(part, ours, theirs, is_missed):
     readings = {key: Reading(value) for key, value in (ours | theirs).items()}
     results[part] = PartResult("command", "machine", "commit", {}, readings)
     assert render_blocks(results)[part].count("**") == 2 * is_missed
+
+
+def test_headlines_show_a_dead_host_and_rack_once_measured():
+    results = read_results(ROOT)
+    results.pop("faults", None)
+    assert "dead" not in render_blocks(results)["headlines"]
+    readings = {"shoal: host_last": Reading(5.5), "serf: host_last": Reading(10), "shoal: rack_last": Reading(7)}
+    results["faults"] = PartResult("command", "machine", "commit", {}, readings)
+    headlines = render_blocks(results)["headlines"]
+    assert "(1 of 100) | 5.50 s | 10.0 s | - |" in headlines
+    assert "(25 of 100) | 7.00 s |" in headlines
+
+
+def test_skipped_comparison_is_not_saved(checkout, monkeypatch):
+    monkeypatch.setattr(parts, "_run", lambda _: {"turns": [], "planned_turns": 0, "lines": [], "notes": ["no nft"]})
+    before = read_results(checkout)
+    assert main(["report", "--only", "hogs"]) == 1
+    assert read_results(checkout) == before
 
 
 def test_failed_part_keeps_its_results_while_the_others_are_saved(checkout, monkeypatch, capsys):

@@ -20,7 +20,7 @@ class NodeSpec:
     number: int
     """Starts at 1. The other nodes join through node 1."""
     port: int
-    """UDP and TCP, on 127.0.0.1."""
+    """UDP and TCP, on `host`."""
     side_port: int
     """The TCP port for HTTP or RPC, if the product has either."""
     seed_port: int
@@ -29,6 +29,8 @@ class NodeSpec:
     """The cluster's directory. Each node keeps its files under its own name, across restarts."""
     key: bytes
     """The 32-byte cluster key, or empty to disable encryption."""
+    host: str = "127.0.0.1"
+    seed_host: str = "127.0.0.1"
 
     @property
     def name(self) -> str:
@@ -38,12 +40,12 @@ class NodeSpec:
     @property
     def address(self) -> str:
         """The node's gossip address."""
-        return f"127.0.0.1:{self.port}"
+        return f"{self.host}:{self.port}"
 
     @property
     def seeds(self) -> list[str]:
         """The addresses that it joins through."""
-        return [] if self.number == 1 else [f"127.0.0.1:{self.seed_port}"]
+        return [] if self.number == 1 else [f"{self.seed_host}:{self.seed_port}"]
 
 
 class Product(ABC):
@@ -80,6 +82,10 @@ class Product(ABC):
 
     def with_api(self) -> "Product":
         """Return the product configured so that every node serves its client API."""
+        return self
+
+    def without_api(self) -> "Product":
+        """Return the product configured so that no node serves its client API, if that can be turned off."""
         return self
 
     def has_http(self, number: int) -> bool:

@@ -27,9 +27,9 @@ class Shoal(Product):
     name = "shoal"
     may_be_plain = False
 
-    def __init__(self, *flags: str, all_serve_http: bool = False) -> None:
+    def __init__(self, *flags: str, serves_http: bool | None = None) -> None:
         self._flags = flags
-        self._all_serve_http = all_serve_http
+        self._serves_http = serves_http
 
     def why_not(self) -> str:
         """Return an empty string, since Shoal is always installed."""
@@ -65,7 +65,10 @@ class Shoal(Product):
         return Observation(status, name) if status is not None and isinstance(name, str) else None
 
     def with_api(self) -> Product:
-        return Shoal(*self._flags, all_serve_http=True)
+        return Shoal(*self._flags, serves_http=True)
+
+    def without_api(self) -> Product:
+        return Shoal(*self._flags, serves_http=False)
 
     def has_http(self, number: int) -> bool:
-        return self._all_serve_http or number % 2 == 1
+        return number % 2 == 1 if self._serves_http is None else self._serves_http

@@ -23,7 +23,7 @@ LINUX = pytest.mark.skipif(sys.platform != "linux", reason="what a process costs
     ("words", "reason"),
     [
         (("--peers", "consul"), "consul: not one of serf, kinship"),
-        (("--nodes", "2"), "3 to 150 nodes"),
+        (("--nodes", "2"), "3 to 160 nodes"),
         (("--nodes", "5,x"), "not a list of numbers"),
         (("--only", "nothing"), "is not one of 'start'"),
         (("--hog-s", "-1"), "seconds above 0"),

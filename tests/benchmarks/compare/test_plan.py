@@ -33,6 +33,11 @@ def test_plan_runs_the_stages_with_other_settings_for_shoal_only() -> None:
     assert turns == [("no-grace", "shoal"), ("watch", "shoal")] * 2
 
 
+def test_fault_stages_and_repetitions_share_one_cluster() -> None:
+    turns = [(turn.kind, turn.node_count, turn.product.name) for turn in _plan("host", "partition", repetitions=3)]
+    assert turns == [("faults", size, name) for size in (5, 20) for name in ("shoal", "serf")]
+
+
 def test_starts_and_load_can_run_without_lifecycles() -> None:
     """Starts use the largest cluster, and the products alternate under load."""
     plan = _plan(starts=2, hog_s=90.0)

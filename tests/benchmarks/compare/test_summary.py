@@ -3,7 +3,7 @@
 import pytest
 
 from shoal.benchmarks.compare.lifecycle import STAGES
-from shoal.benchmarks.compare.row import EVENTS, HOG, NO_GRACE, ROWS, STARTS, WATCH, Row
+from shoal.benchmarks.compare.row import EVENTS, FAULTS, HOG, NO_GRACE, ROWS, STARTS, WATCH, Row
 from shoal.benchmarks.compare.summary import ComparisonSummary, Line, compare
 from shoal.benchmarks.compare.table import format_table
 from shoal.benchmarks.figure import figure
@@ -46,6 +46,15 @@ def test_counts_are_summed_and_must_be_zero(ours: float, theirs: float, is_met: 
     assert (line.aims["serf"].ratio, line.aims["serf"].is_met) == (None, is_met)
 
 
+def test_one_late_survivor_misses_the_spread_target() -> None:
+    summary = ComparisonSummary(PRODUCTS)
+    for product in PRODUCTS:
+        for spread_s in (0.5, 14.0, 0.6):
+            summary.add(product, 100, {"host_spread": spread_s})
+    [line] = summary.lines(100)
+    assert (line.figures["shoal"].median, line.aims["serf"].is_met) == (14.0, False)
+
+
 def test_ratio_to_zero_is_undefined() -> None:
     row = Row("x", "x", "s", "idle", at_most={"serf": 1.0})
     assert compare(row, 5, "serf", figure("x", "s", [1.0]), figure("x", "s", [0.0])).is_met is None
@@ -62,7 +71,7 @@ def test_plain_rows_use_shoals_encrypted_traffic_and_need_a_peer() -> None:
 
 
 def test_rows_have_valid_stages_and_unique_titles() -> None:
-    assert {row.stage for row in ROWS} == {*STAGES, EVENTS, NO_GRACE, WATCH, STARTS, HOG}
+    assert {row.stage for row in ROWS} == {*STAGES, *FAULTS, EVENTS, NO_GRACE, WATCH, STARTS, HOG}
     assert len({row.title for row in ROWS}) == len(ROWS)
 
 

@@ -1,0 +1,251 @@
+"""Dead hosts, dead racks, partitions and transient faults, in a cluster with one network namespace per node.
+
+Starting a large cluster takes longer than any one fault, so all rounds share a cluster, which settles between them.
+"""
+
+import signal
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
+from random import Random
+from statistics import mean
+
+from shoal.benchmarks.compare.cluster import ProductCluster, open_cluster
+from shoal.benchmarks.compare.events import LoggedObservation, ObservedStatus
+from shoal.benchmarks.compare.lifecycle import ComparisonScale, LifecycleResult, Report
+from shoal.benchmarks.compare.log_reader import ClusterBroke
+from shoal.benchmarks.compare.network import SwitchedNetwork
+from shoal.benchmarks.compare.products.product import Product
+from shoal.benchmarks.process_cost import read_cpu_s, read_sent_bytes
+
+FAULT_PRODUCTS = ("shoal", "serf")
+BATCH = 10
+"""Nodes that are started together."""
+PARTITIONS_MAX = 2
+"""Rounds of the partition stage. Serf can take a minute to heal."""
+OUTAGE_S = 3.0
+SIGSTOP_S = 6.0
+FREEZE_GROUPS = 10
+FREEZE_SLICE_S = 0.2
+"""How long one group runs while the others are stopped."""
+QUIET_BYTES_PER_S = 1_500
+"""Mean traffic per node below which gossip has drained. Both products idle at less than half of this."""
+
+
+class FaultRounds:
+    """Each round injects a fault, repairs it, waits for the cluster to settle, and adds its figures to `result`."""
+
+    def __init__(
+        self, cluster: ProductCluster, network: SwitchedNetwork, scale: ComparisonScale, rng: Random, report: Report
+    ) -> None:
+        self._cluster = cluster
+        self._events = cluster.events
+        self._reader = cluster.log_reader
+        self._switch = network.namespaces
+        self._scale = scale
+        self._rng = rng
+        self._report = report
+        self._rack_size = max(1, len(cluster.names) // 4)
+        self.result = LifecycleResult()
+
+    def start(self) -> None:
+        """Form the cluster."""
+        first, *others = self._cluster.names
+        with self._round("formation", f"starting {len(self._cluster.names)}"):
+            self._boot([first])
+            self._boot(others)
+
+    def host(self) -> None:
+        """Cut the power of one node."""
+        self._power_loss("host", self._pick(1))
+
+    def rack(self) -> None:
+        """Cut the power of a quarter of the nodes."""
+        self._power_loss("rack", self._pick(self._rack_size))
+
+    def partition(self) -> None:
+        """Split the cluster in halves, and reconnect them as soon as each has declared the other failed."""
+        names = self._cluster.names
+        half = set(self._pick(len(names) // 2))
+        unreachable = {name: {*names} - half if name in half else half for name in names}
+        self._report("splitting in halves")
+        split_at = self._disconnect(half)
+        self._time_detection("partition", unreachable, split_at)
+        self._switch.unsplit()
+        healed_at = time.monotonic()
+        self._converge("partition")
+        self._add(partition_heal=time.monotonic() - healed_at)
+        self._settle("partition")
+        suspected, failed = partition_alarms(self._events.false_alarms, half, split_at, healed_at)
+        self._add(partition_suspect=len(suspected))
+        self._add_false_verdicts("partition", failed, split_at)
+
+    def transient(self) -> None:
+        """Inject faults that are too short to justify a verdict."""
+        for count in sorted({1, self._rack_size}):
+            with self._round("outage", f"disconnecting {count} for {OUTAGE_S:g} s", self._scale.aftermath_s):
+                self._disconnect(self._pick(count), OUTAGE_S)
+                self._reader.read_for(OUTAGE_S)
+            self._switch.unsplit()
+            with self._round("sigstop", f"stopping {count} for {SIGSTOP_S:g} s", self._scale.aftermath_s):
+                stopped = self._pick(count)
+                self._signal(stopped, signal.SIGSTOP)
+                self._reader.read_for(SIGSTOP_S)
+                self._signal(stopped, signal.SIGCONT)
+        with self._round("freeze", f"freezing all for {self._scale.freeze_s:g} s", self._scale.aftermath_s):
+            self._freeze()
+
+    def _freeze(self) -> None:
+        """Let only a tenth of the nodes run at a time."""
+        names = self._cluster.names
+        self._signal(names, signal.SIGSTOP)
+        for index in range(round(self._scale.freeze_s / FREEZE_SLICE_S)):
+            running = names[index % FREEZE_GROUPS :: FREEZE_GROUPS]
+            self._signal(running, signal.SIGCONT)
+            self._reader.read_for(FREEZE_SLICE_S)
+            self._signal(running, signal.SIGSTOP)
+        self._signal(names, signal.SIGCONT)
+
+    def _power_loss(self, stage: str, victims: Sequence[str]) -> None:
+        with self._round(stage, f"cutting the power of {len(victims)}"):
+            lost_at = self._disconnect(victims)  # first, so that no FIN or RST reveals the kill
+            for name in victims:
+                self._cluster.kill(name)
+            self._time_detection(stage, dict.fromkeys(self._cluster.up, victims), lost_at)
+            self._switch.unsplit()
+            self._boot(victims)
+
+    def _time_detection(self, stage: str, unreachable: Mapping[str, Collection[str]], since: float) -> None:
+        """Measure until each observer has declared all of its unreachable members failed."""
+        limit_s = self._scale.fault_max_s
+        sent, cpu_s = self._mean(read_sent_bytes), self._mean(read_cpu_s)
+        self._reader.read_until(lambda: not any(self._events.lists_any(*item) for item in unreachable.items()), limit_s)
+        sent, cpu_s = self._mean(read_sent_bytes) - sent, self._mean(read_cpu_s) - cpu_s
+        times = self._events.detection_times(unreachable, since)
+        if missing := len(unreachable) - len(times):
+            self._note(f"{stage}: {missing} of {len(unreachable)} did not log every failure within {limit_s:g} s")
+        took_s = [times[name] - since if name in times else limit_s for name in unreachable]
+        figures = {"last": max(took_s), "spread": max(took_s) - min(took_s), "bytes": sent / 1e3, "cpu": cpu_s * 1e3}
+        self._add(**{f"{stage}_{key}": value for key, value in figures.items()})
+
+    @contextmanager
+    def _round(self, stage: str, title: str, at_least_s: float = 0.0) -> Iterator[None]:
+        """Let the cluster recover from the block, and count the false verdicts in the meantime."""
+        self._report(title)
+        began_at = time.monotonic()
+        yield
+        self._converge(stage)
+        self._settle(stage, at_least_s)
+        alarms = [alarm for alarm in self._events.false_alarms if alarm.at >= began_at]
+        self._add_false_verdicts(stage, [alarm for alarm in alarms if alarm.status is ObservedStatus.FAILED], began_at)
+
+    def _converge(self, stage: str) -> None:
+        if not self._reader.read_until(self._is_converged, self._scale.fault_max_s):
+            self._note(f"{stage}: some member lists were still incomplete after {self._scale.fault_max_s:g} s")
+
+    def _is_converged(self) -> bool:
+        return self._events.all_list(self._cluster.names, self._cluster.names)
+
+    def _settle(self, stage: str, at_least_s: float = 0.0) -> None:
+        """Wait for `quiet_s` consecutive seconds with complete member lists, no events and little traffic."""
+        began_at = busy_at = time.monotonic()
+        while (now := time.monotonic()) < max(busy_at + self._scale.quiet_s, began_at + at_least_s):
+            if now - began_at > self._scale.settle_max_s:
+                self._note(f"{stage}: the cluster had not settled after {self._scale.settle_max_s:g} s")
+                return
+            sent = self._mean(read_sent_bytes)
+            self._reader.read_for(1.0)
+            is_gossiping = self._mean(read_sent_bytes) - sent > QUIET_BYTES_PER_S
+            if is_gossiping or self._events.last_at > now or not self._is_converged():
+                busy_at = time.monotonic()
+        self._report(f"settled after {now - began_at:.0f} s")
+
+    def _pick(self, count: int) -> list[str]:
+        """Choose random nodes other than the seed."""
+        return self._rng.sample(self._cluster.names[1:], count)
+
+    def _boot(self, names: Sequence[str]) -> None:
+        for index in range(0, len(names), BATCH):
+            self._cluster.start_nodes(names[index : index + BATCH])
+
+    def _disconnect(self, names: Collection[str], duration_s: float | None = None) -> float:
+        """Separate nodes from the rest, and return the time just before."""
+        at = time.monotonic()
+        self._switch.split([self._cluster.names.index(name) + 1 for name in names], duration_s)
+        return at
+
+    def _signal(self, names: Collection[str], number: signal.Signals) -> None:
+        for name in names:
+            self._cluster.nodes[name].send_signal(number)
+
+    def _mean(self, read: Callable[[int], float]) -> float:
+        """Return the mean of a per-process counter over the nodes that are up."""
+        return mean(read(self._cluster.nodes[name].pid) for name in self._cluster.up)
+
+    def _add_false_verdicts(self, stage: str, verdicts: Sequence[LoggedObservation], since: float) -> None:
+        count = len({verdict.subject for verdict in verdicts})
+        self._add(**{f"{stage}_failed": count})
+        if verdicts:
+            first = verdicts[0]
+            self._note(
+                f"{stage}: {len(verdicts)} false verdicts about {count} nodes, "
+                f"first by {first.observer} about {first.subject} after {first.at - since:.1f} s"
+            )
+
+    def _add(self, **readings: float) -> None:
+        self.result.rounds.append(readings)
+        self._report(", ".join(f"{key} {round(value, 2):g}" for key, value in readings.items()))
+
+    def _note(self, text: str) -> None:
+        self.result.notes.append(text)
+        self._report(text)
+
+
+def partition_alarms(
+    alarms: Sequence[LoggedObservation], half: Collection[str], split_at: float, healed_at: float
+) -> tuple[list[LoggedObservation], list[LoggedObservation]]:
+    """Return the suspicions about the observer's own half, and the verdicts about members that it could reach."""
+    suspected, failed = [], []
+    for alarm in alarms:
+        if alarm.at < split_at:
+            continue
+        is_own_half = (alarm.observer in half) == (alarm.subject in half)
+        if alarm.status is ObservedStatus.SUSPECT and is_own_half:
+            suspected.append(alarm)
+        elif alarm.status is ObservedStatus.FAILED and (is_own_half or alarm.at > healed_at):
+            failed.append(alarm)
+    return suspected, failed
+
+
+def run_faults(
+    product: Product,
+    node_count: int,
+    stages: Collection[str],
+    repetitions: int,
+    scale: ComparisonScale,
+    rng: Random,
+    report: Report,
+) -> LifecycleResult:
+    """Run every round of the selected stages on one cluster.
+
+    Raises:
+        ClusterBroke: a node exited unexpectedly or never started listening, or the network could not be configured.
+    """
+    try:
+        with (
+            closing(SwitchedNetwork(node_count)) as network,
+            open_cluster(product.without_api(), node_count, network=network) as cluster,
+        ):
+            rounds = FaultRounds(cluster, network, scale, rng, report)
+            rounds.start()
+            for stage, run, count in (
+                ("host", rounds.host, repetitions),
+                ("rack", rounds.rack, repetitions),
+                ("partition", rounds.partition, min(repetitions, PARTITIONS_MAX)),
+                ("transient", rounds.transient, 1),
+            ):
+                for _ in range(count if stage in stages else 0):
+                    run()
+            return rounds.result
+    except OSError as error:
+        raise ClusterBroke(str(error)) from None
