@@ -1,5 +1,6 @@
 """Start a cluster of real agents, and inspect their views of each other."""
 
+import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -135,7 +136,10 @@ class Cluster:
 
     def take_down(self) -> None:
         """Kill the agents that are still running."""
-        for agent in (*self.agents, *self.others):
+        agents = (*self.agents, *self.others)
+        for agent in agents:  # all at once, or the survivors would spend the cores on detecting each exit
+            agent.send_signal(signal.SIGKILL)
+        for agent in agents:
             agent.kill()
 
 
