@@ -35,7 +35,7 @@ MAX_PER_NODE_S = 0.5
 """Each joining agent creates work for every running one."""
 QUIET_S = 3.0
 """The pause between changes, which lets the previous broadcasts finish."""
-START_S = 0.25
+START_S = 0.7
 """Wall time per agent, ten at once on two cores."""
 PATIENCE = 4.0
 """The timeout is a multiple of the formula's value plus a few seconds. Slower events count as missing."""
