@@ -109,7 +109,7 @@ class Suspicion:
     may_be_up: bool = False
     """Whether anything, first-hand or not, suggests that the host is up. It is never reset."""
     awareness: int = 0
-    """This node's awareness score when the timer last fired."""
+    """The awareness score when the timer last fired. It omits the floor, since load does not silence a kernel."""
     load: int = 0
     """The highest awareness floor that this node had when it set the timer or ended a final probe."""
     corroboration_count: int = 0

@@ -213,7 +213,7 @@ class SuspicionTable:
         """Start a suspect's final probe, or declare it failed if final probes are disabled."""
         suspicion = self._suspicions.get(id)
         if suspicion is not None and suspicion.is_silent:
-            suspicion.awareness = self._context.awareness.score
+            suspicion.awareness = self._context.awareness.lifeguard_score
             if suspicion.awareness and now < (at := self._timer_at(id, suspicion)):  # poll, since it may improve
                 self._context.timers.arm(min(at, now + self._context.settings.probe_timeout_s), Timer.SUSPICION, id)
                 return

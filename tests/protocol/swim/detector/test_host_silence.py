@@ -75,6 +75,15 @@ def test_unhealthy_observer_waits_longer():
     assert verdict_at(engine) == pytest.approx(3 * HOST_S)
 
 
+def test_load_does_not_multiply_the_host_timeout():
+    engine, _ = dialed()
+    nack(engine)
+    advance(engine, 3.49)
+    engine.context.awareness.set_floor(2)
+    engine.suspicions.handle_timer(3.49, SUBJECT.id)
+    assert engine.suspicions.suspicion(SUBJECT.id).timeout_s == HOST_S
+
+
 def test_accuser_that_reached_the_host_overrules_silence_even_during_the_final_probe():
     engine, _ = dialed()
     nack(engine)
