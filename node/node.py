@@ -167,7 +167,7 @@ class Node:
         on_effect(lambda effect: self.catalog_sync.handle_synced(effect.peer), Synced)
 
         isolation = self.catalog_sync.isolation
-        isolation.dismissed = self._state.store.load_dismissed() & {contact.id for contact in self._state.contacts}
+        isolation.dismissed = self._state.load_dismissed()
         isolation.save, isolation.publish = self._state.put_dismissed, self.driver.publish
         on_event(isolation.handle_change, *STATUS_CHANGES)
         on_effect(lambda _: isolation.handle_members_changed(), MembersChanged)

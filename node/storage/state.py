@@ -136,6 +136,17 @@ class State:
                 self._revocations[id] = None
         self._wake()
 
+    def load_dismissed(self) -> set[MemberId]:
+        """Return the IDs of the contacts that the node does not wait for after a restart.
+
+        Earlier releases did not record which contacts are long gone, so each of theirs counts once it is seen again.
+        """
+        known, stored = {contact.id for contact in self.contacts}, self.store.load_dismissed()
+        if stored is not None:
+            return known & stored
+        self._meta["dismissed"] = b"".join(known)  # stored with the next write
+        return known
+
     def put_dismissed(self, ids: Iterable[MemberId]) -> None:
         """Queue the IDs of the contacts that the node does not wait for after a restart."""
         self._meta["dismissed"] = b"".join(ids)

@@ -97,10 +97,10 @@ class Store(Database):
         """Store values of the node's own state."""
         await self._save(*(("INSERT OR REPLACE INTO meta VALUES (?, ?)", row) for row in values.items()))
 
-    def load_dismissed(self) -> set[MemberId]:
-        """Read the IDs of the contacts that the node does not wait for after a restart."""
-        raw = self._load_meta("dismissed", bytes) or b""
-        return {MemberId(raw[at : at + 16]) for at in range(0, len(raw), 16)}
+    def load_dismissed(self) -> set[MemberId] | None:
+        """Read the IDs of the contacts that the node does not wait for after a restart; None if never stored."""
+        raw = self._load_meta("dismissed", bytes)
+        return None if raw is None else {MemberId(raw[at : at + 16]) for at in range(0, len(raw), 16)}
 
     def load_display_name(self) -> str | None:
         """Read the display name that was set for this node at runtime, if any."""
