@@ -97,6 +97,12 @@ def write_response(value: object, is_pretty: bool) -> Steps[Response]:
     return Response((yield from write_json(value, is_pretty)))
 
 
+def with_header(source: Response | Steps[Response], name: str, value: str) -> Steps[Response]:
+    """Build a copy of a response with one more header."""
+    response = source if isinstance(source, Response) else (yield from source)
+    return Response(response.body, response.status, response.content_type, (*response.extra, (name, value)))
+
+
 class OpenStreams:
     """Limits the open streams of one route."""
 

@@ -52,7 +52,7 @@ def raft_group() -> dict[str, str]:
 
 def serf_group(facade: Facade) -> dict[str, str]:
     """Return the member counts, with zeros for the Serf features that Shoal lacks."""
-    counts = facade.members.overview().counts
+    counts, sync = facade.members.overview().counts, facade.catalog.sync
     return {
         "members": str(sum(counts.values())),
         "failed": str(counts[Status.FAILED]),
@@ -65,6 +65,7 @@ def serf_group(facade: Facade) -> dict[str, str]:
         "intent_queue": "0",
         "query_time": "0",
         "query_queue": "0",
+        **({"partial": "true", "isolated": str(sync.is_isolated).lower()} if sync.cut_off_reason else {}),
     }
 
 

@@ -19,7 +19,7 @@ from shoal.api.http.join import JOIN_S, join
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.request import Query, Request, parse_bool
-from shoal.api.http.responses import Response, empty_response, write_response
+from shoal.api.http.responses import Response, empty_response, with_header, write_response
 from shoal.api.metrics.telemetry import GoMetrics, Telemetry
 from shoal.api.nomad.answers import NomadHalf, NomadHealth, NomadJoin, NomadMembers, NomadSelf, Texts
 from shoal.api.nomad.config import config_answer
@@ -82,7 +82,8 @@ class AgentRoutes:
         query = request.query()
         query.check_options()
         check_region(self._facade, query)
-        return self._members.response(query.is_pretty)
+        listing = self._members.response(query.is_pretty)
+        return with_header(listing, "X-Nomad-KnownLeader", "false") if self._facade.catalog.sync.is_partial else listing
 
     @operation(Scope.AGENT_READ, *NOMAD_READ, answer=Texts)
     def servers(self, request: Request) -> Response:

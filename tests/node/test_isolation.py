@@ -1,16 +1,19 @@
 """A node that is cut off serves what it has, and never claims that the rest of its cluster is gone."""
 
-from contextlib import asynccontextmanager
+import sqlite3
+from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 
 import pytest
 import trio
 
-from shoal import Service
+from shoal import Config, Service, open_node
+from shoal.api.metrics.runtime import serf_group
 from shoal.api.nomad.event_buffer import EventBuffer
 from shoal.embedding.instance import InstanceWatch, list_instances
 from shoal.node import isolation
 from shoal.node.catalog_sync import GIVE_UP_S, CatalogUnavailable
+from shoal.protocol.address import Address
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Contact
 from tests.api.dns.client import Client
@@ -171,3 +174,34 @@ async def test_restarted_minority_is_isolated(autojump_clock, monkeypatch, membe
         await trio.sleep(GIVE_UP_S + 1)
         assert sync.is_isolated == is_isolated
         assert bool(view.node.membership.facts.get(identity(1).id, isolation.ISOLATED_KEY)) == is_isolated
+
+
+async def test_member_lists_and_statistics_of_the_dialects_are_marked():
+    view = MemoryNode()
+
+    async def marks():
+        paths = ("/v1/agent/members", "/v1/agent/members?wan=1", "/v1/agent/members?filter=Status==1")
+        found = [(await fetch_consul(view, "GET", path)).headers.get("x-consul-knownleader") for path in paths]
+        found.append((await fetch(view, "GET", paths[0])).headers.get("x-nomad-knownleader"))
+        return set(found), serf_group(view).get("isolated")
+
+    lose(view, 2, 3)
+    assert await marks() == await marks() == ({"false"}, "true")  # built, then cached
+    regain(view, 2)
+    regain(view, 3)
+    assert await marks() == ({None}, None)
+
+
+@pytest.mark.parametrize("is_upgrade", [False, True])
+async def test_contacts_of_an_earlier_release_are_not_missing(tmp_path, is_upgrade):
+    """They may have failed years ago, and would isolate every node of a cluster that is upgraded all at once."""
+    first = Config(name="n1", data_dir=tmp_path / "n1", bind=Address("127.0.0.1", 0))
+    second = replace(first, name="n2", data_dir=tmp_path / "n2", key_file=first.data_dir / "cluster.key")
+    async with open_node(first) as node, open_node(second) as peer:
+        await peer.join([str(node.address)])
+    if is_upgrade:
+        with closing(sqlite3.connect(second.data_dir / "state.db")) as database, database:
+            database.execute("DELETE FROM meta WHERE key = 'dismissed'")
+    for _ in range(2):
+        async with open_node(second) as peer:
+            assert [one.name for one in peer.catalog_sync.isolation.missing()] == ([] if is_upgrade else ["n1"])

@@ -27,7 +27,7 @@ from shoal.api.http.log_stream import LogStreams
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.request import Query, Request, parse_bool
-from shoal.api.http.responses import TEXT_TYPE, Problem, Response, empty_response, write_response
+from shoal.api.http.responses import TEXT_TYPE, Problem, Response, empty_response, with_header, write_response
 from shoal.api.metrics.runtime import runtime_metrics
 from shoal.api.metrics.telemetry import PROMETHEUS, GoMetrics, Telemetry
 from shoal.api.openapi.parameters import EXPRESSION, FORMAT, LOG_JSON, LOG_LEVEL, PRETTY, PRUNE, SEGMENT, WAN
@@ -119,10 +119,12 @@ class AgentRoutes(Handlers):
         is_wan = bool(query.first("wan"))
         if not self._access.shows(Scope.NODE_READ, request):
             return json_response(request, [])
-        if keep is not keep_all:
-            return write_response(JsonList(members_answer(self._facade, is_wan), keep), is_pretty(query))
-        ready = self._wan if is_wan else self._lan
-        return ready.response(is_pretty(query))
+        if keep is keep_all:
+            listing = (self._wan if is_wan else self._lan).response(is_pretty(query))
+        else:
+            listing = write_response(JsonList(members_answer(self._facade, is_wan), keep), is_pretty(query))
+        is_partial = self._facade.catalog.sync.is_partial
+        return with_header(listing, "X-Consul-KnownLeader", "false") if is_partial else listing
 
     @operation(Scope.AGENT_WRITE)
     async def join(self, request: Request, address: str) -> Response:
