@@ -5,9 +5,11 @@ import { readTime } from "./dom.js";
 
 const RETRY_MS = 2000;
 const LIST_PAUSE_MS = 1000;
-/** Round-trip times and the in-sync count change without events, so poll for them. 10,000 members take 4 MB. */
+/** Round-trip times, restart announcements and the in-sync count have no events, so poll. 10,000 members take 4 MB. */
+const REFRESH_SMALL_MS = 2000;
 const REFRESH_MS = 10000;
 const REFRESH_LARGE_MS = 60000;
+const SMALL = 100;
 const LARGE = 500;
 /** The maximum redraw rate, regardless of the event rate. */
 const PAINTS_PER_SECOND = 4;
@@ -31,6 +33,7 @@ export class Cluster extends EventTarget {
   about = {};
   #index = 0;
   #paint = 0;
+  #shown = { notices: "", at: 0 };
   #listTimer = 0;
   #refreshTimer = 0;
   #closing = new AbortController();
@@ -71,22 +74,27 @@ export class Cluster extends EventTarget {
     }
   }
 
-  /** Fetch the full member list. */
-  async list() {
+  /** Fetch the full member list. A redraw clears the text selection, so frequent polls redraw only for a new notice. */
+  async list({ isPoll = false } = {}) {
     const { members, ...about } = await read("/v1/cluster/members");
     this.about = about;
     for (const member of members) member.since = readTime(member.changed_at);
     this.members = new Map(members.map((member) => [member.id, member]));
     for (const event of this.events) if (event.index > about.index) this.#apply(event); // newer than the list
-    this.#changed();
+    const notices = JSON.stringify([about.isolated, about.missing, members.filter((one) => one.restarting_until).map((one) => one.id)]);
+    if (!isPoll || notices !== this.#shown.notices || performance.now() - this.#shown.at >= REFRESH_MS) {
+      this.#shown = { notices, at: performance.now() };
+      this.#changed();
+    }
     clearTimeout(this.#refreshTimer);
-    const pause = this.members.size > LARGE ? REFRESH_LARGE_MS : about.partial ? RETRY_MS : REFRESH_MS;
+    const { size } = this.members;
+    const pause = size > LARGE ? REFRESH_LARGE_MS : size <= SMALL || about.partial ? REFRESH_SMALL_MS : REFRESH_MS;
     this.#refreshTimer = setTimeout(() => this.#refresh(), pause);
   }
 
   #refresh() {
     if (document.hidden) this.#refreshTimer = setTimeout(() => this.#refresh(), REFRESH_MS);
-    else this.list().catch(() => undefined);
+    else this.list({ isPoll: true }).catch(() => undefined);
   }
 
   #see(kind, event) {

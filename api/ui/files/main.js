@@ -13,6 +13,7 @@ import { MembersView } from "./members.js";
 import { ServicesView } from "./services.js";
 import { TimelineView } from "./timeline.js";
 
+const MISSING_SHOWN_MAX = 10;
 const place = (id) => document.getElementById(id);
 const cluster = new Cluster();
 const changes = new Changes(place("change"), logIn);
@@ -99,8 +100,11 @@ function showFacts() {
     ]),
   ]);
   place("partial").hidden = !about.partial;
-  redraw(place("partial"), [about.isolated], () => [
+  const missing = Object.values(about.missing ?? {}).sort();
+  const more = missing.length > MISSING_SHOWN_MAX ? ` and ${missing.length - MISSING_SHOWN_MAX} more` : "";
+  redraw(place("partial"), [about.isolated, missing], () => [
     `This node is ${about.isolated ? "isolated from" : "not in sync with"} its cluster. Members that are failed or missing here may be running.`,
+    missing.length ? ` Missing: ${missing.slice(0, MISSING_SHOWN_MAX).join(", ")}${more}.` : "",
   ]);
   document.title = about.isolated ? "Isolated: Shoal" : `${counts.failed ? `${counts.failed} failed, ` : ""}${live} live: Shoal`;
 }

@@ -1,5 +1,6 @@
 """The dashboard in a real browser, backed by real agents."""
 
+import signal
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -207,3 +208,17 @@ def test_closing_the_dashboard_frees_its_event_stream(page: Page, tmp_path: Path
         assert [open_stream() for _ in range(STREAMS_MAX)] == [200] * (STREAMS_MAX - 1) + [429]
         page.open("about:blank")
         wait_until("the page's stream is free", lambda: open_stream() == 200)
+
+
+def test_restarting_and_missing_members_are_shown(page: Page, tmp_path: Path) -> None:
+    """No event marks an announcement, so the dashboard has to poll within the grace period."""
+    with running_cluster(tmp_path, 3, "--stop-grace", "8s") as cluster:
+        page.open(f"{cluster.seed.url}/ui/")
+        page.wait(f"{ROWS}.length === 3")
+        cluster.agent("n3").send_signal(signal.SIGTERM)
+        page.wait(f"{ROWS}.some((row) => row.innerText.includes('restarting'))")
+        for agent in cluster.agents:
+            agent.kill()
+        cluster.seed.start()
+        page.open(f"{cluster.seed.url}/ui/")
+        page.wait("document.getElementById('partial').innerText.includes('Missing: n2')")
