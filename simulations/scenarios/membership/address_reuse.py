@@ -16,7 +16,7 @@ from shoal.simulations.scenarios.environment import settle
 from shoal.simulations.scenarios.observations import status_at
 
 NOTICED_S = 20.0
-"""Probe intervals in which a crash is usually detected. A member whose name is reused sooner is marked as left."""
+"""Probe intervals in which a crash is usually detected."""
 
 
 def draw(draft: Draft) -> None:
@@ -49,7 +49,8 @@ def judge(run: Run) -> Iterator[str]:
                 yield f"{node.name} did not remain a member"
         for dead in (node for node in run.nodes if not node.running and node not in newcomers):
             held = status_at(observer, dead)
-            if held not in (Status.FAILED, Status.LEFT):
+            is_replaced = any(node.name == dead.name for node in newcomers)
+            if held not in ((None,) if is_replaced else (Status.FAILED, Status.LEFT)):
                 yield f"{observer.name} lists dead member {dead.name} as {held.value if held else 'unknown'}"
 
 
@@ -57,7 +58,8 @@ SCENARIO = Scenario(
     name="address_reuse",
     summary="a new identity reuses a dead member's address",
     promises=(
-        "the dead member is listed as failed or left, and the newcomer as alive at that address",
+        "the dead member is listed as failed or left, or is removed if the newcomer has its name",
+        "the newcomer is listed as alive at that address",
         "a previous owner that returns elsewhere is listed at its new address",
         "no running member is declared failed, except the one that had crashed",
     ),
