@@ -1,7 +1,7 @@
 """A product-neutral record of the membership events that a cluster's nodes log."""
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 
 EPISODE_GAP_S = 10.0
@@ -27,6 +27,8 @@ class Observation:
     status: ObservedStatus
     subject: str
     """The name of the node whose status changed."""
+    incarnation: int | None = field(default=None, compare=False)
+    """Set if the product logs it and never reuses one after a restart."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +48,9 @@ class EventHistory:
         self._logged: list[LoggedObservation] = []
         self._alive: dict[str, set[str]] = {}
         self._up: set[str] = set()
+        self._incarnations: dict[str, set[int]] = {}
+        self._ended: dict[str, set[int]] = {}
+        """The incarnations of each node's earlier processes. Alarms about these are correct even after a restart."""
         self.false_alarms: list[LoggedObservation] = []
         """Suspicions and failures of nodes that were up."""
 
@@ -63,7 +68,10 @@ class EventHistory:
                 alive.discard(logged.subject)
             case ObservedStatus.SUSPECT:
                 pass  # still a member; not every product logs the end of a suspicion
-        if logged.status in ALARMS and logged.subject in self._up:
+        if observation.incarnation is not None:
+            self._incarnations.setdefault(logged.subject, set()).add(observation.incarnation)
+        has_ended = observation.incarnation in self._ended.get(logged.subject, ())
+        if logged.status in ALARMS and logged.subject in self._up and not has_ended:
             self.false_alarms.append(logged)
 
     @property
@@ -78,6 +86,7 @@ class EventHistory:
     def mark_down(self, name: str) -> None:
         """Record that a node was killed or is leaving, so that alarms about it are correct. Clears its view."""
         self._up.discard(name)
+        self._ended[name] = set(self._incarnations.get(name, ()))
         self._alive.pop(name, None)
 
     def lists(self, observer: str, names: Collection[str]) -> bool:

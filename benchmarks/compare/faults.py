@@ -21,8 +21,8 @@ from shoal.benchmarks.process_cost import read_cpu_s, read_sent_bytes
 FAULT_PRODUCTS = ("shoal", "serf")
 BATCH = 10
 """Nodes that are started together."""
-PARTITIONS_MAX = 2
-"""Rounds of the partition stage. Serf can take a minute to heal."""
+HOST_ROUNDS = 3
+"""Dead hosts per repetition. The wait for the first random probe of a single victim varies by seconds."""
 OUTAGE_S = 3.0
 SIGSTOP_S = 6.0
 FREEZE_GROUPS = 10
@@ -239,9 +239,9 @@ def run_faults(
             rounds = FaultRounds(cluster, network, scale, rng, report)
             rounds.start()
             for stage, run, count in (
-                ("host", rounds.host, repetitions),
+                ("host", rounds.host, HOST_ROUNDS * repetitions),
                 ("rack", rounds.rack, repetitions),
-                ("partition", rounds.partition, min(repetitions, PARTITIONS_MAX)),
+                ("partition", rounds.partition, repetitions),
                 ("transient", rounds.transient, 1),
             ):
                 for _ in range(count if stage in stages else 0):

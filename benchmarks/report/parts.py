@@ -128,7 +128,7 @@ PARTS = {
     ),
     "faults": Part(
         "compare --only host --only rack --only partition --only transient",
-        "--nodes 100",
+        "--nodes 100 --repetitions 2",
         _read_comparison,
         peers="serf",
         is_optional=True,

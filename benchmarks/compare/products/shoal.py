@@ -62,7 +62,9 @@ class Shoal(Product):
         except ValueError:
             return None
         status, name = STATUSES.get(entry.get("event")), entry.get("name")
-        return Observation(status, name) if status is not None and isinstance(name, str) else None
+        if status is None or not isinstance(name, str):
+            return None
+        return Observation(status, name, entry.get("incarnation"))
 
     def with_api(self) -> Product:
         return Shoal(*self._flags, serves_http=True)

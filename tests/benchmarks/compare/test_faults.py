@@ -12,6 +12,7 @@ from shoal.benchmarks.command import main
 from shoal.benchmarks.compare.events import EventHistory, LoggedObservation, Observation, ObservedStatus
 from shoal.benchmarks.compare.faults import partition_alarms
 from shoal.benchmarks.compare.network import SwitchedNetwork, why_no_switch
+from shoal.benchmarks.compare.products.shoal import Shoal
 from shoal.benchmarks.compare.row import FAULTS, ROWS
 
 ALIVE, SUSPECT, FAILED = ObservedStatus.ALIVE, ObservedStatus.SUSPECT, ObservedStatus.FAILED
@@ -33,6 +34,19 @@ def test_detection_ends_with_an_observers_last_victim():
     for at, observer, subject in ((2, "a", "x"), (3, "b", "x"), (4, "a", "y"), (5, "a", "z")):
         events.add(at, observer, Observation(FAILED, subject))
     assert events.detection_times(victims, since=1) == {"a": 4}
+
+
+@pytest.mark.parametrize(("incarnation", "false_count"), [(1, 0), (2, 1)])
+def test_verdict_about_a_restarted_node_is_false_unless_it_names_the_killed_process(incarnation, false_count):
+    def parse(event, incarnation):
+        return Shoal().parse(json.dumps({"event": event, "name": "x", "incarnation": incarnation}))
+
+    events = EventHistory()
+    events.add(0, "a", parse("member-join", 1))
+    events.mark_down("x")
+    events.mark_up("x")
+    events.add(1, "b", parse("member-failed", incarnation))
+    assert events.count_false(FAILED) == false_count
 
 
 def test_partition_excuses_only_verdicts_across_the_split_before_the_heal():
