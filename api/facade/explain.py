@@ -110,7 +110,8 @@ def _describe(node: Node, member: Member, evidence: Evidence) -> str:
         grace = show_value(Kind.GRACE, float(restart_grace_s(node.engine.context.settings)))
         return f"did not refute in time: its port refuses connections, so the restart grace period of {grace} applied"
     if evidence.event == "member-failed" and evidence.note == HOST_SILENT:
-        timeout = show_value(Kind.GRACE, float(host_timeout_s(node.engine.context.settings)))
+        timeout_s = host_timeout_s(node.engine.context.settings, node.engine.membership.live_count + 1)
+        timeout = show_value(Kind.GRACE, round(float(timeout_s), 2))
         return f"did not refute in time: its host does not respond, so the host timeout of {timeout} applied"
     text = _TEXTS.get(evidence.event, evidence.event)
     if evidence.event == "member-leave":

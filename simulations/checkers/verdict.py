@@ -41,7 +41,8 @@ class VerdictInTime(Checker):
 
     * A process that has exited gets the restart grace period.
     * A silent host gets the host timeout. The verdict must cite the observer's own unanswered dial and a relay's
-      nack, and the host must really have been down or behind a faulty link.
+      nack, and the host must really have been down or behind a faulty link. A longer restart grace period raises
+      the default, up to Lifeguard's minimum.
     * Any other member, including a paused one, gets at least Lifeguard's minimum. A longer host timeout applies too,
       unless its host can have responded.
 
@@ -124,6 +125,8 @@ class VerdictInTime(Checker):
         died_at = self._died_at.get(change.id) if subject is not None and subject.is_host_down else None
         was_lost = self._lost_dial_at.get((node.index, change.id), float("-inf")) >= opened.since
         if (was_lost or died_at is not None) and _cites_silence(change):
+            if settings.host_timeout_s is None:
+                return max(host_s(settings), min(settings.restart_grace_s or 0.0, opened.least_s))
             return host_s(settings)
         return (
             max(opened.least_s, host_s(settings)) if died_at is not None and died_at < opened.since else opened.least_s

@@ -94,3 +94,23 @@ def test_long_host_timeout_does_not_apply_to_a_hung_process():
         world.pause(nodes[0], 60)
         world.run(15)
     assert len(changes(nodes)) == 9
+
+
+def test_container_that_restarts_within_a_raised_grace_period_keeps_lifeguards_minimum():
+    with cluster(30, restart_grace_s=30) as (world, nodes):
+        world.crash(nodes[0], host=True)
+        while not changes(nodes, ChangeKind.SUSPECT) and world.now < 20:
+            world.run(0.1)
+        world.run(5)
+        world.restart(nodes[0])
+        world.run(6)
+    assert not changes(nodes)
+
+
+@pytest.mark.parametrize(("grace_s", "setting", "timeout_s"), [(0, None, 4), (5, None, 5), (30, None, 5.2), (30, 3, 3)])
+def test_restart_grace_raises_only_the_default_host_timeout(grace_s, setting, timeout_s):
+    with cluster(20, restart_grace_s=grace_s, host_timeout_s=setting) as (world, (victim, observer, *_)):
+        world.crash(victim, host=True)
+        world.run(14)
+    (suspected,), (failed,) = changes([observer], ChangeKind.SUSPECT), changes([observer])
+    assert failed.at - suspected.at == pytest.approx(timeout_s, abs=0.01)

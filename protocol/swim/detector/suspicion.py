@@ -56,11 +56,16 @@ def gone_timeout_s(settings: Settings) -> float:
     return restart_grace_s(settings) + grace_margin_s(settings)
 
 
-def host_timeout_s(settings: Settings) -> float:
-    """Return the suspicion timeout for a silent host: the setting, or else the shortest one among ten members."""
+def host_timeout_s(settings: Settings, live_count: int = 1) -> float:
+    """Return the suspicion timeout for a silent host: the setting, or else the shortest one among ten members.
+
+    A restarting container is silent too, so a longer restart grace period raises the default, up to the shortest
+    timeout among `live_count` members.
+    """
     if settings.host_timeout_s is not None and settings.corroborate:
         return settings.host_timeout_s
-    return settings.suspicion_alpha * settings.probe_interval_s
+    shortest_s = suspicion_shortest_s(settings.suspicion_alpha, live_count, settings.probe_interval_s)
+    return max(settings.suspicion_alpha * settings.probe_interval_s, min(settings.restart_grace_s or 0.0, shortest_s))
 
 
 def suspicion_shortest_s(alpha: int, live_count: int, probe_interval_s: float) -> float:
@@ -121,12 +126,11 @@ class Suspicion:
         """Start the clock; without Lifeguard's suspicion the wait is always the shortest."""
         shortest = suspicion_shortest_s(settings.suspicion_alpha, live_count, settings.probe_interval_s)
         gone = grace_margin_s(settings) if is_overdue else gone_timeout_s(settings)
+        host = host_timeout_s(settings, live_count)
         if not settings.lha_suspicion:
-            return cls(incarnation, now, shortest, shortest, 0, gone, host_timeout_s(settings))
+            return cls(incarnation, now, shortest, shortest, 0, gone, host)
         expected = confirmations_expected(settings.suspicion_alpha, live_count)
-        return cls(
-            incarnation, now, shortest, shortest * settings.suspicion_beta, expected, gone, host_timeout_s(settings)
-        )
+        return cls(incarnation, now, shortest, shortest * settings.suspicion_beta, expected, gone, host)
 
     def confirm(self, accuser: MemberId) -> bool:
         """Count an accuser once; return whether its confirmation was still needed (and is worth passing on)."""
