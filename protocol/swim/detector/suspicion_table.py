@@ -47,6 +47,9 @@ SILENT_FINAL_PINGS = 5
 """Pings per final probe of a silent host, whose refutation has had less time to arrive by gossip."""
 RESUMED_INTERVALS = 10
 """For this many probe intervals after a pause, a member's silence is inconclusive: its accept queue may be full."""
+REGOSSIP_FACTOR = 2
+"""In a mass failure, much of an accusation's gossip goes to hosts that are not yet known to be dead. To make up for
+that, a node gossips it again after corroborating it, with this multiple of the suspects' share as the probability."""
 CHECKS_MAX = 16_384
 """The capacity of the member list."""
 
@@ -127,6 +130,9 @@ class SuspicionTable:
         )
         self._paths.setdefault(id, paths)
         self._apply_evidence(now, id, paths)
+        suspect_share = len(self._suspicions) / self._context.membership.live_count
+        if self.is_in_mass_failure(id) and self._context.rng.random() < REGOSSIP_FACTOR * suspect_share:
+            self._gossip.broadcast(now, *self._gossip.accusations_against(now, id))
 
     def _apply_evidence(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
         """Record what this node's own probe showed about a suspect, and move its timer accordingly."""
