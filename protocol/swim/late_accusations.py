@@ -65,7 +65,8 @@ class LateAccusations:
 
     def is_full(self, accusation: Accusation) -> bool:
         """Return whether there is no capacity for an accusation. A later sync delivers it again if it matters."""
-        return len(self._deferred) >= SUBJECTS_MAX or len(self._deferred.get(accusation.subject, ())) >= ACCUSATIONS_MAX
+        count = sum(one.incarnation == accusation.incarnation for one in self._deferred.get(accusation.subject, ()))
+        return len(self._deferred) >= SUBJECTS_MAX or count >= ACCUSATIONS_MAX
 
     def defer(self, now: float, accusation: Accusation, age_s: int) -> None:
         """Store an accusation. The first one for an incarnation starts the wait and pings the subject."""
