@@ -81,8 +81,13 @@ class SuspicionTable:
     # --- accusing -------------------------------------------------------------------------------
 
     def accuse(self, now: float, member: Member, paths: tuple[PathTried, ...]) -> None:
-        """Sign an accusation against an unresponsive member, and handle it like any other accusation."""
+        """Sign an accusation against an unresponsive member, and handle it like any other accusation.
+
+        A node that has announced its own restart accuses nobody, because it is not sent other members' announcements.
+        """
         context = self._context
+        if context.timers.deadline(Timer.STOP) is not None:
+            return
         member = context.membership.writable(member.id)
         context.record_evidence(now, member, "probe-failed", by=context.own_id, paths=paths)
         self._paths[member.id] = paths
