@@ -7,6 +7,7 @@ same seed therefore gives exactly the same run.
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from random import Random
+from typing import Protocol
 
 from shoal.protocol.address import Address
 from shoal.protocol.security.datagram import MUTE_S
@@ -31,7 +32,6 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Revocation, decode_statement
-from shoal.simulations.world.cpu import Cpu
 from shoal.simulations.world.digest import Digest
 from shoal.simulations.world.messaging import Messaging, MessagingEffect
 from shoal.simulations.world.network import Latency, Network
@@ -46,6 +46,13 @@ from shoal.simulations.world.transport import ProbeSettler, Transport
 EPOCH_MS = 1_700_000_000_000
 """Unix time at virtual time 0."""
 BASE_PORT = 7_000
+
+
+class CpuModel(Protocol):
+    """Makes steps take time. `cpu.Cpu` implements it."""
+
+    def charge_step(self, node: Node, effects: list[Effect], claim_count: int) -> None:
+        """Charge a process for one call of its engine."""
 
 
 class World:
@@ -66,7 +73,7 @@ class World:
         self.settings = settings or Settings.lan()
         self.schedule = Schedule()
         self.network = Network(self.rng, latency)
-        self.cpu: Cpu | None = None
+        self.cpu: CpuModel | None = None
         """The cores that the nodes share. By default, handling a message takes no time."""
         self.signatures = SignatureOracle()
         self.digest = Digest()

@@ -9,7 +9,7 @@ TABLE = {
     "ALIVE": (
         "Reconnector.handle_alive, Prober.watch, Watches.handle_alive, Streams.handle_alive, SeatConflict.handle_alive"
     ),
-    "SUSPECTED": "Corroborator.begin",
+    "SUSPECTED": "Prober.handle_suspected, Corroborator.begin, RingCheck.handle_suspected",
     "FAILED": "Watches.forget, Reaper.handle_failed",
     "UNREACHABLE": "Reconnector.handle_failed",
     "LEFT": "Reconnector.forget, Watches.forget",
