@@ -10,7 +10,7 @@ from inspect import iscoroutinefunction
 from time import perf_counter
 from typing import Any, Final, cast
 
-from quart import Blueprint
+from quart import Blueprint, signals
 from quart.ctx import RequestContext
 from quart.globals import request_ctx
 from quart.routing import QuartRule
@@ -31,6 +31,16 @@ from shoal.node.runtime.scheduler import Abandoned
 
 CLIENT_CLOSED: Final = Response(b"", 499, TEXT_TYPE)
 """What `after_request` hooks see for an abandoned request. The status is nginx's."""
+
+REQUEST_SIGNALS: Final = (
+    signals.appcontext_pushed,
+    signals.request_started,
+    signals.request_finished,
+    signals.request_tearing_down,
+    signals.appcontext_tearing_down,
+    signals.appcontext_popped,
+)
+"""The signals that Quart sends for every request."""
 
 
 def current_request() -> QuartRequest:
@@ -127,8 +137,15 @@ class HttpApp(QuartTrio):
         self._skippable_hooks = self._count_hooks()
 
     def allows_replay(self) -> bool:
-        """Return whether a repeated read may skip Quart: no hook or error handler was added after `finish_setup`."""
-        return self._count_hooks() == self._skippable_hooks
+        """Return whether a repeated read may skip Quart.
+
+        It may not if the app has middleware, a signal receiver, or a hook or error handler added after `finish_setup`.
+        """
+        return (
+            self._count_hooks() == self._skippable_hooks
+            and "asgi_app" not in vars(self)  # Quart's middleware replaces this method on the instance
+            and not any(signal.has_receivers_for(self) for signal in REQUEST_SIGNALS)
+        )
 
     def _count_hooks(self) -> int:
         tables: tuple[Mapping[Any, Sized], ...] = (
@@ -138,7 +155,7 @@ class HttpApp(QuartTrio):
             self.teardown_request_funcs,
             *self.error_handler_spec.values(),
         )
-        return sum(sum(map(len, table.values())) for table in tables)
+        return len(self.teardown_appcontext_funcs) + sum(sum(map(len, table.values())) for table in tables)
 
     # --- hooks and error handlers ---------------------------------------------------------------
 

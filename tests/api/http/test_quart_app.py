@@ -2,7 +2,7 @@
 
 import pytest
 import trio
-from quart import abort, g, redirect, request, url_for
+from quart import abort, g, redirect, request, request_finished, request_started, url_for
 
 from shoal.api.http.responses import StreamingResponse
 from tests.api.http_client import RawClient, add_routes, fetch_app, make_app, make_consul_app, serving
@@ -34,6 +34,31 @@ async def test_hooks_run_for_repeated_reads_writes_and_errors(app):
         client = await RawClient.connect(address)
         assert [(await client.fetch(*one)).headers["x-number"] for one in requests] == list("12345")
     assert seen == [path for _, path in requests]
+
+
+@pytest.mark.parametrize("kind", ["middleware", "teardown_appcontext", "request_started", "request_finished"])
+async def test_middleware_and_signals_see_repeated_reads(kind):
+    app, calls = make_app(MemoryNode()), []
+    inner = app.asgi_app
+
+    async def record(*_, **__):
+        calls.append(kind)
+
+    async def middleware(scope, receive, send):
+        await record()
+        await inner(scope, receive, send)
+
+    if kind == "middleware":
+        app.asgi_app = middleware
+    elif kind == "teardown_appcontext":
+        app.teardown_appcontext(record)
+    else:
+        (request_started if kind == "request_started" else request_finished).connect(record, app)
+    async with serving(app) as address:
+        client = await RawClient.connect(address)
+        for _ in range(3):
+            assert (await client.fetch("GET", "/v1/agent/members")).status == 200
+    assert len(calls) == 3
 
 
 async def test_hook_can_reject_a_request(app):
