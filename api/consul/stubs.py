@@ -36,7 +36,7 @@ NO_KV: Final = (
     "and node data in the node's tags (PUT /v1/cluster/tags)"
 )
 NO_TRANSACTIONS: Final = (
-    "Shoal has no transactions: register each service and check on its own node's agent, with PUT "
+    "Shoal has no transactions: register each service and check on its own node's agent, "
     "with PUT /v1/agent/service/register and /v1/agent/check/register"
 )
 NO_SESSIONS: Final = (

@@ -22,4 +22,4 @@ async def join(request: Request, facade: Facade, addresses: Sequence[str]) -> Jo
     with request.waiting_for_nodes():
         with trio.move_on_after(JOIN_S):
             return await facade.cluster.join(addresses, JOIN_S)
-    return JoinReport(0, (f"no answer within {JOIN_S} s",))
+    return JoinReport(0, (f"no response within {JOIN_S} s",))

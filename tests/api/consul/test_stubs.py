@@ -90,7 +90,7 @@ async def test_malformed_read_is_rejected_with_the_consul_message(path: str, sta
         ("PUT", "kv/x?cas=0&acquire=y", "PUT /v1/agent/service/register"),
         ("DELETE", "kv/x?recurse", "PUT /v1/cluster/tags"),
         ("PUT", "kv/", "PUT /v1/cluster/tags"),
-        ("PUT", "txn", "PUT /v1/agent/service/register"),
+        ("PUT", "txn", "agent, with PUT /v1/agent/service/register"),
         ("PUT", "session/create", "a TTL check"),
         ("PUT", "session/destroy/x", "a TTL check"),
         ("PUT", "session/renew/x", "a TTL check"),

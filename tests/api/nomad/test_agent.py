@@ -234,7 +234,7 @@ async def test_hanging_join_responds_before_python_nomad_times_out(autojump_cloc
     view = MemoryNode()
     view.join_blocks = True
     answer = await fetch(view, "POST", "/v1/agent/join?address=127.0.0.1:4648")
-    assert answer.json == {"num_joined": 0, "error": "no answer within 4.5 s"}
+    assert answer.json == {"num_joined": 0, "error": "no response within 4.5 s"}
 
 
 async def test_failed_join_always_reports_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
