@@ -118,3 +118,15 @@ def test_forked_processes_reseed_their_random_generators(output: IO[bytes], monk
     server.close()
     output.seek(0)
     assert len(set(output.read().split())) == 3
+
+
+def test_signal_to_a_child_whose_exit_is_not_reported_yet_is_ignored() -> None:
+    child = subprocess.Popen(["true"])
+    child.wait()
+    reading, writing = os.pipe()
+    with os.fdopen(writing, "wb", buffering=0) as report:
+        report.write(b"%d\n" % child.pid)
+        process = ForkedProcess(reading)
+        process.send_signal(0)
+        report.write(b"0\n")
+    assert process.wait() == 0
