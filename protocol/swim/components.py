@@ -81,7 +81,7 @@ class Components:
         self.stall_detector = StallDetector(context, suspicions.postpone)
         self.relayed_acks = relayed_acks = RelayedAckCheck(context, gossip, pinger, suspicions.accuse)
         self.prober = prober = Prober(context, gossip, relayed_acks, suspicions.accuse, measure)
-        self.corroborator = corroborator = Corroborator(context, gossip, pinger, suspicions)
+        self.corroborator = corroborator = Corroborator(context, gossip, pinger, prober, suspicions)
         self.ring_check = RingCheck(context, pinger, suspicions, corroborator)
         self.watches = Watches(context, corroborator)
         self.restarts = PlannedRestarts(context, prober, corroborator, self.watches)

@@ -114,3 +114,13 @@ def test_restart_grace_raises_only_the_default_host_timeout(grace_s, setting, ti
         world.run(14)
     (suspected,), (failed,) = changes([observer], ChangeKind.SUSPECT), changes([observer])
     assert failed.at - suspected.at == pytest.approx(timeout_s, abs=0.01)
+
+
+def test_ring_check_yields_to_the_probe_cycle():
+    with cluster(4) as (world, (observer, *others)):
+        for node in others:
+            world.crash(node, host=True)
+        engine = observer.engine
+        assert world.run_until(lambda: engine.prober.current and engine.prober.current.timed_out, 5.0, 0.01) is not None
+        engine.corroborator.check_host(observer.now(world.now), engine.prober.current.subject)
+        assert len(engine.corroborator) == 0

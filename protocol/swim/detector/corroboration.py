@@ -37,6 +37,7 @@ from dataclasses import dataclass
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.evidence import PathResult, is_gone, is_host_silent
 from shoal.protocol.swim.detector.ping import Pinger
+from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.detector.probe_attempt import ProbeAttempt
 from shoal.protocol.swim.detector.suspicion import gone_timeout_s, grace_margin_s, host_timeout_s
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
@@ -88,6 +89,11 @@ class Corroboration(ProbeAttempt):
         return self.accuses and not self.expects_silence
 
     @property
+    def is_ring_check(self) -> bool:
+        """Whether it ends in an accusation only with conclusive evidence."""
+        return self.accuses and self.expects_silence
+
+    @property
     def has_no_witness(self) -> bool:
         """Whether the evidence lacks only a relay's nack. The relays may have failed too."""
         if self.expects_silence and self.stream_result is PathResult.SILENCE:
@@ -105,10 +111,13 @@ Step = Callable[[float, Corroboration], None]
 class Corroborator:
     """Probes accused members and reports the results to the suspicion table."""
 
-    def __init__(self, context: Context, gossip: Gossiper, pinger: Pinger, suspicion_table: SuspicionTable) -> None:
+    def __init__(
+        self, context: Context, gossip: Gossiper, pinger: Pinger, prober: Prober, suspicion_table: SuspicionTable
+    ) -> None:
         self._context = context
         self._gossip = gossip
         self._pinger = pinger
+        self._prober = prober
         self._suspicion_table = suspicion_table
         self._in_flight: dict[int, Corroboration] = {}
         """By number."""
@@ -156,11 +165,16 @@ class Corroborator:
     def _is_checking(self, id: MemberId) -> bool:
         return any(one.subject == id and self._is_wanted(one) for one in self._in_flight.values())
 
+    def _is_probing(self, id: MemberId) -> bool:
+        """Return whether the probe cycle is trying a member, which makes a ring check of that member redundant."""
+        probe = self._prober.current
+        return probe is not None and probe.subject == id
+
     def check_host(self, now: float, id: MemberId) -> None:
         """Probe a member that missed a ring check's ping, and accuse it if its host is silent or its port is closed."""
-        if not self._is_checking(id) and (
-            attempt := self._register(id, self._pinger.shortest_wait_s(id), accuses=True)
-        ):
+        if self._is_checking(id) or self._is_probing(id):
+            return
+        if attempt := self._register(id, self._pinger.shortest_wait_s(id), accuses=True):
             attempt.expects_silence = True
             self._probe_directly(now, attempt)
 
@@ -210,6 +224,8 @@ class Corroborator:
 
     def _is_wanted(self, attempt: Corroboration) -> bool:
         if self._in_flight.get(attempt.number) is not attempt or self._context.silent:
+            return False
+        if attempt.is_ring_check and self._is_probing(attempt.subject):
             return False
         if attempt.accuses:
             member = self._context.membership.get(attempt.subject)
