@@ -83,7 +83,9 @@ CAN_TRANSFERS = 2
 """The capability bit for queries and direct messages."""
 CAN_WATCH = 4
 """The capability bit for accepting watch connections."""
-CAPABILITIES = CAN_EVENTS | CAN_TRANSFERS | CAN_WATCH
+STREAM_PACKETS = 8
+"""The capability bit for accepting packets over a stream when datagrams do not get through."""
+CAPABILITIES = CAN_EVENTS | CAN_TRANSFERS | CAN_WATCH | STREAM_PACKETS
 """The capabilities of this release."""
 STOP_GRACE_MAX_S = 600
 """The longest restart that a record can announce. A larger value is read as this."""
