@@ -19,9 +19,9 @@ FAILED_WITHIN_S = 8.0
 """The promise for the local profile: the time from kill -9 until all others show the member failed."""
 RETURNED_WITHIN_S = 3.0
 """The promise: the time from the start of the process until all show the member alive again."""
-RESTART_S = 1.0
-"""RestartSec in the shipped unit."""
-GRACE_S = 2.0
+RESTART_S = 2.0
+"""The longest RestartSec of a released unit."""
+GRACE_S = 3.0
 """The promise: a member that is back within this time is not declared failed."""
 WOKEN_WITHIN_S = 5.0
 """The promise: the time from SIGCONT until all show those members alive that they had failed."""
