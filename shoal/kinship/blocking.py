@@ -29,6 +29,7 @@ class Cluster(run.Base):
         """Start the node and try its seeds. If none responds, it keeps trying in the background.
 
         Raises:
+            ConfigError: the node has no keys, and would be reachable from other machines.
             OSError: the address cannot be bound.
             JoinError: a live member has this name.
         """

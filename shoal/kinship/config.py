@@ -140,7 +140,8 @@ class Config:
     """The settings of one node. Durations are seconds or timedeltas. Nothing is kept between runs, as in kinship.
 
     Raises:
-        ConfigError: a setting is unknown or invalid, or the node would be reachable from other machines without a key.
+        ConfigError: a setting is unknown or invalid. Missing keys are reported when the node starts, because
+            `replace` may still add them.
     """
 
     preset: Literal["lan", "wan", "local"] = "lan"
@@ -259,7 +260,17 @@ class Config:
         return str(self.name)
 
     def convert(self, directory: Path) -> ShoalConfig:
-        """Return Shoal's configuration, with all files in one directory."""
+        """Return Shoal's configuration, with all files in one directory.
+
+        Raises:
+            ConfigError: the node would be reachable from other machines without a key.
+        """
+        if not (self.keys or self.insecure_plaintext or values.is_loopback(self.bind)):
+            raise ConfigError.about(
+                "keys",
+                "a key is required, unless bind is a loopback address: create one with "
+                "`python -m shoal.kinship keygen`, or set insecure_plaintext=True to let anyone join",
+            )
         defaults = {setting.name: setting.default for setting in fields(self)} | dict(PRESETS[self.preset])
         changed = {name for name in ENGINE_SETTINGS if getattr(self, name) != defaults[name]}
         changed -= {name for name in ("push_pull_interval", "awareness_max") if not getattr(self, name)}  # never off
@@ -307,14 +318,6 @@ class Config:
         yield from self._find_size_problems()
         if len(set(self.keys)) > KEY_COUNT_MAX:
             yield "keys", f"Shoal supports at most {KEY_COUNT_MAX} keys"
-        if not (self.keys or self.insecure_plaintext or values.is_loopback(self.bind)):
-            yield (
-                "keys",
-                (
-                    "a key is required, unless bind is a loopback address: create one with "
-                    "`python -m shoal.kinship keygen`, or set insecure_plaintext=True to let anyone join"
-                ),
-            )
 
     def _find_size_problems(self) -> Iterator[tuple[str, str]]:
         for payload, overhead, packet in SIZE_RULES:

@@ -43,8 +43,17 @@ def node():
 def test_reachable_node_needs_a_key(build):
     """No way of building a configuration yields a node that anyone can join."""
     with pytest.raises(kinship.ConfigError) as raised:
-        build()
+        Cluster(build()).start()
     assert raised.value.field == "keys"
+
+
+@pytest.mark.skipif(PACKAGE == "kinship", reason="kinship requires the keys from the start")
+@pytest.mark.parametrize("build", [Config, Config.lan, Config.wan, lambda: Config.local(bind="0.0.0.0:0")])
+def test_keys_can_be_added_to_a_preset(build):
+    """The key is required only when the node starts, also on asyncio."""
+    assert build().replace(name="a").replace(keys=[KEY]).key_ids == Config.lan(keys=[KEY]).key_ids
+    with pytest.raises(kinship.ConfigError, match="a key is required"):
+        asyncio.run(kinship.Cluster(build()).start())
 
 
 def test_plaintext_is_allowed_on_loopback_or_on_request():
