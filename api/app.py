@@ -91,10 +91,8 @@ def _rules(app: HttpApp) -> list[str]:
 
 
 def _make_validator(app: HttpApp, facade: Facade, settings: HttpSettings) -> RequestValidator:
-    with_id = [(rule.rule.partition("<")[0], rule.methods) for rule in app.url_map.iter_rules() if "/<" in rule.rule]
-    cleaner = PathCleaner((prefix for prefix, _ in with_id), partial(_is_registered, facade))
-    writes_by_get = (prefix for prefix, methods in with_id if methods == {"GET", "PUT"})
-    return RequestValidator(settings.allowed_hosts, cleaner, writes_by_get)
+    prefixes = (rule.partition("<")[0] for rule in _rules(app) if "/<" in rule)
+    return RequestValidator(settings.allowed_hosts, PathCleaner(prefixes, partial(_is_registered, facade)))
 
 
 def _is_registered(facade: Facade, name: str) -> bool:

@@ -1,7 +1,7 @@
 """The types of `Facade.messaging`: user events, queries and direct messages."""
 
 from shoal.node.messaging.asking import RunningQuery
-from shoal.node.messaging.direct import SEND_TIMEOUT_S, Inbox
+from shoal.node.messaging.direct import SEND_TIMEOUT_S, Inbox, InboxEntry
 from shoal.node.messaging.filters import compile_pattern
 from shoal.node.messaging.messaging import Messaging
 from shoal.node.messaging.responding import RESERVED_QUERY_PREFIX, Query, Responder
@@ -20,6 +20,6 @@ from shoal.protocol.wire.user_event import EVENT_PAYLOAD_SIZE_MAX
 
 __all__ = [
     "EVENT_PAYLOAD_SIZE_MAX", "RESERVED_QUERY_PREFIX", "SEND_TIMEOUT_S", "EventFilter", "EventsLost", "Inbox",
-    "Message", "Messaging", "Query", "QueryAck", "QueryResponse", "QueryResult", "QuerySummary", "Responder",
-    "RunningQuery", "Subscription", "UserEvent", "compile_pattern",
+    "InboxEntry", "Message", "Messaging", "Query", "QueryAck", "QueryResponse", "QueryResult", "QuerySummary",
+    "Responder", "RunningQuery", "Subscription", "UserEvent", "compile_pattern",
 ]  # fmt: skip

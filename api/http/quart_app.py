@@ -23,6 +23,7 @@ from werkzeug.exceptions import HTTPException, MethodNotAllowed
 from werkzeug.routing import MapAdapter, PathConverter, RequestRedirect
 
 from shoal.api.http.asgi import HttpExchange, QuartRequest
+from shoal.api.http.operation import ATTRIBUTE, Operation
 from shoal.api.http.pipeline import REPLAY, Handler, HandlerRunner, RequestCounter, Route, error_response
 from shoal.api.http.request import Request
 from shoal.api.http.responses import TEXT_TYPE, Response, StreamingResponse
@@ -163,7 +164,12 @@ class HttpApp(QuartTrio):
         request = current_request()
         if request.body_error is not None:
             raise request.body_error
-        request.is_repeatable = self._validator.validate(request.parsed.scope)
+        request.is_repeatable = self._validator.validate(request.parsed.scope, partial(self._declares_write, request))
+
+    def _declares_write(self, request: QuartRequest) -> bool:
+        view = None if request.url_rule is None else self.view_functions.get(request.url_rule.endpoint)
+        declared = getattr(view, ATTRIBUTE, None)
+        return isinstance(declared, Operation) and declared.changes_state(request.parsed)
 
     async def _record(self, response: ResponseTypes) -> ResponseTypes:
         request = current_request()

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, MutableMapping
 from contextlib import contextmanager
+from enum import Enum, auto
 from time import perf_counter
 from typing import Any, Final
 from urllib.parse import unquote_to_bytes
@@ -24,6 +25,9 @@ TokenReader = Callable[["Headers", bytes], str]
 CLOSING: Final = "shoal.closing"
 """An optional key in the ASGI scope's `state`: a `trio.Event` that the server sets when it begins to shut down."""
 
+CLIENT_STATE: Final = "shoal.client_state"
+"""An optional ASGI extension: a function that returns a `ClientState`. ASGI's `send` does not report a failed write."""
+
 PARAMETER_COUNT_MAX: Final = 256
 """Enough for a join through 64 addresses with every option."""
 
@@ -34,6 +38,16 @@ INDEX_MAX: Final = (1 << 64) - 1
 
 _TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
+
+
+class ClientState(Enum):
+    """What the server knows about the client's end of the connection."""
+
+    OPEN = auto()
+    HALF_CLOSED = auto()
+    """The client has stopped sending. It may still be reading."""
+    CLOSED = auto()
+    """A write has failed."""
 
 
 def parse_bool(text: str) -> bool:
@@ -260,6 +274,11 @@ class Request:
         """Set when the server begins to shut down."""
         closing: trio.Event = self.scope.get("state", {}).get(CLOSING, trio.Event())
         return closing
+
+    def client_state(self) -> ClientState:
+        """Return the state of the connection. It is always `OPEN` if the server does not report it."""
+        read: Callable[[], ClientState] | None = self.scope.get("extensions", {}).get(CLIENT_STATE)
+        return ClientState.OPEN if read is None else read()
 
     def with_query(self, path: str) -> str:
         """Return a redirect target that keeps this request's query."""

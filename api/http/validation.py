@@ -8,7 +8,7 @@ or a dot segment, which Consul's own client does not escape, so the path of a re
 
 **The sender** must not be another site's web page. Any page can make a browser send requests to loopback, by address or
 through DNS rebinding. The browser cannot hide, though: it sends Host, Origin with a POST, and otherwise Sec-Fetch-Site
-or at least Referer and its User-Agent.
+or at least its User-Agent. A request is a write if its method is unsafe, or if its route's `Operation` says so.
 """
 
 from collections.abc import Callable, Iterable
@@ -96,21 +96,23 @@ async def discard_body(receive: Receive) -> None:
 class RequestValidator:
     """Validates the target and the sender of one listener's requests."""
 
-    def __init__(self, allowed_hosts: Iterable[str], cleaner: "PathCleaner", writes_by_get: Iterable[str]) -> None:
+    def __init__(self, allowed_hosts: Iterable[str], cleaner: "PathCleaner") -> None:
         """Set up the validator.
 
         Args:
             allowed_hosts: Names besides localhost that requests may use. A leading `*.` matches any one label.
             cleaner: Knows where IDs begin in this listener's paths.
-            writes_by_get: Path prefixes at which a GET changes state, as older Consul clients expect.
         """
         self._allowed_hosts = {"localhost", *(name.lower().removesuffix(".") for name in allowed_hosts)}
         self._known_hosts: set[bytes] = set()
         self._cleaner = cleaner
-        self._writes_by_get = tuple(writes_by_get)
 
-    def validate(self, scope: Scope) -> bool:
+    def validate(self, scope: Scope, declares_write: Callable[[], bool]) -> bool:
         """Check a request, and reduce an absolute target to its path.
+
+        Args:
+            scope: The request.
+            declares_write: Returns whether the request's route changes state even for a safe method.
 
         Returns:
             Whether the same request would always pass. An unclean path passes only while its ID is registered.
@@ -130,8 +132,9 @@ class RequestValidator:
         is_plain = b"//" not in path and b"/." not in path
         if not is_plain and (clean := self._cleaner.clean(path)) != path:
             raise _redirect(scope["method"], clean, query)
-        is_write = scope["method"] not in _SAFE_METHODS or scope["path"].startswith(self._writes_by_get)
-        if reason := self._check_host(headers.get(b"host")) or _check_sender(headers, is_write):
+        if reason := self._check_host(headers.get(b"host")) or _check_origin(headers):
+            raise Problem(403, "FORBIDDEN", reason)
+        if (reason := _check_writer(headers)) and (scope["method"] not in _SAFE_METHODS or declares_write()):
             raise Problem(403, "FORBIDDEN", reason)
         return is_plain
 
@@ -161,20 +164,34 @@ class RequestValidator:
         return True
 
 
-def _check_sender(headers: dict[bytes, bytes], is_write: bool) -> str | None:
-    """Return why a web page may not send this request, or None. A GET for an image or a link has no Origin."""
+def _own_origins(headers: dict[bytes, bytes]) -> tuple[bytes, ...]:
     host = headers.get(b"host", b"").lower()
-    own_origins = (b"http://" + host, b"https://" + host) if host else ()
-    origin, site, referer = headers.get(b"origin"), headers.get(b"sec-fetch-site"), headers.get(b"referer")
-    if origin is not None and origin.lower() not in own_origins:
+    return (b"http://" + host, b"https://" + host) if host else ()
+
+
+def _check_origin(headers: dict[bytes, bytes]) -> str | None:
+    """Return why a request's Origin is not allowed, or None."""
+    origin = headers.get(b"origin")
+    if origin is not None and origin.lower() not in _own_origins(headers):
         return f"requests from the web origin {quote_input(origin.decode('latin-1').lower())} are not allowed"
-    if not is_write:
-        return None
+    return None
+
+
+def _check_writer(headers: dict[bytes, bytes]) -> str | None:
+    """Return why the sender may not change state, or None.
+
+    A GET for an image or a link has no Origin, a page can suppress Referer, and browsers send Sec-Fetch-Site only over
+    HTTPS and to loopback. That leaves the User-Agent.
+    """
+    origin, site, referer = headers.get(b"origin"), headers.get(b"sec-fetch-site"), headers.get(b"referer")
+    if b"sec-purpose" in headers:  # a prefetch can have Sec-Fetch-Site: none without any action by the user
+        return "a browser's prefetch cannot change state"
     if site is not None and site.strip().lower() not in _OWN_SITES:
         quoted = quote_input(site.decode("latin-1"))
         return f"cross-site requests cannot change state (Sec-Fetch-Site: {quoted})"
     if site is not None or origin is not None:
         return None
+    own_origins = _own_origins(headers)
     if referer is not None and not (referer.lower() + b"/").startswith(tuple(own + b"/" for own in own_origins)):
         return f"cross-site requests cannot change state (Referer: {quote_input(referer.decode('latin-1'))})"
     agent = headers.get(b"user-agent", b"")

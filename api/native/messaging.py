@@ -4,7 +4,8 @@ A request gives its payload as `payload`, in base64, or as `text`. Responses alw
 time is a stream of server-sent events, which begins with a bare `id: 0` once the client is registered.
 """
 
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
+from contextlib import aclosing
 from typing import Annotated, Any, Final, TypeVar
 
 import msgspec
@@ -13,6 +14,8 @@ import trio
 from shoal.api.facade import Facade
 from shoal.api.facade.events import USER
 from shoal.api.facade.messaging import (
+    Inbox,
+    InboxEntry,
     Message,
     Query,
     QueryAck,
@@ -26,12 +29,12 @@ from shoal.api.http.encoding import JsonList, JsonObject, encode_json
 from shoal.api.http.fire import fire_with_bounded_wait
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
-from shoal.api.http.request import Request, parse_index
+from shoal.api.http.request import ClientState, Request, parse_index
 from shoal.api.http.responses import OpenStreams, Problem, Response, write_response
 from shoal.api.native import answers
 from shoal.api.native.event import END_TEXT, EVENTS_TYPE, HEARTBEAT_S, event_answer
 from shoal.api.native.handlers import Handlers
-from shoal.api.openapi.parameters import EVENT_LIMIT, EVENT_NAME, PRETTY, QUERY_NAME
+from shoal.api.openapi.parameters import EVENT_LIMIT, EVENT_NAME, PEEK, PRETTY, QUERY_NAME
 from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
@@ -41,8 +44,13 @@ STREAMS_MAX: Final = 128
 LISTED_DEFAULT: Final = 256
 LISTED_MAX: Final = 4_096
 """Up to 45 MiB of JSON. A stream can replay more."""
+RESET_WAIT_S: Final = 0.25
+"""How long to wait for the TCP reset with which a closed socket answers a write."""
+KEEPALIVE_TEXT: Final = b":\n\n"
 
 T = TypeVar("T")
+Writer = Callable[[T], AsyncGenerator[bytes]]
+"""Yields the chunks that a stream sends for one item."""
 
 
 class PayloadRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -151,7 +159,7 @@ class MessagingRoutes(Handlers):
         self._streams.require_capacity(STREAMS_MAX)
         messaging = self._facade.messaging
         running = messaging.query(body.name, body.content(), nodes=body.nodes, tags=body.tags, timeout=timeout_s)
-        return self._stream(request, Scope.EVENT_WRITE, running, _progress_answer, running.close)
+        return self._stream(request, Scope.EVENT_WRITE, running, _as_event(_progress_answer), running.close)
 
     @operation(Scope.EVENT_WRITE, QUERY_NAME, answer=answers.QueryAnswer, content_type=EVENTS_TYPE)
     async def receive_queries(self, request: Request) -> Response:
@@ -165,7 +173,7 @@ class MessagingRoutes(Handlers):
             return Response(b"", 200, EVENTS_TYPE)
         self._streams.require_capacity(STREAMS_MAX)
         responder = self._facade.messaging.respond(name)
-        return self._stream(request, Scope.EVENT_WRITE, responder, _query_answer, responder.close)
+        return self._stream(request, Scope.EVENT_WRITE, responder, _as_event(_query_answer), responder.close)
 
     @operation(Scope.EVENT_WRITE, PRETTY, body=PayloadRequest, is_body_optional=True, answer=answers.AcceptedAnswer)
     async def respond(self, request: Request, query_id: str) -> Response:
@@ -191,16 +199,38 @@ class MessagingRoutes(Handlers):
             await self._facade.messaging.send(body.to, body.content(), timeout=_read_timeout_s(body.timeout))
         return json_response(request, answers.AcceptedAnswer(ok=True))
 
-    @operation(Scope.EVENT_READ, answer=answers.MessageAnswer, content_type=EVENTS_TYPE)
+    @operation(Scope.EVENT_READ, PEEK, answer=answers.MessageAnswer, content_type=EVENTS_TYPE, is_write=True)
     async def receive_messages(self, request: Request) -> Response:
         """Stream this node's direct messages as server-sent events, beginning with those that are waiting.
 
-        The node has one inbox, so each message goes to one reader.
+        With `peek`, each message has an `id` and stays in the inbox until it is acknowledged, so a reader that
+        disconnects loses nothing. Otherwise a message is removed once it has been written to the connection.
         """
         self._access.require(Scope.EVENT_READ, request)
+        inbox = self._facade.messaging.messages()
+        write = _as_event(_peeked_answer) if request.query().flag("peek") else _hand_over(request, inbox)
         if request.method == "HEAD":
             return Response(b"", 200, EVENTS_TYPE)
-        return self._stream(request, Scope.EVENT_READ, self._facade.messaging.messages(), _inbox_answer)
+        return self._stream(request, Scope.EVENT_READ, inbox.peek(), write)
+
+    @operation(Scope.EVENT_READ, PRETTY, answer=answers.AcceptedAnswer)
+    async def acknowledge(self, request: Request, message_id: str) -> Response:
+        """Acknowledge a direct message, which removes it from the inbox.
+
+        If several readers acknowledge the same message, one succeeds and the others get 404.
+        """
+        self._access.require(Scope.EVENT_READ, request)
+        if not self._facade.messaging.messages().acknowledge(_read_message_id(message_id)):
+            raise Problem(404, "NOT_FOUND", "no message in the inbox has this ID: another reader may have taken it")
+        return json_response(request, answers.AcceptedAnswer(ok=True))
+
+    @operation(Scope.EVENT_READ, PRETTY, answer=answers.AcceptedAnswer)
+    async def requeue(self, request: Request, message_id: str) -> Response:
+        """Return one of the last 64 acknowledged messages to the front of the inbox, with a new ID."""
+        self._access.require(Scope.EVENT_READ, request)
+        if not self._facade.messaging.messages().requeue(_read_message_id(message_id)):
+            raise Problem(404, "NOT_FOUND", "no recently acknowledged message has this ID")
+        return json_response(request, answers.AcceptedAnswer(ok=True))
 
     def _find_query(self, text: str) -> Query:
         try:
@@ -216,14 +246,14 @@ class MessagingRoutes(Handlers):
         request: Request,
         scope: Scope,
         source: AsyncIterator[T],
-        serialize: Callable[[T], Mapping[str, Any]],
+        write: Writer[T],
         close: Callable[[], None] = lambda: None,
     ) -> Response:
         def end() -> None:
             self._counter.streams -= 1
             close()
 
-        body = _relay(source, serialize, request.closing, self._access.follow(scope, request))
+        body = _relay(source, write, request.closing, self._access.follow(scope, request))
         response = self._streams.respond(body, EVENTS_TYPE, STREAMS_MAX, end)
         self._counter.streams += 1
         return response
@@ -231,7 +261,7 @@ class MessagingRoutes(Handlers):
 
 async def _relay(
     source: AsyncIterator[T],
-    serialize: Callable[[T], Mapping[str, Any]],
+    write: Writer[T],
     closing: trio.Event,
     may_follow: Callable[[], bool],
 ) -> AsyncIterator[bytes]:
@@ -248,12 +278,57 @@ async def _relay(
             yield END_TEXT
             return
         if not received:
-            yield b":\n\n"
+            yield KEEPALIVE_TEXT
         elif (item := received.pop()) is None:
             return
         else:
-            answer = serialize(item)
-            yield b"event: %b\ndata: %b\n\n" % (answer["event"].encode(), encode_json(answer))
+            async with aclosing(write(item)) as chunks:
+                async for chunk in chunks:
+                    yield chunk
+
+
+def _event_text(answer: Mapping[str, Any]) -> bytes:
+    return b"event: %b\ndata: %b\n\n" % (answer["event"].encode(), encode_json(answer))
+
+
+def _as_event(serialize: Callable[[T], Mapping[str, Any]]) -> Writer[T]:
+    async def write(item: T) -> AsyncGenerator[bytes]:
+        yield _event_text(serialize(item))
+
+    return write
+
+
+def _hand_over(request: Request, inbox: Inbox) -> Writer[InboxEntry]:
+    """Return the writer for a reader that does not acknowledge. It puts a message back if the write fails."""
+    is_probed = False
+
+    async def write(entry: InboxEntry) -> AsyncGenerator[bytes]:
+        nonlocal is_probed
+        if request.client_state() is ClientState.HALF_CLOSED and not is_probed:
+            # The client has probably gone, but only the second write to a closed socket fails.
+            is_probed = True
+            yield KEEPALIVE_TEXT
+            await trio.sleep(RESET_WAIT_S)
+            yield KEEPALIVE_TEXT
+        if request.client_state() is ClientState.CLOSED or not inbox.remove(entry.id):
+            return
+        is_written = False
+        try:
+            yield _event_text(_inbox_answer(entry.message))
+            is_written = request.client_state() is not ClientState.CLOSED
+        finally:
+            if not is_written:
+                inbox.put_back(entry.message)
+
+    return write
+
+
+def _read_message_id(text: str) -> int:
+    """Return 0, which no message has, for a malformed ID."""
+    try:
+        return parse_index(text)
+    except ValueError:
+        return 0
 
 
 def _read_timeout_s(text: str) -> float:
@@ -288,6 +363,10 @@ def _query_answer(query: Query) -> answers.QueryAnswer:
         "ltime": query.ltime,
         "timeout_s": query.remaining_s,
     }
+
+
+def _peeked_answer(entry: InboxEntry) -> answers.MessageAnswer:
+    return {**_inbox_answer(entry.message), "id": entry.id}
 
 
 def _inbox_answer(item: Message) -> answers.MessageAnswer:

@@ -3,9 +3,12 @@
 from quart import Blueprint
 
 from shoal.api.facade import Facade
+from shoal.api.facade.events import MEMBERS, USER, parse_kinds
 from shoal.api.http.auth import Access
+from shoal.api.http.operation import write_if
 from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, RequestCounter
 from shoal.api.http.quart_app import make_blueprint
+from shoal.api.http.request import Request
 from shoal.api.native.cluster import ClusterRoutes
 from shoal.api.native.diagnostics import DiagnosticRoutes
 from shoal.api.native.event import EventRoutes
@@ -51,7 +54,7 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         ("/v1/cluster/leave", POST, cluster.leave),
         ("/v1/cluster/reload", POST, cluster.reload),
         ("/v1/cluster/tags", PUT, cluster.tags),
-        ("/v1/cluster/events", GET_HEAD, events.stream),
+        ("/v1/cluster/events", GET_HEAD, write_if(_is_new_subscriber, events.stream)),
         ("/v1/cluster/history", GET_HEAD, events.history),
         ("/v1/cluster/user-events", GET_HEAD, messaging.recent),
         ("/v1/cluster/user-events", POST, messaging.fire),
@@ -61,6 +64,8 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         ("/v1/cluster/queries/<query_id>/decline", POST, messaging.decline),
         ("/v1/cluster/messages", GET_HEAD, messaging.receive_messages),
         ("/v1/cluster/messages", POST, messaging.send),
+        ("/v1/cluster/messages/<message_id>/ack", POST, messaging.acknowledge),
+        ("/v1/cluster/messages/<message_id>/requeue", POST, messaging.requeue),
         ("/v1/cluster/keys", GET_HEAD, keys.list),
         ("/v1/cluster/keys", POST, keys.add),
         ("/v1/cluster/keys/<key_id>/use", POST, keys.use),
@@ -86,3 +91,9 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         ("/v1/cluster/heartbeats/<path:service_id>", PUT, registrations.heartbeat),
     )
     return make_blueprint("native", routes)
+
+
+def _is_new_subscriber(request: Request) -> bool:
+    """After a restart, only the first subscriber to user events gets those that the node has caught up on."""
+    query = request.query()
+    return parse_kinds(query.every("kind") or MEMBERS) == USER and not query.first("index")

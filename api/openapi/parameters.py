@@ -31,6 +31,7 @@ EVENT_NAME: Final = Parameter("name", "Only user events with this exact name.")
 EVENT_LIMIT: Final = Parameter("limit", "The maximum number of events. The default is 256, the limit 4,096.", Index)
 REPLAY: Final = Parameter("replay", "With `kind=user` and no index, begin with all events that the node holds.", bool)
 QUERY_NAME: Final = Parameter("name", "Only queries with this exact name.")
+PEEK: Final = Parameter("peek", "Leave each message in the inbox until it is acknowledged.", bool)
 SINCE: Final = Parameter("since", "An RFC 3339 time, or an age such as `15m`. The default is one hour ago.")
 STAY: Final = Parameter("stay", "Keep the agent running, so that it can rejoin later.", bool)
 FORCE: Final = Parameter("force", "Proceed even if a member has not confirmed the key and may be cut off.", bool)
@@ -94,6 +95,7 @@ PATH_PARAMETERS: Final = {
     "key_id": "Key ID (8 hex digits), from GET /v1/cluster/keys.",
     "token_id": "Token ID, from GET /v1/cluster/tokens.",
     "query_id": "Query ID, from GET /v1/cluster/queries.",
+    "message_id": "Message ID, from GET /v1/cluster/messages?peek=true.",
     "peer_id": "Peer ID (26 characters), from GET /v1/peers.",
     "address": "A member's gossip address (host:port).",
     "state": "`passing`, `warning`, `critical` or `any`.",

@@ -1,8 +1,19 @@
-"""Direct messages: senders that wait for an ack, and the node's inbox."""
+"""Direct messages: senders that wait for an ack, and the node's inbox.
+
+A reader in the node's own event loop iterates over the inbox, which removes each message as it returns it. A reader in
+another thread or process could go away while a message is in transit, so it takes two steps: `peek` shows it a message
+and leaves it in the inbox, and it calls `remove` once the message has arrived. Only one `remove` of a message succeeds,
+so each message still goes to one reader, and a reader that stalls or vanishes holds nothing back.
+"""
+
+import threading
+from collections import OrderedDict, deque
+from itertools import count
+from secrets import randbits
+from typing import NamedTuple, Self
 
 import trio
 
-from shoal.node.messaging.mailbox import Mailbox
 from shoal.node.messaging.values import (
     Message,
     SendFailed,
@@ -20,7 +31,11 @@ from shoal.protocol.wire.transfer import TIMEOUT_S_MAX
 SEND_TIMEOUT_S = 10.0
 INBOX_MAX = 4_096
 INBOX_SIZE_MAX = 16 << 20
-"""Bytes of payload. One step of the engine can admit a few messages beyond either limit."""
+"""Bytes of payload. One step of the engine, or a requeue, can admit a few messages beyond either limit."""
+REQUEUEABLE_MAX = 64
+"""Acknowledged messages that are kept so that they can be requeued."""
+FIRST_ID_BITS = 48
+"""IDs start at random, so that an ID from before a restart matches no message. They fit in a JavaScript number."""
 
 _EXCEPTIONS: dict[DeliveryError, type[SendFailed]] = {
     DeliveryError.UNKNOWN_MEMBER: UnknownMember,
@@ -62,30 +77,128 @@ class Outbox:
             self._waiting[effect.id].send_nowait(effect)
 
 
-class Inbox(Mailbox[Message]):
-    """The messages that no reader has taken yet. While it is full, senders get an error."""
+class InboxEntry(NamedTuple):
+    """A message that is, or was, in the inbox."""
+
+    id: int
+    message: Message
+
+
+class Inbox:
+    """The messages that no reader has taken yet, as an async iterator that is safe to cancel.
+
+    While it is full, senders get an error.
+    """
 
     def __init__(self, driver: Driver) -> None:
-        super().__init__()
         self._driver = driver
+        self._messages: OrderedDict[int, Message] = OrderedDict()
         self._size = 0
+        self._lock = threading.Lock()
+        """Guards the two fields above, because `remove` may run in another thread."""
+        self._acknowledged: dict[int, Message] = {}
+        self._ids = count(randbits(FIRST_ID_BITS) + 1)
+        self._readers = trio.lowlevel.ParkingLot()
         driver.engine.admit_message = self._admit
         driver.subscribe(self._on_received, MessageReceived)
 
     @property
     def waiting_count(self) -> int:
         """The number of unread messages."""
-        return len(self._items)
+        return len(self._messages)
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Message:
+        while True:
+            id, message = await self.first()
+            if self.remove(id):
+                return message
+
+    async def first(self) -> InboxEntry:
+        """Wait for a message, and return the oldest one without removing it."""
+        await trio.lowlevel.checkpoint()
+        while True:
+            with self._lock:
+                if self._messages:
+                    return InboxEntry(*next(iter(self._messages.items())))
+            await self._readers.park()
+
+    def peek(self) -> "InboxCursor":
+        """Return an async iterator that yields each waiting or future message once, without removing it."""
+        return InboxCursor(self)
+
+    async def ids_after(self, id: int) -> list[int]:
+        """Wait for messages with an ID above `id`, and return their IDs in the order of the inbox."""
+        while True:
+            with self._lock:
+                if ids := [one for one in self._messages if one > id]:
+                    return ids
+            await self._readers.park()
+
+    def get(self, id: int) -> Message | None:
+        """Return a message if it is still in the inbox."""
+        return self._messages.get(id)
+
+    def remove(self, id: int) -> Message | None:
+        """Remove and return a message, or return None if another reader has taken it. Thread-safe."""
+        with self._lock:
+            if message := self._messages.pop(id, None):
+                self._size -= len(message.payload)
+            return message
+
+    def acknowledge(self, id: int) -> bool:
+        """Remove a message in a way that `requeue` can undo. Return False if it is not in the inbox."""
+        if message := self.remove(id):
+            self._acknowledged[id] = message
+            if len(self._acknowledged) > REQUEUEABLE_MAX:
+                del self._acknowledged[next(iter(self._acknowledged))]
+        return message is not None
+
+    def requeue(self, id: int) -> bool:
+        """Undo `acknowledge`. Return False unless the message is among the last `REQUEUEABLE_MAX` acknowledged."""
+        if message := self._acknowledged.pop(id, None):
+            self.put_back(message)
+        return message is not None
+
+    def put_back(self, message: Message) -> None:
+        """Return a removed message to the front. It gets a new ID, so that open cursors yield it again."""
+        self._add(message, is_last=False)
+
+    def _add(self, message: Message, *, is_last: bool) -> None:
+        id = next(self._ids)
+        with self._lock:
+            self._messages[id] = message
+            self._messages.move_to_end(id, is_last)
+            self._size += len(message.payload)
+        self._readers.unpark_all()
 
     def _admit(self, _sender: MemberId, size: int) -> DeliveryError | None:
-        fits = len(self._items) < INBOX_MAX and self._size + size <= INBOX_SIZE_MAX
+        fits = len(self._messages) < INBOX_MAX and self._size + size <= INBOX_SIZE_MAX
         return None if fits else DeliveryError.RECEIVER_FULL
 
     def _on_received(self, effect: MessageReceived) -> None:
-        self._size += len(effect.payload)
-        self._put(Message(*identify(self._driver.engine.membership, effect.sender), effect.payload))
+        self._add(Message(*identify(self._driver.engine.membership, effect.sender), effect.payload), is_last=True)
 
-    async def __anext__(self) -> Message:
-        message = await super().__anext__()
-        self._size -= len(message.payload)
-        return message
+
+class InboxCursor:
+    """What `Inbox.peek` returns. It is safe to cancel, and needs no closing."""
+
+    def __init__(self, inbox: Inbox) -> None:
+        self._inbox = inbox
+        self._ready: deque[int] = deque()
+        self._highest_id = 0
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> InboxEntry:
+        await trio.lowlevel.checkpoint()
+        while True:
+            if not self._ready:
+                self._ready.extend(await self._inbox.ids_after(self._highest_id))
+                self._highest_id = max(self._ready)
+            id = self._ready.popleft()
+            if message := self._inbox.get(id):
+                return InboxEntry(id, message)

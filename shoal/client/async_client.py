@@ -3,13 +3,16 @@
 import os
 import sys
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterable, Mapping
+from concurrent.futures import Future
 from dataclasses import fields
 from functools import partial, wraps
 from pathlib import Path
 from typing import Concatenate, ParamSpec, Self, TypedDict, TypeVar, Unpack
 
+from shoal.api.native.answers import MessageAnswer
 from shoal.client.exchange import DEFAULT_URL, Params
 from shoal.client.http import Client
+from shoal.client.inbox import InboxReader
 from shoal.client.stream import Query, ReceivedQuery, Stream, payload_fields
 from shoal.client.typed import ClusterEvent, ClusterEvents, E, MemberEvent
 
@@ -36,6 +39,18 @@ async def run_in_thread(work: Callable[[], T]) -> T:
     import asyncio
 
     return await asyncio.to_thread(work)
+
+
+async def _run_shielded(work: Callable[[], None]) -> None:
+    """Like `run_in_thread`, for cleaning up in a task that has been canceled."""
+    trio = sys.modules.get("trio")
+    if trio is not None and trio.lowlevel.in_trio_task():
+        with trio.CancelScope(shield=True):
+            await run_in_thread(work)
+        return
+    import asyncio
+
+    await asyncio.shield(run_in_thread(work))
 
 
 def _in_thread(
@@ -85,6 +100,43 @@ class AsyncStream(AsyncIterator[T]):
         if self._stream is None:
             self._stream = await run_in_thread(self._connect)
         return self._stream
+
+
+class _AsyncMessages(AsyncStream[MessageAnswer]):
+    """A stream of direct messages. If a read is canceled after it has removed a message, it puts the message back."""
+
+    def __init__(self, reader: InboxReader) -> None:
+        super().__init__(reader.peek)
+        self._reader = reader
+
+    async def __anext__(self) -> MessageAnswer:
+        while True:
+            message = await super().__anext__()
+            if await self._claim(message.pop("id", None)):
+                return message
+
+    async def _claim(self, id: int | None) -> bool:
+        claimed: Future[bool] = Future()
+
+        def claim() -> None:
+            if claimed.set_running_or_notify_cancel():
+                try:
+                    claimed.set_result(self._reader.claim(id))
+                except Exception as error:
+                    claimed.set_exception(error)
+
+        def undo() -> None:
+            if claimed.exception() is None and claimed.result():
+                self._reader.requeue(id)
+
+        try:
+            await run_in_thread(claim)
+            return claimed.result()
+        except BaseException as error:
+            await self.aclose()
+            if not claimed.cancel() and not isinstance(error, GeneratorExit):
+                await _run_shielded(undo)
+            raise
 
 
 class AsyncQuery(ReceivedQuery):
@@ -164,9 +216,12 @@ class AsyncClient:
 
         return AsyncStream(connect)
 
+    def messages(self) -> AsyncStream[MessageAnswer]:
+        """The async version of `Client.messages`. A canceled read leaves its message in the inbox."""
+        return _AsyncMessages(InboxReader(self.client))
+
     subscribe = _as_stream(Client.subscribe)
     query = _as_stream(Client.query)
-    messages = _as_stream(Client.messages)
     fire = _in_thread(Client.fire)
     user_events = _in_thread(Client.user_events)
     send = send_message = _in_thread(Client.send_message)

@@ -10,6 +10,7 @@ from shoal.client.deadline import Deadline
 from shoal.client.error import ClientError, StreamBrokenError
 from shoal.client.event_feed import EventFeed
 from shoal.client.exchange import HttpClient, Params, segment
+from shoal.client.inbox import MESSAGES_PATH, InboxReader
 from shoal.client.local_agent import find_local_agent
 from shoal.client.stream import QUERIES_PATH, Query, Stream, payload_fields
 from shoal.client.token_file import find_token
@@ -401,7 +402,7 @@ class Client(HttpClient):
                 second case the message may still have arrived.
         """
         body = {"to": member, "timeout": f"{timeout:f}s"} | payload_fields(payload)
-        self.call("POST", "/v1/cluster/messages", body=body, timeout_s=max(timeout, 0) + self.timeout_s)
+        self.call("POST", MESSAGES_PATH, body=body, timeout_s=max(timeout, 0) + self.timeout_s)
 
     @overload
     def send(self, member: str, payload: bytes, /, *, timeout: float = SEND_TIMEOUT_S) -> None: ...
@@ -428,11 +429,10 @@ class Client(HttpClient):
     def messages(self) -> Stream[answers.MessageAnswer]:
         """Iterate over the direct messages for the agent's node, beginning with those that are waiting.
 
-        The node has one inbox, so each message goes to one reader. Messages that the agent has already written to this
-        stream are lost if it is closed or breaks.
+        The node has one inbox, so each message goes to one reader. A message is removed as the iterator returns it, so
+        closing the stream, or a broken connection, leaves the others for the next reader.
         """
-        feed = EventFeed(self, path="/v1/cluster/messages").open()
-        return Stream(typed_events(feed), feed.close)
+        return InboxReader(self).read()
 
     # --- keys, revocations and tokens -------------------------------------------------------------
 

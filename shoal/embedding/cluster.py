@@ -109,7 +109,7 @@ class BaseCluster:
         return Feed(engine, open_source)
 
     def _share_inbox(self) -> Feed[Message]:
-        """Return the feed that all readers of messages share, so that one that goes away takes no message with it."""
+        """Return the feed that all readers of messages share, so that a new reader can use an earlier one's pull."""
         self._engine.check()
         with self._inbox_lock:
             self._inbox = self._inbox or open_inbox(self._engine)

@@ -22,11 +22,13 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Source(Generic[T]):
-    """What a feed reads. Both functions run in the node's thread."""
+    """What a feed reads. `pull` and `close` run in the node's thread."""
 
     pull: Callable[[], Awaitable[Sequence[T]]]
     """Waits for the next items, or raises `StopAsyncIteration`."""
     close: Callable[[], None] = lambda: None
+    claim: Callable[[T], bool] = lambda _: True
+    """Called in the reader's thread as it takes an item. If it returns False, the item is skipped."""
 
 
 class _Link(Generic[T]):
@@ -45,6 +47,10 @@ class _Link(Generic[T]):
         self.pending = future = self._engine.submit(self._step)
         future.add_done_callback(self.wake)
         return future
+
+    def claim(self, item: T) -> bool:
+        assert self._source is not None
+        return self._source.claim(item)
 
     def wake(self, _: object = None) -> None:
         for wake in self.wakers.copy():
@@ -114,8 +120,9 @@ class Feed(Generic[T]):
         with self._lock:
             try:
                 while not link.is_closed:
-                    if self._batch:
-                        return self._batch.popleft()
+                    while self._batch:
+                        if link.claim(item := self._batch.popleft()):
+                            return item
                     pending = link.pending or link.submit()
                     if not pending.done() or pending.cancelled():
                         return None

@@ -50,8 +50,19 @@ def open_events(engine: EngineThread, name: str | None, replay: bool) -> Feed[Us
 
 
 def open_inbox(engine: EngineThread) -> Feed[Message]:
-    """Read the node's direct messages."""
-    return Feed(engine, lambda: _one_by_one(engine.facade.messaging.messages(), lambda message: message))
+    """Read the node's direct messages. Each stays in the inbox, for any reader, until the feed returns it."""
+
+    def open_source() -> Source[Message]:
+        inbox, pulled_id = engine.facade.messaging.messages(), 0
+
+        async def pull() -> list[Message]:
+            nonlocal pulled_id
+            pulled_id, message = await inbox.first()
+            return [message]
+
+        return Source(pull, claim=lambda _: inbox.remove(pulled_id) is not None)
+
+    return Feed(engine, open_source)
 
 
 def open_responder(engine: EngineThread, name: str | None, wrap: Callable[[EngineThread, NodeQuery], Q]) -> Feed[Q]:

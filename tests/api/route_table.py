@@ -42,6 +42,8 @@ ROUTES: dict[str, dict[str, Scope | None]] = {
     "/v1/cluster/queries/<query_id>/response": {"POST": Scope.EVENT_WRITE},
     "/v1/cluster/queries/<query_id>/decline": {"POST": Scope.EVENT_WRITE},
     "/v1/cluster/messages": {"GET": Scope.EVENT_READ, "POST": Scope.EVENT_WRITE},
+    "/v1/cluster/messages/<message_id>/ack": {"POST": Scope.EVENT_READ},
+    "/v1/cluster/messages/<message_id>/requeue": {"POST": Scope.EVENT_READ},
     "/v1/cluster/force-leave": {"POST": Scope.ADMIN},
     "/v1/cluster/maintenance": {"GET": Scope.NODE_READ, "PUT": Scope.ADMIN},
     "/v1/cluster/leave": {"POST": Scope.ADMIN},

@@ -18,6 +18,7 @@ from typing import Any, Final
 import trio
 
 from shoal.api.http.pipeline import REPLAY, Replay
+from shoal.api.http.request import CLIENT_STATE, ClientState
 from shoal.api.http.responses import INTERNAL_ERROR, TEXT_TYPE, Response
 from shoal.api.http.server.connection_limit import ConnectionLimit
 from shoal.api.http.server.malformed import VERSION, describe
@@ -113,6 +114,7 @@ class Connection:
         self.parser = make_server_parser(HEAD_SIZE_MAX)
         self.is_ending = False
         """Whether the connection closes after the current response."""
+        self.client_state = ClientState.OPEN
         self._listener = listener
         self._limit = listener.limit
         self._client = client
@@ -182,6 +184,8 @@ class Connection:
             while size < PIPELINED_SIZE_MAX and (data := await self.transport.receive()):
                 self.parser.receive_data(data)
                 size += len(data)
+            if size < PIPELINED_SIZE_MAX and self.client_state is ClientState.OPEN:
+                self.client_state = ClientState.HALF_CLOSED
             await trio.sleep(HALF_CLOSED_S if size < PIPELINED_SIZE_MAX else PIPELINED_S)
 
     async def _replay(self, cached: _CachedHead) -> bytes:
@@ -264,6 +268,7 @@ class Connection:
         replays: list[Replay] = []
         scope = make_scope(request, listener.scheme, self._client, self._server, listener.state)
         scope["extensions"][REPLAY] = replays.append
+        scope["extensions"][CLIENT_STATE] = lambda: self.client_state
         try:
             await listener.app(scope, exchange.receive, exchange.send)
         except Exception:
@@ -309,7 +314,7 @@ class _Exchange:
         self._parser = connection.parser
         self._is_head = request.method == b"HEAD"
         self._start: dict[str, Any] = {}
-        self._is_body_read = self._is_started = self._is_disconnected = False
+        self._is_body_read = self._is_started = False
         self._chunk_count = 0
         self.is_complete = False
         """Whether the whole response was sent."""
@@ -348,7 +353,7 @@ class _Exchange:
         if message["type"] == "http.response.start":
             self._start = message
             return
-        if not self._start or self.is_complete or self._is_disconnected:
+        if not self._start or self.is_complete or self._connection.client_state is ClientState.CLOSED:
             return
         has_more, body = message.get("more_body", False), b"" if self._is_head else message.get("body", b"")
         pieces = [] if self._is_started else [self._encode_head(self._start["status"], self._start.get("headers", ()))]
@@ -362,7 +367,7 @@ class _Exchange:
                 await self._connection.send(piece)
             self.is_complete = not has_more
         except Disconnected:
-            self._is_disconnected = True
+            self._connection.client_state = ClientState.CLOSED
 
     def _encode_head(self, status: int, headers: Sequence[tuple[bytes, bytes]]) -> bytes:
         if self._connection.is_ending:

@@ -96,6 +96,8 @@ class MessageAnswer(TypedDict):
     sender: str
     sender_id: str
     payload: bytes
+    id: NotRequired[int]
+    """With `peek`: the ID with which to acknowledge the message."""
 
 
 class AcceptedAnswer(TypedDict):

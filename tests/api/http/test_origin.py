@@ -1,8 +1,11 @@
 """Web pages cannot change anything, by any method; they can read."""
 
 import pytest
+import trio
 
-from tests.api.http_client import ADMIN, fetch, fetch_app, fetch_consul, make_app
+from shoal.api.http.operation import operation
+from shoal.api.http.responses import Response
+from tests.api.http_client import ADMIN, add_routes, fetch, fetch_app, fetch_consul, make_app
 from tests.api.memory_node import MemoryNode
 from tests.api.observe import snapshot
 
@@ -32,6 +35,7 @@ PAGES = (
     {"Referer": ""},
     {"User-Agent": BROWSER},
     {"User-Agent": BROWSER, "Referer": "http://127.0.0.1:4646/"},
+    {"Sec-Fetch-Site": "none", "Sec-Purpose": "prefetch"},
 )
 PROGRAMS: tuple[dict[str, str], ...] = (
     {},
@@ -77,6 +81,36 @@ async def test_web_page_cannot_write_with_other_methods(method: str, path: str, 
     answer = await fetch(view, method, path, {**ADMIN, **headers}, b"{}")
     assert answer.status == 403
     assert snapshot(view) == before
+
+
+@pytest.mark.parametrize("send", [fetch, fetch_consul])
+@pytest.mark.parametrize("target", ["messages", "%6dessages", "queries", "queries?name=load", "events?kind=user"])
+async def test_web_page_cannot_open_a_stream_that_has_a_side_effect(send, target: str) -> None:
+    """These take messages, register a responder, and use up the events that a restarted node has caught up on."""
+    view = MemoryNode()
+    view.message(2, b"kept")
+    with trio.fail_after(20):
+        for method in ("GET", "HEAD"):
+            for headers in PAGES:
+                assert (await send(view, method, f"/v1/cluster/{target}", headers=headers)).status == 403
+    assert view.messaging.inbox.waiting_count == 1
+    assert not view.messaging.responders.responders
+    for headers in PROGRAMS:
+        assert (await send(view, "HEAD", f"/v1/cluster/{target}", headers=headers)).status == 200
+
+
+@pytest.mark.parametrize("query", ["", "?kind=member,user", "?kind=user&index=1"])
+async def test_browser_can_follow_events_over_plain_http(query: str) -> None:
+    """The dashboard sends neither Sec-Fetch-Site nor Referer there."""
+    assert (await fetch(MemoryNode(), "HEAD", f"/v1/cluster/events{query}", {"User-Agent": BROWSER})).status == 200
+
+
+async def test_new_route_is_guarded_by_its_declaration() -> None:
+    """The validator has no list of paths."""
+    app = make_app(MemoryNode())
+    add_routes(app, [("/new", ("GET",), operation(is_write=True)(lambda _: Response(b"")))])
+    assert (await fetch_app(app, "GET", "/new", {"User-Agent": BROWSER})).status == 403
+    assert (await fetch_app(app, "GET", "/new")).status == 200
 
 
 @pytest.mark.parametrize("headers", PROGRAMS)

@@ -14,8 +14,8 @@ import trio.testing
 from shoal.api.facade.errors import Backpressure
 from shoal.api.facade.tokens import Scope
 from shoal.api.native import messaging
-from tests.api.http_client import HttpResponse, RawClient, fetch, make_app, serving
-from tests.api.memory_node import MemoryNode, token_of
+from tests.api.http_client import ADMIN, HttpResponse, RawClient, fetch, make_app, serving
+from tests.api.memory_node import MemoryNode, id_of, token_of
 
 BINARY = bytes(range(256))
 ENCODED = base64.b64encode(BINARY).decode()
@@ -115,3 +115,57 @@ async def test_messages_wait_for_their_reader() -> None:
     async with streaming(view, "messages") as client:
         message = await next_event(client)
     assert (message["sender"], message["payload"]) == ("n2", ENCODED)
+
+
+async def test_peeked_message_stays_until_it_is_acknowledged() -> None:
+    view = MemoryNode()
+    view.message(2, b"a")
+    view.message(2, b"b")
+    async with streaming(view, "messages?peek=true") as client:
+        first, second = await next_event(client), await next_event(client)
+        assert view.messaging.inbox.waiting_count == 2
+        steps = [("requeue", 404), ("ack", 200), ("ack", 404), ("requeue", 200), ("requeue", 404), ("ack", 404)]
+        for verb, status in steps:
+            assert (await post(view, f"messages/{first['id']}/{verb}")).status == status
+        again = await next_event(client)
+    assert again["payload"] == first["payload"]
+    assert again["id"] not in (first["id"], second["id"])
+    assert (await post(view, "messages/first/ack")).status == 404
+    assert [(await anext(view.messaging.inbox)).payload for _ in "ab"] == [b"a", b"b"]
+
+
+async def test_message_is_not_given_to_a_reader_that_has_disconnected() -> None:
+    """The server waits a second after the end of the input, in case the client has only closed its sending half."""
+    view = MemoryNode()
+    async with serving(make_app(view)) as address:
+        with trio.fail_after(10):
+            async with (client := await RawClient.connect(address)).stream:
+                await client.send(b"GET /v1/cluster/messages HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                await client.read_until(b"id: 0\n\n")
+            await trio.testing.wait_all_tasks_blocked(0.05)
+            view.message(2, b"kept")
+            await trio.testing.wait_all_tasks_blocked()
+    assert view.messaging.inbox.waiting_count == 1
+
+
+async def test_half_closed_reader_gets_its_messages(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("shoal.api.http.server.connection.HALF_CLOSED_S", 20.0)
+    view = MemoryNode()
+    async with streaming(view, "messages") as client:
+        await client.stream.send_eof()
+        await trio.testing.wait_all_tasks_blocked(0.05)
+        view.message(2, BINARY)
+        assert (await next_event(client))["payload"] == ENCODED
+    assert view.messaging.inbox.waiting_count == 0
+
+
+async def test_reader_whose_token_is_revoked_takes_no_message() -> None:
+    view, token = MemoryNode(), token_of(Scope.EVENT_READ)
+    async with serving(make_app(view, acl=True)) as address, (client := await RawClient.connect(address)).stream:
+        head = f"GET /v1/cluster/messages HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\r\n"
+        await client.send(head.encode())
+        await client.read_until(b"retry: ")
+        assert (await fetch(view, "DELETE", f"/v1/cluster/tokens/{id_of(token)}", ADMIN)).status == 200
+        view.message(2, b"kept")
+        assert "reason" in await next_event(client)
+    assert view.messaging.inbox.waiting_count == 1

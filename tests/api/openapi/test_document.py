@@ -125,6 +125,12 @@ async def ask(name: str, path: str, method: str, body: object = None, recorder: 
     if path.startswith("/v1/cluster/queries/"):
         view.messaging.respond()
         view.ask(2, "load")
+    if path.startswith("/v1/cluster/messages/"):
+        view.message(2, b"")
+        id = (await view.messaging.inbox.first()).id
+        target = path.replace("<message_id>", str(id))
+        if path.endswith("/requeue"):
+            view.messaging.inbox.acknowledge(id)
     app = APPS[name][0](view, False)
     if recorder is not None:
         recorder.types.clear()  # the node decoded JSON when it started

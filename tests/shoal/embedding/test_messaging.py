@@ -102,6 +102,17 @@ def test_closed_reader_loses_no_message(pair):
     assert [*islice(b.messages(timeout=SOON_S), 2)] == [blocking.Message("a", a.local.id, x) for x in (b"one", b"two")]
 
 
+def test_timed_out_read_leaves_the_next_message_in_the_inbox(pair):
+    """Another kind of reader can take the message, and it is then not delivered twice."""
+    a, b = pair
+    assert next(b.messages(timeout=0.05)) is None
+    a.send("b", b"one")
+    assert b.read(lambda node: node.messaging.inbox.waiting_count) == 1
+    assert b.ask(lambda node: anext(node.messages())).payload == b"one"
+    a.send("b", b"two")
+    assert next(b.messages(timeout=SOON_S)).payload == b"two"
+
+
 def test_invalid_calls_raise_in_the_caller(pair):
     """The node keeps running."""
     a, _ = pair
