@@ -9,6 +9,7 @@ ignored, and a missing or nil field has its zero value.
 """
 
 from collections.abc import Mapping
+from itertools import count
 from math import isfinite
 from typing import Any, Final, TypeAlias, TypeVar
 
@@ -21,8 +22,13 @@ VALUE_SIZE_MAX: Final = 1 << 20
 ARRAY_LENGTH_MAX: Final = 1 << 17
 """Twice the largest payload, which some clients send as an array of numbers."""
 MAP_LENGTH_MAX: Final = 1_024
+CONTAINERS_MAX: Final = 1_024
+"""Arrays, maps and extension values in one header or body. A request needs three, and each costs 60 bytes or more."""
 FEED_SIZE_MAX: Final = 1 << 14
 """Bytes per call to `Decoder.feed`."""
+
+_MAP_TYPES: Final = frozenset((*range(0x80, 0x90), 0xDE, 0xDF))
+"""The first byte of a msgpack map."""
 
 Record: TypeAlias = Mapping[str, object]
 """The body of a response. It must not have the key `Seq`, by which some clients recognize a header."""
@@ -87,23 +93,22 @@ class Fields:
 
 
 class Decoder:
-    """Splits a byte stream into headers and bodies. It is unusable once it has raised `MalformedMessage`."""
+    """Splits a byte stream into headers and bodies. It is unusable once it has raised `MalformedMessage`.
+
+    msgpack allocates an array as soon as it reads the header. To keep memory proportional to the bytes received, a
+    value is first scanned without building any objects, and is decoded only once it is complete.
+    """
 
     def __init__(self) -> None:
-        self._unpacker = msgpack.Unpacker(
-            raw=True,
-            read_size=FEED_SIZE_MAX,
-            max_buffer_size=VALUE_SIZE_MAX + FEED_SIZE_MAX,
-            max_array_len=ARRAY_LENGTH_MAX,
-            max_map_len=MAP_LENGTH_MAX,
-        )
-        self._fed_size = 0
+        self._scanner = msgpack.Unpacker(read_size=FEED_SIZE_MAX, max_buffer_size=VALUE_SIZE_MAX + FEED_SIZE_MAX)
+        self._pending = bytearray()
         self._value_start = 0
+        """The position of `_pending` in the stream."""
 
     def feed(self, data: bytes | bytearray) -> None:
         """Add up to `FEED_SIZE_MAX` bytes. Call this only after `pop` has returned None."""
-        self._fed_size += len(data)
-        self._unpacker.feed(data)
+        self._pending += data
+        self._scanner.feed(data)
 
     def pop(self) -> Fields | None:
         """Return the next value, or None if it is incomplete.
@@ -112,20 +117,48 @@ class Decoder:
             MalformedMessage: it is not msgpack, is neither a map nor nil, or exceeds a limit.
         """
         try:
-            value = self._unpacker.unpack()
+            self._scanner.skip()
+            value = _decode(self._take(self._scanner.tell() - self._value_start))
         except msgpack.OutOfData:
-            # The unpacker discards the bytes of finished elements, so its own limit does not bound a whole value.
-            self._check_size(self._fed_size)
+            # The scanner discards the bytes of finished elements, so its own limit does not bound a whole value.
+            _check_size(len(self._pending))
+            if self._pending and self._pending[0] not in _MAP_TYPES:
+                raise MalformedMessage("a header or body must be a map") from None
             return None
         except (ValueError, msgpack.UnpackException) as error:
             raise MalformedMessage(f"invalid msgpack: {str(error) or type(error).__name__}") from None
-        self._check_size(end := self._unpacker.tell())
-        self._value_start = end
         return Fields(value)
 
-    def _check_size(self, end: int) -> None:
-        if end - self._value_start > VALUE_SIZE_MAX:
-            raise MalformedMessage(f"a request exceeds the limit of {VALUE_SIZE_MAX} bytes")
+    def _take(self, size: int) -> bytearray:
+        _check_size(size)
+        data = self._pending[:size]
+        del self._pending[:size]
+        self._value_start += size
+        return data
+
+
+def _check_size(size: int) -> None:
+    if size > VALUE_SIZE_MAX:
+        raise MalformedMessage(f"a request exceeds the limit of {VALUE_SIZE_MAX} bytes")
+
+
+def _decode(data: bytearray) -> object:
+    numbers = count(1)
+
+    def admit(container: object) -> object:
+        if next(numbers) > CONTAINERS_MAX:
+            raise MalformedMessage(f"a request exceeds the limit of {CONTAINERS_MAX} arrays, maps and extension values")
+        return container
+
+    return msgpack.unpackb(
+        data,
+        raw=True,
+        max_array_len=ARRAY_LENGTH_MAX,
+        max_map_len=MAP_LENGTH_MAX,
+        list_hook=admit,
+        object_hook=admit,
+        ext_hook=lambda code, content: admit(msgpack.ExtType(code, content)),
+    )
 
 
 def _expect(what: str, value: object, kind: type[T]) -> T:

@@ -7,6 +7,7 @@ from typing import Final
 import trio
 
 from shoal.api.serf.session import Shared, serve_session
+from shoal.node.runtime.keepalive import enable_keepalive
 
 CONNECTIONS_MAX: Final = 256
 """Further connections are closed as soon as they are accepted."""
@@ -27,6 +28,7 @@ async def serve(shared: Shared, listening: socket, task_status: trio.TaskStatus[
             return
         count, has_warned = count + 1, False
         try:
+            enable_keepalive(stream)
             await serve_session(shared, stream)
         finally:
             count -= 1

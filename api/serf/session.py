@@ -133,6 +133,7 @@ class _Session:
         """Serve one request, and return whether the connection stays open."""
         header = await self._connection.receive()
         name, seq = header.data("Command").decode(errors="replace"), header.seq("Seq")
+        del header  # its unknown fields may be large, and the body may never arrive
         if name != "handshake" and not self._has_handshake:
             await self._connection.send(seq, error="Handshake required")
             return False

@@ -32,6 +32,8 @@ ADDED_DEPTH_MAX = 16
 """The maximum nesting of arrays in an appended field."""
 PACK_BUFFER_SIZE = 4_096
 """The packer's initial buffer size. It grows as needed; msgpack's default is 256 KiB."""
+SCAN_SIZE_MIN = 128
+"""Shorter input cannot make msgpack allocate more than the 40 KiB that scanning it would take."""
 
 pack: Callable[[object], bytes] = msgpack.Packer(use_bin_type=True, buf_size=PACK_BUFFER_SIZE).pack
 """Encode lists, tuples, ints, bools, strings and bytes deterministically.
@@ -43,26 +45,30 @@ The packer is shared because creating one costs as much as packing a ping. It re
 def unpack(data: bytes, array_max: int = ARRAY_MAX) -> Any:
     """Decode exactly one value. Arrays become tuples of at most `array_max` items.
 
-    msgpack allocates an array as soon as it reads the header, so 1,400 bytes of nested headers with 4,096 items each
-    cost 15 MB. Pass a smaller bound where one is known.
+    Memory is proportional to the size of the data. msgpack allocates an array as soon as it reads the header, so a
+    first pass, which builds no objects, checks that every announced item is present.
 
     Raises:
         MalformedMessage: the data is invalid, exceeds a bound, or contains a map or an extension type.
     """
     size = len(data)
     try:
+        if size >= SCAN_SIZE_MIN:
+            scanner = msgpack.Unpacker(max_buffer_size=size)
+            scanner.feed(data)
+            scanner.skip()
         return msgpack.unpackb(
             data,
             use_list=False,
             raw=False,
             max_str_len=size,
             max_bin_len=size,
-            max_array_len=array_max,
+            max_array_len=array_max if array_max < size else size,
             max_map_len=0,
             max_ext_len=0,
         )
     except (ValueError, TypeError, msgpack.UnpackException, RecursionError) as error:
-        raise MalformedMessage(f"invalid or oversized msgpack value: {error}") from None
+        raise MalformedMessage(f"invalid or oversized msgpack value: {str(error) or type(error).__name__}") from None
 
 
 def expect_tuple(value: Any, what: str, size: int) -> tuple[Any, ...]:

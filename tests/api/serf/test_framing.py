@@ -1,6 +1,7 @@
 """The decoder, and a seeded fuzz test of it and of the session behind it."""
 
 import random
+import tracemalloc
 from contextlib import suppress
 
 import msgpack
@@ -73,6 +74,28 @@ def test_the_size_limit_applies_to_each_value():
     for body in ({"P": bytes(VALUE_SIZE_MAX - 7)}, {"P": bytes(3 * VALUE_SIZE_MAX)}, {"P": [bytes(1_000)] * 2_000}):
         with pytest.raises(MalformedMessage):
             decode(msgpack.packb(body))
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        b"\xdd\x00\x02\x00\x00" * 1_000,
+        b"\x81\xa1P" + b"\xdd\x00\x02\x00\x00" * 1_000,
+        b"\x81\xa1P\xdc\xff\xff" * 400,
+        b"\x81\xa1P\xdc\xff\xff" + b"\x80" * 60_000,
+        msgpack.packb({"P": [{}] * 60_000}),
+        msgpack.packb({"P": [[]] * 60_000}),
+        msgpack.packb({"P": [msgpack.ExtType(1, b"x")] * 60_000}),
+    ],
+    ids=["arrays", "arrays in a map", "alternating", "incomplete", "empty maps", "empty arrays", "extensions"],
+)
+def test_memory_is_proportional_to_the_bytes_received(data):
+    tracemalloc.start()
+    with suppress(MalformedMessage):
+        decode(data)
+    _, peak = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert peak < 100_000 + 16 * len(data)
 
 
 def test_mutated_bytes_decode_the_same_in_any_chunks_or_are_malformed():

@@ -65,6 +65,18 @@ def test_field_nested_array_heads_cost_little_memory(head: bytes) -> None:
     assert peak < 1_000_000
 
 
+@pytest.mark.parametrize("head", [b"\xdc\x10\x00", b"\xdd\x00\x00\x10\x00", b"\xdc\x00\x28", b"\x9f"], ids=bytes.hex)
+@pytest.mark.parametrize(("count", "padding"), [(25, 0), (42, 0), (1_000, 0), (1_000, 5_000)])
+def test_unpack_allocates_in_proportion_to_its_input(head: bytes, count: int, padding: int) -> None:
+    data = head * count + bytes(padding)
+    tracemalloc.start()
+    with pytest.raises(MalformedMessage):
+        unpack(data)
+    _, peak = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert peak < 64_000 + 2 * len(data)
+
+
 @pytest.mark.parametrize("wrong", [object(), [1, [b"x" * 10_000, 1 << 64]]], ids=["type", "number"])
 def test_field_pack_leaves_nothing_after_an_error(wrong: object) -> None:
     """A value that cannot be encoded leaves nothing in the shared packer."""

@@ -1,5 +1,7 @@
 """Starting the listener for Serf's RPC, on a real socket."""
 
+import socket
+
 import pytest
 import trio
 
@@ -43,6 +45,24 @@ async def test_the_agent_and_config_check_require_a_usable_secret(tmp_path, nurs
 def test_config_check_finds_a_shared_port(tmp_path):
     with pytest.raises(InvalidRequest, match="--rpc"):
         check_on_this_machine(Config.lan(data_dir=tmp_path, http="127.0.0.1:7373", rpc="127.0.0.1"))
+
+
+async def test_the_listener_probes_for_vanished_clients(tmp_path, nursery, monkeypatch):
+    send, accepted = trio.open_memory_channel(1)
+
+    async def record(_, stream):
+        await send.send(stream)
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(server, "serve_session", record)
+    config = Config.lan(data_dir=tmp_path, rpc="127.0.0.1:0")
+    async with await trio.open_tcp_stream(*await start_rpc(nursery, MemoryNode(), config, config.rpc)):
+        stream = await accepted.receive()
+        assert stream.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        if hasattr(socket, "TCP_USER_TIMEOUT"):
+            names = (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT, socket.TCP_USER_TIMEOUT)
+            idle_s, interval_s, count, timeout_ms = (stream.getsockopt(socket.IPPROTO_TCP, name) for name in names)
+            assert idle_s + interval_s * count == timeout_ms / 1000 == 60
 
 
 async def test_the_listener_uses_the_secret_and_limits_connections(tmp_path, nursery, monkeypatch):
