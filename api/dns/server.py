@@ -10,6 +10,7 @@ import logging
 import socket
 import sys
 from contextlib import suppress
+from functools import partial
 from ipaddress import ip_address
 from time import perf_counter
 from typing import Any, Final
@@ -19,7 +20,7 @@ import trio
 from shoal.api.dns.query import QUERY_SIZE_MAX, Query, parse_query
 from shoal.api.dns.responder import Responder
 from shoal.node.runtime.scheduler import yield_if_busy, yield_now
-from shoal.node.runtime.sockets import bound_address, listen_tcp, socket_address
+from shoal.node.runtime.sockets import bind_dual_stack, bound_address, listen_tcp, socket_address
 from shoal.protocol.address import Address
 
 BATCH_S: Final = 0.002
@@ -35,6 +36,8 @@ IP_PKTINFO: Final = {"linux": 8, "darwin": 26}.get(sys.platform)
 """The socket module has this constant only since Python 3.12."""
 CONTROL_SIZE: Final = socket.CMSG_SPACE(20)
 """Enough for an `in6_pktinfo`."""
+MAPPED_PREFIX: Final = bytes(10) + b"\xff\xff"
+"""How an IPv4 address begins on a dual-stack socket."""
 
 Control = list[tuple[int, int, bytes]]
 
@@ -43,11 +46,15 @@ _log: Final = logging.getLogger("shoal.dns")
 
 def open_sockets(address: Address) -> tuple[socket.socket, socket.socket]:
     """Return a UDP socket and a listening TCP socket on the same port. After an OSError, nothing is left open."""
+    return bind_dual_stack(address, partial(_open_pair, address))
+
+
+def _open_pair(address: Address, ipv6_only: bool) -> tuple[socket.socket, socket.socket]:
     attempts = 1 if address.port else BIND_ATTEMPTS
     while True:
-        listening = listen_tcp(address)
+        listening = listen_tcp(address, ipv6_only=ipv6_only)
         try:
-            return _open_udp(bound_address(listening, address), listening.family), listening
+            return _open_udp(bound_address(listening, address), listening.family, ipv6_only), listening
         except OSError as error:
             listening.close()
             attempts -= 1
@@ -55,14 +62,14 @@ def open_sockets(address: Address) -> tuple[socket.socket, socket.socket]:
                 raise
 
 
-def _open_udp(address: Address, family: int) -> socket.socket:
+def _open_udp(address: Address, family: int, ipv6_only: bool) -> socket.socket:
     """On a wildcard address, ask for each query's destination: clients ignore a response from any other address."""
     udp = socket.socket(family, socket.SOCK_DGRAM)
     try:
         udp.setblocking(False)
         is_wildcard = ip_address(address.host).is_unspecified
         if family == socket.AF_INET6:
-            udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, ipv6_only)
             udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, is_wildcard)
         elif is_wildcard and IP_PKTINFO is not None:
             udp.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, 1)
@@ -128,6 +135,9 @@ class Server:
         if control and control[0][0] == socket.IPPROTO_IP:
             level, kind, info = control[0]  # an `in_pktinfo`: interface, source to send from, received destination
             control = [(level, kind, bytes(4) + info[8:12] + bytes(4))]
+        elif control and control[0][2].startswith(MAPPED_PREFIX):
+            level, kind, info = control[0]  # an `in6_pktinfo`: address, interface. As above, routing picks the latter.
+            control = [(level, kind, info[:16] + bytes(4))]
         try:
             self._udp.sendmsg((response,), control, 0, client)
         except OSError:

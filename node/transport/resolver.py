@@ -7,7 +7,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 
 import trio
 
-from shoal.node.runtime.sockets import ZONE_NEEDED, socket_address
+from shoal.node.runtime.sockets import ZONE_NEEDED, is_dual_stack, socket_address
 from shoal.protocol.address import Address, canonical_host, split_host_port
 from shoal.protocol.error import InvalidRequest
 
@@ -38,8 +38,7 @@ def is_wildcard(address: Address) -> bool:
 
 def ip_versions(bound: Address) -> tuple[int, ...]:
     """Return the IP versions that a socket bound to this address receives, its own first. `::` receives both."""
-    version = ip_address(bound.host).version
-    return (6, 4) if version == 6 and is_wildcard(bound) else (version,)
+    return (6, 4) if is_dual_stack(bound) else (ip_address(bound.host).version,)
 
 
 def advertise_address(bound: Address, advertise: Address | None) -> Address:

@@ -117,6 +117,7 @@ async def open_listeners(
         InvalidRequest: a port is in use, an address is exposed without protection, or the TLS files are unusable.
     """
     http_app, consul_app = _PendingApp(), _PendingApp()
+    ports = [one.port for one in (config.http, config.consul_http, config.rpc, config.dns) if one and one.port]
     try:
         context = open_tls(config)
         tls = None if context is None else TlsSlot(context)
@@ -131,6 +132,7 @@ async def open_listeners(
                 beyond_loopback=config.acl or config.http_allow_open,
                 connections_max=connections_max,
                 uses_hypercorn=config.http_server == "hypercorn",
+                shares_port=ports.count(address.port) > 1,
             )
             bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))
             if tls is None and config.acl and not ip_address(bound.host).is_loopback:

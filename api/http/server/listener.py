@@ -33,6 +33,8 @@ class ListenConfig:
     connections_max: int = CONNECTIONS_MAX
     """Lowered if the process may not open that many files."""
     uses_hypercorn: bool = False
+    shares_port: bool = False
+    """Whether another listener has the same port number, in which case `::` leaves IPv4 to it."""
 
 
 def load_tls(
@@ -94,6 +96,6 @@ def listen(config: ListenConfig) -> socket:
     address = config.address
     check_exposure(address, config.beyond_loopback)
     try:
-        return listen_tcp(address)
+        return listen_tcp(address, ipv6_only=True if config.shares_port else None)
     except OSError as error:
         raise ListenFailed(f"HTTP cannot listen on {address}: {explain_listen_error(address, error)}") from None
