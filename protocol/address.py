@@ -31,6 +31,20 @@ def canonical_host(text: str) -> str:
     return str((ip.ipv4_mapped if isinstance(ip, IPv6Address) else None) or ip)
 
 
+def pack_host(text: str) -> bytes:
+    """Return the 4 or 16 bytes of an IP address in its canonical form.
+
+    The result is empty for any other text, and for an address with a zone, which is only valid on one machine.
+    """
+    try:
+        ip = ip_address(text)
+    except ValueError:
+        return b""
+    if isinstance(ip, IPv6Address):
+        return b"" if ip.scope_id else (ip.ipv4_mapped or ip).packed
+    return ip.packed
+
+
 def format_host_port(host: str, port: int) -> str:
     """Join host and port; an IPv6 address gets brackets unless it has them already."""
     return f"[{host}]:{port}" if ":" in host and not host.startswith("[") else f"{host}:{port}"

@@ -7,6 +7,7 @@ name: one that exists gets NOERROR for every type, with the SOA record if it has
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import chain
 from random import choice
 from typing import Final
@@ -15,16 +16,17 @@ from dns.rcode import Rcode
 from dns.rdatatype import ANY, CNAME, NS, PTR, SOA, SRV, TXT
 
 from shoal.api.dns import records
-from shoal.api.dns.hosts import Host, node_host, read_host, service_host
+from shoal.api.dns.hosts import Host, node_host, service_host
 from shoal.api.dns.names import AddressName, Branch, NodeName, Reading, ServiceName, read_name
 from shoal.api.dns.query import HEADER
 from shoal.api.dns.records import Answer, Labels, Record, encode_glue, encode_name, encode_record, pointer
-from shoal.api.dns.reverse import REVERSE_WATCHES, REVERSE_ZONES, ReverseIndex
+from shoal.api.dns.reverse import REVERSE_WATCHES, REVERSE_ZONES, find_pointer
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, Offer, TopicWatch, own_service
 from shoal.api.facade.service_health import Instance, read_instances
 from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.dns import AGENT_SERVICE, GOSSIP_TAG, METRICS_ID
 from shoal.protocol.catalog.registration import OWN_SERVICE
 
 ALIASES_MAX: Final = 4
@@ -93,7 +95,6 @@ class Zone:
         self._catalog = facade.catalog
         self._options = options
         self._domains = sorted((*options.domains, *REVERSE_ZONES), key=len, reverse=True)
-        self._reverse = ReverseIndex(facade.catalog, options.domains[0])
         self._datacenters: tuple[int, set[str]] = (0, set())
 
     def domain_of(self, name: Labels) -> Labels:
@@ -150,6 +151,8 @@ class Zone:
         for reading in self._readings(name):
             found: _Found | None
             match reading:
+                case ServiceName(service) if service == AGENT_SERVICE:
+                    found = yield from self._find_agents(reading, lookup)
                 case ServiceName():
                     found = yield from self._find_service(reading, lookup)
                 case NodeName():
@@ -165,7 +168,7 @@ class Zone:
 
     def _find_reverse(self, name: Labels, lookup: _Lookup) -> Steps[_Found | None]:
         self._watch(lookup.sources, *REVERSE_WATCHES)
-        target = yield from self._reverse.find(name)
+        target = yield from find_pointer(self._catalog, name, self._options.domains[0])
         if target and lookup.type in (PTR, ANY):
             return _Found((Record(encode_record(lookup.owner, PTR, self._options.node_ttl, target)),))
         return None if target is None else _Found()
@@ -180,12 +183,12 @@ class Zone:
     def _find_node(self, name: NodeName, lookup: _Lookup) -> Steps[_Found | None]:
         node, ttl = self._node(name.node), self._options.node_ttl
         if node is None or node.datacenter.lower() != name.datacenter:
-            for other in self._catalog.nodes():
-                if other.name.lower().endswith(f".{name.node}") and other.datacenter.lower() == name.datacenter:
+            for other in self._catalog.nodes_under(name.node):
+                if other.datacenter.lower() == name.datacenter:
                     return _Found()
                 yield
             return None
-        host = node_host(node)
+        host = node_host(node).for_type(lookup.type)
         if host.alias:
             return _Found(alias=host.alias, ttl=ttl)
         meta = node.meta.items() if lookup.type in (TXT, ANY) else ()
@@ -202,6 +205,21 @@ class Zone:
 
     # --- services -------------------------------------------------------------------------------
 
+    def _find_agents(self, name: ServiceName, lookup: _Lookup) -> Steps[_Found | None]:
+        """Resolve the service `shoal`, adding the tag that seeds use to find the members' gossip ports.
+
+        A user who registers instances under that name decides alone what it means: they may be another cluster's seeds.
+        """
+        found = yield from self._find_service(name, lookup)
+        if found is not None or name.tag not in ("", GOSSIP_TAG):
+            return found
+        for _, services in self._offers(name):
+            if any(one.value.id != METRICS_ID for one in services):
+                return None
+            yield
+        members = yield from self._find_service(ServiceName(OWN_SERVICE, "", name.datacenter), lookup)
+        return members if name.tag or members is None else _Found()
+
     def _find_service(self, name: ServiceName, lookup: _Lookup) -> Steps[_Found | None]:
         self._watch(lookup.sources, TopicWatch("service", name.service))
         if name.service == OWN_SERVICE:
@@ -209,7 +227,8 @@ class Zone:
         statuses = (CheckStatus.PASSING,) if self._options.only_passing else (CheckStatus.PASSING, CheckStatus.WARNING)
         located: list[tuple[Instance, Host | None]] = []
         is_branch = False
-        for instance in (yield from read_instances(self._offers(name), self._catalog.checks_of)):
+        checks_of = partial(self._catalog.checks_of, service=name.service)
+        for instance in (yield from read_instances(self._offers(name), checks_of)):
             if instance.status in statuses:
                 if _matches(instance, name):
                     located.append((instance, self._own_host(instance)))
@@ -224,7 +243,7 @@ class Zone:
         addresses: list[bytes] = []
         aliases: set[Labels] = set()
         for instance, own in located:
-            host = own or node_host(instance.node)
+            host = (own or node_host(instance.node)).for_type(lookup.type)
             addresses += host.addresses
             aliases.update([host.alias] if host.alias else [])
             yield
@@ -237,17 +256,14 @@ class Zone:
         """Yield the nodes of a service. Those of other datacenters have no instances, but still end a step."""
         offers = self._catalog.instances(name.service)
         if name.service == OWN_SERVICE:
-            members = (node for node in self._catalog.nodes() if not node.is_external)
-            offers = chain(((node, [own_service(node)]) for node in members), offers)
+            offers = chain(((node, [own_service(node)]) for node in self._catalog.members()), offers)
         for node, services in offers:
             yield node, services if node.datacenter.lower() == name.datacenter else ()
 
     def _own_host(self, instance: Instance) -> Host | None:
         """Return an instance's own location, or None if it has no address or names itself, and so uses its node's."""
-        if not instance.service.value.address:
-            return None
-        host = service_host(instance.service.value)
-        readings = self._readings(host.alias) if host.alias else ()
+        host = service_host(instance.service.value, instance.node)
+        readings = self._readings(host.alias) if host and host.alias and not host.addresses else ()
         return None if any(isinstance(one, ServiceName) and _matches(instance, one) for one in readings) else host
 
     def _srv_records(
@@ -258,7 +274,7 @@ class Zone:
         for instance, own in located:
             yield
             node, service = instance.node, instance.service.value
-            host = own or node_host(node)
+            host = (own or node_host(node)).for_type(SRV)
             if host.alias:
                 if host.alias not in alias_glue:
                     alias_glue[host.alias] = yield from self._alias_glue(host.alias, lookup.sources)
@@ -289,7 +305,8 @@ class Zone:
         node = self._catalog.node(self._facade.members.local_id)
         if node is None:  # it has left the cluster, and is no longer in the catalog
             config = self._facade.config
-            return _address_target(read_host((config.advertise or config.bind).host, {}), config.datacenter, domain)
+            host = Host(((config.advertise or config.bind).packed_host(),))
+            return _address_target(host, config.datacenter, domain)
         return self._node_target(node, node_host(node), domain)
 
     def _soa(self, domain: Labels) -> Record:

@@ -6,7 +6,7 @@ and increases whenever the topic's data may have changed.
 Iterators are lazy and survive concurrent changes: they skip nodes that were removed and may miss nodes that were added.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from typing import Literal
@@ -14,6 +14,7 @@ from uuid import UUID
 
 from shoal.node.cluster.tags import RESERVED_TAGS
 from shoal.node.node import Node
+from shoal.node.services.address_index import Holder
 from shoal.node.services.listings import NodeFacts
 from shoal.node.services.node_list import datacenter_of
 from shoal.node.services.topic_index import Topic
@@ -87,6 +88,20 @@ class CatalogView:
     def nodes(self) -> Iterator[CatalogNode]:
         """Yield all nodes in name order, including failed and external ones."""
         return filter(None, map(self._view_of, self._catalog.shown_ids()))
+
+    def members(self) -> Iterator[CatalogNode]:
+        """Yield the nodes that are not external, in no particular order."""
+        return filter(None, map(self._view_of, tuple(self._catalog.nodes.members)))
+
+    def nodes_under(self, suffix: str) -> Iterator[CatalogNode]:
+        """Yield the nodes whose lowercase name ends with a dot and `suffix`."""
+        return filter(None, map(self._view_of, tuple(self._catalog.listings.by_suffix.get(suffix, ()))))
+
+    def at_address(self, size: int, digits: str) -> Iterator[tuple[CatalogNode, Holder]]:
+        """Yield the nodes and instances whose IP address has `size` bytes and starts with some hex digits."""
+        for holder in self._catalog.listings.addresses.find(size, digits):
+            if (node := self._view_of(holder.owner)) is not None:
+                yield node, holder
 
     def node(self, name: str) -> CatalogNode | None:
         """Find a node by name, name.region or ID, falling back to a case-insensitive match."""
@@ -168,11 +183,20 @@ class CatalogView:
         member = self._node.membership.get(id)
         return None if member is None or member.serf_status is Status.LEFT else self._view(member)
 
-    def checks_of(self, node: CatalogNode) -> Sequence[ListedCheck]:
-        """Return a node's checks in ID order. Members also have serfHealth, which is critical while they are failed."""
-        facts = self._facts(node)
+    def checks_of(self, node: CatalogNode, service: str | None = None) -> Sequence[ListedCheck]:
+        """Return a node's checks in ID order. Members also have serfHealth, which is critical while they are failed.
+
+        Args:
+            service: A service name. The checks of the node's other services are then skipped, at no cost.
+        """
+        owner = MemberId(parse_ulid(node.member_id))
+        facts = self._catalog.of(owner)
         is_local = node.member_id == self._own_id
-        checks = [self._check(node, facts, id, is_local) for id in facts.checks]
+        ids: Iterable[str] = facts.checks
+        if service is not None:
+            scopes = ("", *(one.value.id for one in self._catalog.instances(service, owner)))
+            ids = (id for scope in scopes for id in facts.check_ids.get(scope, ()))
+        checks = [self._check(node, facts, id, is_local) for id in ids]
         if not node.is_external:
             changed = facts.status_index or node.create_index
             checks.append(ListedCheck(serf_health(node.is_failed), node.name, None, node.create_index, changed))

@@ -11,9 +11,11 @@ without knowing about manifests (`protocol.catalog.manifest`).
 from collections import OrderedDict
 from collections.abc import Collection
 from dataclasses import dataclass, field
+from typing import TypeVar
 
 import trio
 
+from shoal.node.services.address_index import AddressIndex
 from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, SERVICES, Topic, TopicIndex
 from shoal.protocol.catalog.check import SERF_HEALTH_ID, Check, CheckStatus, is_pending_id, serf_health
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
@@ -21,6 +23,9 @@ from shoal.protocol.catalog.manifest import Completeness, Manifest, pending_chec
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.ulid import MemberId
+
+K = TypeVar("K")
+V = TypeVar("V")
 
 ListedService = tuple[str, Service]
 """An instance with the name of its node."""
@@ -33,6 +38,8 @@ class NodeFacts:
     services: dict[str, Indexed[Service]] = field(default_factory=dict)
     checks: dict[str, Indexed[Check]] = field(default_factory=dict)
     """Includes the placeholders for checks that have not arrived."""
+    check_ids: dict[str, dict[str, None]] = field(default_factory=dict)
+    """The keys of `checks` by service ID, which is empty for node checks."""
     completeness: Completeness | None = None
     """Created with the first service, check or manifest."""
     coordinate: Coordinate | None = None
@@ -65,6 +72,9 @@ class Listings:
         """The display name of each listed node."""
         self.by_name: dict[str, dict[MemberId, dict[str, None]]] = {}
         """Instance IDs by lowercase service name and node."""
+        self.by_suffix: dict[str, dict[MemberId, None]] = {}
+        """Listed nodes by what follows each dot in their lowercase name."""
+        self.addresses = AddressIndex()
         self._tracks_changes = tracks_changes
         self.services_before: OrderedDict[tuple[MemberId, str], ListedService | None] = OrderedDict()
         self.checks_before: OrderedDict[tuple[MemberId, str], ListedCheck | None] = OrderedDict()
@@ -116,10 +126,14 @@ class Listings:
         facts = self.node(id)
         if name is None or id not in self.names:
             self._track(id, facts.services, facts.checks)
+        for suffix in _suffixes(self.names.get(id, "")):
+            _discard(self.by_suffix, suffix, id)
         if name is None:
             del self.names[id]
         else:
             self.names[id] = name
+            for suffix in _suffixes(name):
+                self.by_suffix.setdefault(suffix, {})[id] = None
 
     def set_failed(self, id: MemberId, *, is_failed: bool) -> None:
         """Set the status of a member's serfHealth check. The caller touches the topics."""
@@ -183,14 +197,16 @@ class Listings:
         index = self.topics.touch(topics)
         if before is not None:
             owners = self.by_name[before.name.lower()]
-            del owners[owner][id]
-            if not owners[owner]:
-                del owners[owner]
+            _discard(owners, owner, id)
             if not owners:
                 del self.by_name[before.name.lower()]
         if service is not None:
             facts.services[id] = Indexed(service, stored.create_index if stored else index, index)
             self.by_name.setdefault(service.name.lower(), {}).setdefault(owner, {})[id] = None
+            tagged = {network: address for network, address, _ in service.tagged_addresses}
+            self.addresses.put(owner, id, service.name, service.address, tagged)
+        else:
+            self.addresses.remove(owner, id)
 
     def _store_check(self, owner: MemberId, id: str, check: Check | None) -> None:
         facts = self.node(owner)
@@ -207,9 +223,12 @@ class Listings:
             elif one.service_id in facts.services:
                 topics += _service_topics(facts.services[one.service_id].value.name)
         index = self.topics.touch(topics, sources)
+        if stored is not None:
+            _discard(facts.check_ids, stored.value.service_id, id)
         if check is None:
             facts.checks.pop(id, None)
         else:
+            facts.check_ids.setdefault(check.service_id, {})[id] = None
             facts.checks[id] = Indexed(check, stored.create_index if stored else index, index)
 
     def _track(self, owner: MemberId, services: Collection[str] = (), checks: Collection[str] = ()) -> None:
@@ -221,6 +240,18 @@ class Listings:
         for id in checks:
             self.checks_before.setdefault((owner, id), self.listed_check(owner, id))
         self.changed.set()
+
+
+def _discard(groups: dict[K, dict[V, None]], key: K, value: V) -> None:
+    """Remove a value from its group, and the group once it is empty."""
+    del groups[key][value]
+    if not groups[key]:
+        del groups[key]
+
+
+def _suffixes(name: str) -> list[str]:
+    labels = name.lower().split(".")
+    return [".".join(labels[start:]) for start in range(1, len(labels))]
 
 
 def _labels(service: Service | None) -> tuple[str, tuple[str, ...]] | None:

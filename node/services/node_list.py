@@ -11,6 +11,7 @@ from shoal.node.services.external_entries import ExternalEntries
 from shoal.node.services.listings import Listings
 from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, NODES, SERVICES, Topic
 from shoal.node.transport.driver import MembersChanged
+from shoal.protocol.address import Address
 from shoal.protocol.catalog.external import ExternalNode, external_id
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
@@ -28,8 +29,8 @@ class ListedMember:
     own_name: str
     """The name in its record: `name` without the suffix that makes it unique."""
     datacenter: str
-    details: tuple[object, ...]
-    """Its address and tags."""
+    address: Address
+    tags: tuple[tuple[str, str], ...]
     is_failed: bool
 
 
@@ -99,7 +100,7 @@ class NodeList:
             return None
         name, record = self._membership.shown_name(member), member.record
         is_failed = member.serf_status is Status.FAILED
-        return ListedMember(name, record.name, datacenter_of(member), (record.address, record.tags), is_failed)
+        return ListedMember(name, record.name, datacenter_of(member), record.address, record.tags, is_failed)
 
     def _replace_member(self, id: MemberId, before: ListedMember | None, now: ListedMember | None) -> None:
         """Store a change and touch the topics that show it."""
@@ -111,7 +112,8 @@ class NodeList:
             topics += [NODES, SERVICES, ALL_CHECKS]
             sources.append(("checks", id))
         else:
-            is_modified, has_new_status = before.details != now.details, before.is_failed != now.is_failed
+            is_modified = (before.address, before.tags) != (now.address, now.tags)
+            has_new_status = before.is_failed != now.is_failed
             topics += [NODES] if is_modified else []
             topics += [ALL_CHECKS, AVAILABILITY] if has_new_status else []
         is_new = id not in self._listings.nodes
@@ -128,8 +130,11 @@ class NodeList:
             del self._name_holders[before.name]
         if now is None:
             del self.members[id]
+            self._listings.addresses.remove(id, "")
         else:
             self.members[id] = now
+            if before is None or (before.name, before.address) != (now.name, now.address):
+                self._listings.addresses.put(id, "", now.name, now.address.host, {})
             if now.name == now.own_name:
                 self._name_holders[now.name] = id
             if before is None or before.is_failed != now.is_failed:
@@ -151,8 +156,11 @@ class NodeList:
     def put_external(self, id: MemberId, node: ExternalNode | None) -> None:
         """Add or replace an external node, or remove it with None."""
         is_new = self.external.pop(id, None) is None
-        if node is not None:
+        if node is None:
+            self._listings.addresses.remove(id, "")
+        else:
             self.external[id] = node
+            self._listings.addresses.put(id, "", node.name, node.address, dict(node.tagged_addresses))
         facts = self._listings.nodes[id]
         facts.modify_index = self._list_external(id)
         if is_new:

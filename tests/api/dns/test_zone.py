@@ -1,9 +1,17 @@
 """What each name resolves to."""
 
+import cProfile
+
+import dns.name
+import dns.rdatatype
 import pytest
 
+from shoal.agent.dns import read_options
+from shoal.agent.offering import offer_metrics
+from shoal.api.dns.zone import Sources, Zone
 from shoal.node.catalog_sync import SyncState
 from shoal.protocol.address import Address
+from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
@@ -125,6 +133,102 @@ async def test_host_names():
     assert picks == {("db.example.test.",), ("other.example.test.",)}
     client.add("7", "10.0.0.7", name="outside")
     assert await client.lookup("outside.service.consul", "AAAA") == "NODATA"
+
+
+V4, V6 = "0a000001.addr.dc1.consul.", f"fd{'0' * 29}1.addr.dc1.consul."
+FORMS = [
+    ("::ffff:10.0.0.1", {}, "10.0.0.1", None, V4),
+    ("::FFFF:a00:1", {}, "10.0.0.1", None, V4),
+    ("FD00:0::1", {}, None, "fd00::1", V6),
+    ("fe80::1%eth0", {}, None, None, None),
+    ("10.0.0.256", {}, None, None, None),
+    ("123456789012", {}, *["123456789012."] * 3),
+    ("10.0.0.9", {"lan_ipv4": "10.0.0.1"}, "10.0.0.1", None, V4),
+    ("10.0.0.1", {"lan_ipv6": "fd00::1", "wan": "10.0.0.9"}, "10.0.0.1", "fd00::1", V4),
+    ("fd00::9", {"lan_ipv4": "::ffff:10.0.0.1", "lan_ipv6": "fd00::1"}, "10.0.0.1", "fd00::1", V6),
+    ("", {"lan_ipv4": "10.0.0.1"}, "10.0.0.1", None, V4),
+    ("", {"lan_ipv6": "fd00::1"}, "127.0.0.1", "fd00::1", V6),
+    ("h.test", {"lan_ipv4": "10.0.0.1"}, "10.0.0.1", "h.test.", V4),
+    ("h.test", {"lan_ipv6": "fd00::1"}, "h.test.", "fd00::1", V6),
+]
+
+
+@pytest.mark.parametrize(("address", "tagged", "a", "aaaa", "target"), FORMS)
+async def test_address_forms(address, tagged, a, aaaa, target):
+    client = Client()
+    client.add("1", address, tagged_addresses=tuple((tag, one, 90) for tag, one in tagged.items()))
+    for type, expected in {"A": a, "AAAA": aaaa, "SRV": target and f"1 1 80 {target}"}.items():
+        assert await client.lookup("web.service.consul", type) == ([expected] if expected else "NODATA")
+    expected = ["web.service.dc1.consul."] if a == "10.0.0.1" else "NXDOMAIN"
+    assert await client.lookup("1.0.0.10.in-addr.arpa", "PTR") == expected
+    if address:
+        node = ExternalNode("ext", address, datacenter="dc1", tagged_addresses=tuple(tagged.items()))
+        await client.node.external.register(node, None, (), replace_node=True)
+        for type, expected in {"A": a, "AAAA": aaaa}.items():
+            assert await client.lookup("ext.node.consul", type) == ([expected] if expected else "NODATA")
+
+
+async def test_reverse_names_prefer_nodes_then_this_datacenter_and_follow_changes():
+    client, name = Client(), "1.0.0.10.in-addr.arpa"
+    client.node.add_member(4, datacenter="east")
+    client.add("1", "10.0.0.1", name="a", node="n4")
+    assert await client.lookup(name, "PTR") == ["a.service.east.consul."]
+    client.add("2", "10.0.0.1")
+    assert await client.lookup(name, "PTR") == ["web.service.dc1.consul."]
+    client.node.change_member(4, name="a.b", address=Address("10.0.0.1", 1))
+    assert await client.lookup(name, "PTR") == ["a.b.node.east.consul."]
+    assert await client.lookup("b.node.east.consul") == await client.lookup(name[2:], "PTR") == "NODATA"
+    for other in ("01.0.0.10", "0.1.0.0.10", "256.0.0.10", "1.0.10"):
+        assert await client.lookup(f"{other}.in-addr.arpa", "PTR") == "NXDOMAIN"
+    client.node.change_member(4, name="c")
+    assert await client.lookup("b.node.east.consul") == "NXDOMAIN"
+    client.node.set_status(4, Status.LEFT)
+    client.add("2", "fd00::1")
+    assert await client.lookup(name, "PTR") == await client.lookup("10.in-addr.arpa", "PTR") == "NXDOMAIN"
+    assert await client.lookup("d.f.ip6.arpa", "PTR") == "NODATA"
+
+
+async def test_a_check_that_moves_to_another_service_counts_only_there():
+    client = Client()
+    client.add("a", status="critical")
+    client.add("b", name="db")
+    client.node.add_remote("n2", None, Check("check-a", "check", CheckStatus.CRITICAL, service_id="b"))
+    assert await client.lookup("web.service.consul") == ["127.0.0.1"]
+    assert await client.lookup("db.service.consul") == "NXDOMAIN"
+
+
+async def test_work_of_a_first_lookup_does_not_grow_with_other_services():
+    client = Client()
+    client.add("web", "10.0.0.1", status="passing")
+    questions = [("web.service", "SRV"), ("consul.service", "A"), ("no.node", "A"), ("no.service", "A")]
+    questions = [(f"{name}.consul", type) for name, type in questions] + [("1.0.0.10.in-addr.arpa", "PTR")]
+
+    async def count_calls(numbers):
+        for number in numbers:
+            client.add(f"other{number}", "10.0.0.1", name=f"other{number}", status="passing")
+            node = ExternalNode(f"ext{number}", f"10.1.0.{number}", datacenter="dc1")
+            await client.node.external.register(node, Service("db", "db"), (), replace_node=True)
+        zone = Zone(client.node, read_options(client.node.config))
+        with cProfile.Profile() as profile:
+            for name, type in questions:
+                list(zone.answer(dns.name.from_text(name).to_wire(), dns.rdatatype.from_text(type), Sources()))
+        return sum(entry.callcount for entry in profile.getstats())
+
+    few = await count_calls(range(3))
+    assert await count_calls(range(3, 30)) <= few
+
+
+async def test_gossip_tag_lists_members_and_leaves_the_metrics_service_alone():
+    client, name = Client(), "gossip.shoal.service.consul"
+    members = [f"1 1 {4646 + number} n{number}.node.dc1.consul." for number in (1, 2, 3)]
+    assert await client.lookup(name, "SRV") == members
+    assert await client.lookup("shoal.service.consul", "SRV") == "NODATA"
+    await offer_metrics(client.node, client.node.config.replace(offer_metrics=True), Address("::", 80), None)
+    assert await client.lookup("shoal.service.consul", "SRV") == ["1 1 80 n1.node.dc1.consul."]
+    client.node.set_status(3, Status.FAILED)
+    assert await client.lookup(name, "SRV") == members[:2]
+    client.add("another-cluster", name="shoal")
+    assert await client.lookup(name, "SRV") == "NXDOMAIN"
 
 
 async def test_external_nodes():
