@@ -23,6 +23,7 @@ from shoal.node.cluster.display_names import PeerNames
 from shoal.node.cluster.invitation import Inviter
 from shoal.node.cluster.keyring import ClusterKeys
 from shoal.node.cluster.license import ClusterLicense
+from shoal.node.cluster.older_members import warn_if_older
 from shoal.node.cluster.operator_key import operator_key
 from shoal.node.cluster.presence import JOIN_TIMEOUT_S, Presence
 from shoal.node.cluster.revoker import Revoker
@@ -39,6 +40,7 @@ from shoal.node.services.catalog import Catalog
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.external_registry import ExternalRegistry
 from shoal.node.services.registry import ServiceRegistry
+from shoal.node.services.split_facts import SplitFacts
 from shoal.node.storage.external import ExternalStore
 from shoal.node.storage.state import PersistEffect, State
 from shoal.node.storage.tokens import TokenStore
@@ -60,6 +62,7 @@ from shoal.protocol.swim.effects import (
     Synced,
 )
 from shoal.protocol.swim.engine import Engine
+from shoal.protocol.swim.members.large_values import require_large_values
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import MemberId
@@ -123,11 +126,13 @@ class Node:
         self.services = services
         self.catalog = Catalog(membership, first_index, on_change=events.publish)
         self.catalog_sync = CatalogSync(driver.engine.context, self._on_sync_state)
-        services.publish = driver.publish
+        self._split_facts = SplitFacts(membership, driver.publish, self.catalog.handle_fact)
+        services.publish = publish = self._split_facts.publish
         services.mirror_from(Aliases(self.catalog, membership, self.catalog_sync))
         self.external = ExternalRegistry(
-            ExternalStore(state.store), self.catalog.external, driver.publish, self._live_ids, membership.own_id
+            ExternalStore(state.store), self.catalog.external, publish, self._live_ids, membership.own_id
         )
+        services.require_large_values = self.external.require_large_values = partial(require_large_values, membership)
         self._connect()
 
         self.messaging = messaging = Messaging(driver, state, events, services)
@@ -162,7 +167,8 @@ class Node:
 
         on_event(self.catalog.nodes.handle_change)
         on_effect(self.catalog.nodes.handle_members_changed, MembersChanged)
-        on_effect(self.catalog.handle_fact, FactMerged, FactDropped)
+        on_effect(self._split_facts.handle_fact, FactMerged, FactDropped)
+        on_event(partial(warn_if_older, self.engine, self.services, self.external), ChangeKind.JOIN, ChangeKind.RESTART)
         on_event(lambda _: self.catalog_sync.handle_member_change(), *STATUS_CHANGES)
         on_effect(lambda effect: self.catalog_sync.handle_synced(effect.peer), Synced)
 
@@ -433,7 +439,8 @@ class Node:
             All tags after the change.
 
         Raises:
-            InvalidRequest: if a tag is reserved or a limit is exceeded. Nothing is changed.
+            InvalidRequest: if a tag is reserved or a limit is exceeded. The size limits are lower while a member runs
+                an older release. Nothing is changed.
             StoreError: if the tags cannot be stored. Nothing is changed.
         """
         await self._tags.change(changed, deleted)

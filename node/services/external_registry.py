@@ -18,13 +18,15 @@ import trio
 from shoal.node.clock import unix_ms
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.external_entries import ExternalEntries
-from shoal.node.services.inventory import FACT_OVERHEAD
 from shoal.node.services.publisher import Publish, try_publish
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.external import ExternalStore
+from shoal.protocol.catalog.bounds import FACT_SIZE_MAX
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
 from shoal.protocol.catalog.manifest import Manifest
-from shoal.protocol.error import InvalidRequest
+from shoal.protocol.catalog.parts import published_size
+from shoal.protocol.catalog.service import Service
+from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.ulid import MemberId
 
 ENTRIES_MAX = 1_000
@@ -61,6 +63,8 @@ class ExternalRegistry:
         Raises:
             StoreError: the database cannot be read.
         """
+        self.require_large_values: Callable[[str], None] = lambda _: None
+        """Raises InvalidRequest if a member cannot read a large entry."""
         self._store = store
         self._entries = entries
         self._publish = publish
@@ -77,15 +81,22 @@ class ExternalRegistry:
         for key, entry in sorted(self._own.items(), key=lambda item: item[0].part is Part.SERVICE):  # checks first
             self._publish_entry(key, entry)
 
+    def large_nodes(self) -> list[str]:
+        """Return the external nodes for which this node holds an entry that older releases cannot read."""
+        return sorted({key.node for key, entry in self._own.items() if _describe_excess(key, entry.body)})
+
     async def save(self, bodies: Mapping[ExternalKey, bytes]) -> None:
         """Atomically register or replace entries for the whole cluster. An empty body deregisters.
 
         Raises:
-            InvalidRequest: this node's limits would be exceeded.
+            InvalidRequest: this node's limits would be exceeded, or a member cannot read a large entry.
             StoreError: the write failed, and nothing changed.
         """
         async with self._lock:
             edit = {key: self._next_entry(key, body) for key, body in bodies.items() if self._entries.body(key) != body}
+            for key, entry in edit.items():
+                if excess := _describe_excess(key, entry.body):
+                    self.require_large_values(excess)
             if edit:
                 await self._save(edit)
 
@@ -223,4 +234,14 @@ class _Usage:
 
 
 def _size(key: ExternalKey, entry: ExternalEntry) -> int:
-    return len(key.encode()) + len(entry.encode()) + FACT_OVERHEAD
+    return published_size(key.encode(), entry.encode())
+
+
+def _describe_excess(key: ExternalKey, body: bytes) -> str:
+    """Say how an entry exceeds the limits of older releases, if it does."""
+    if key.part is Part.NODE and len(body) > FACT_SIZE_MAX:
+        return f"external node {key.node!r} has {len(body)} bytes with meta, but the limit is {FACT_SIZE_MAX}"
+    try:
+        return Service.decode(key.id, body).describe_excess() if key.part is Part.SERVICE and body else ""
+    except MalformedMessage:  # taken over from another member; no release lists it
+        return ""

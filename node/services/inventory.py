@@ -13,6 +13,7 @@ import trio
 from shoal.node.storage.services import CONFIGURED, NODE, Edit, Registered, encode_definition
 from shoal.protocol.catalog.check import Check, CheckKind, check_key, clip_text, maintenance_check, maintenance_id
 from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.protocol.catalog.parts import FACT_OVERHEAD, published_size
 from shoal.protocol.catalog.service import NoSuchService, Service, service_key
 from shoal.protocol.error import InvalidRequest
 
@@ -21,8 +22,6 @@ CHECKS_MAX = 4_096
 """Includes maintenance checks. Both limits leave as many facts again for tombstones."""
 PUBLISHED_SIZE_MAX = 3_500 * 1_024
 """Total size of the facts of services and checks. A node may publish 4 MiB of facts of all kinds."""
-FACT_OVERHEAD = 128
-"""Bytes of a fact besides its key and value: owner, version, signature, metadata and framing."""
 DEFINITION_SIZE_MAX = 16 * 1_024
 """Size of one check's definition as JSON. Definitions are stored but never published."""
 DEFINITIONS_SIZE_MAX = 16 * 1_024 * 1_024
@@ -259,7 +258,7 @@ class Inventory:
 
 
 def _service_usage(service: Service) -> Usage:
-    return Usage(1, 0, len(service_key(service.id)) + len(service.encode()) + FACT_OVERHEAD, 0)
+    return Usage(1, 0, published_size(service_key(service.id), service.encode()), 0)
 
 
 def _check_usage(check: Check, definition: CheckDefinition | None) -> Usage:

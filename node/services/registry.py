@@ -56,6 +56,8 @@ class ServiceRegistry:
         self.scripts_enabled = scripts_enabled
         self.result_count = 0
         """How often the status or output of a check has changed."""
+        self.require_large_values: Callable[[str], None] = lambda _: None
+        """Raises InvalidRequest if a member cannot read a large service. At startup, no member is known yet."""
         self._store = store
         self._inventory = Inventory()
         self._publisher = ServicePublisher(unix_time)
@@ -90,6 +92,10 @@ class ServiceRegistry:
     def service(self, id: str) -> Service | None:
         """Return a service, or None if it is unknown."""
         return self._inventory.services.get(id)
+
+    def large_services(self) -> list[str]:
+        """Return the IDs of the services that older releases cannot read."""
+        return [id for id, service in self._inventory.services.items() if service.describe_excess()]
 
     def checks(self) -> Mapping[str, Check]:
         """Return the checks by ID, including maintenance, with their full output."""
@@ -214,6 +220,9 @@ class ServiceRegistry:
         """Store and apply an edit, and return whether it changed anything."""
         if not edit:
             return False
+        for id, service in edit.services.items():
+            if service is not None and service != self.service(id) and (excess := service.describe_excess()):
+                self.require_large_values(excess)
         edit.states |= {id: None for id, one in edit.checks.items() if one and self._invalidates_result(one)}
         with trio.CancelScope(shield=True):  # what is on disk must also be in memory
             await self._store.save(edit)

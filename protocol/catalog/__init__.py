@@ -4,6 +4,7 @@
     check                 Check: the state of a check as all members see it
     definition            CheckDefinition: how a check is run, known only to its own node
     manifest              how a reader knows that it has all checks of a service
+    parts                 how a value that does not fit in one fact is split
     listed                services and checks with their catalog indexes
     external              nodes without an agent; `external_definition` has the definitions of their checks
     registration          parses registrations in Consul's JSON format, using `fields`, `duration` and `text`

@@ -10,8 +10,8 @@ CHECK_ID_SIZE_MAX = 511
 """A fact's key has at most 512 bytes, including the prefix."""
 CHECK_NAME_LENGTH_MAX = 320
 ADDRESS_LENGTH_MAX = 255
-TAGS_MAX = 64
-TAG_LENGTH_MAX = 1_024
+TAGS_MAX = 512
+TAG_LENGTH_MAX = 4_096
 """Routers are configured by tags: Traefik's example of basic authentication has 137 characters."""
 META_MAX = 64
 META_KEY_LENGTH_MAX = 128
@@ -27,7 +27,12 @@ TAGGED_ADDRESSES_MAX = 16
 """Consul itself uses lan and wan, each also per IP version."""
 TAGGED_ADDRESS_NAME_LENGTH_MAX = 128
 FACT_SIZE_MAX = 3_500
-"""Key and value together. With its owner, version and signature, a fact has at most 4,096 bytes."""
+"""Key and value of a check together. With its owner, version and signature, a fact has at most 4,096 bytes."""
+SERVICE_SIZE_MAX = 32_768
+"""Key and value together. `parts` splits a service that does not fit in one fact."""
+BASE_TAGS_MAX = 64
+BASE_TAG_LENGTH_MAX = 1_024
+"""Members without `CAN_LARGE_VALUES` ignore a service that exceeds these two limits or `FACT_SIZE_MAX`."""
 PORT_MAX = 65_535
 WEIGHT_MAX = 65_535
 EXTERNAL_NODE_NAME_LENGTH_MAX = 128

@@ -14,10 +14,10 @@ from shoal.protocol.catalog.bounds import (
     ADDRESS_LENGTH_MAX,
     CHECK_ID_LENGTH_MAX,
     EXTERNAL_NODE_NAME_LENGTH_MAX,
-    FACT_SIZE_MAX,
     META_KEY_LENGTH_MAX,
     META_MAX,
     META_VALUE_LENGTH_MAX,
+    SERVICE_SIZE_MAX,
     TAGGED_ADDRESS_NAME_LENGTH_MAX,
     TAGGED_ADDRESSES_MAX,
 )
@@ -147,7 +147,7 @@ class ExternalEntry:
             MalformedMessage: a field has the wrong type or exceeds its limit.
         """
         written_at, body = expect_fields(unpack(data, FIELDS_MAX), "external node entry", 2)
-        return cls(expect_int(written_at, "entry timestamp", WRITTEN_MAX), expect_blob(body, "entry", FACT_SIZE_MAX))
+        return cls(expect_int(written_at, "entry timestamp", WRITTEN_MAX), expect_blob(body, "entry", SERVICE_SIZE_MAX))
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,6 +176,10 @@ class ExternalNode:
         Raises:
             MalformedMessage: a field has the wrong type or exceeds its limit.
         """
+        if len(data) > SERVICE_SIZE_MAX:
+            raise MalformedMessage(
+                f"external node is too large: {len(data)} bytes with meta (the limit is {SERVICE_SIZE_MAX})"
+            )
         fields = expect_fields(unpack(data, max(META_MAX, FIELDS_MAX)), "external node", _FIELD_COUNT)
         name, address, uuid, datacenter, tagged_addresses, meta = fields
         return cls(

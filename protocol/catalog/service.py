@@ -5,6 +5,8 @@ from typing import Any, Self
 
 from shoal.protocol.catalog.bounds import (
     ADDRESS_LENGTH_MAX,
+    BASE_TAG_LENGTH_MAX,
+    BASE_TAGS_MAX,
     FACT_SIZE_MAX,
     META_KEY_LENGTH_MAX,
     META_MAX,
@@ -13,6 +15,7 @@ from shoal.protocol.catalog.bounds import (
     SERVICE_ID_LENGTH_MAX,
     SERVICE_ID_SIZE_MAX,
     SERVICE_NAME_LENGTH_MAX,
+    SERVICE_SIZE_MAX,
     TAG_LENGTH_MAX,
     TAGGED_ADDRESS_NAME_LENGTH_MAX,
     TAGGED_ADDRESSES_MAX,
@@ -65,6 +68,17 @@ class Service:
         """Whether its name fits in one DNS label."""
         return "." not in self.name and len(self.name.encode()) <= 63
 
+    def describe_excess(self) -> str:
+        """Say how it exceeds the limits of older releases. Return an empty string if every member can read it."""
+        for what, count, limit in (
+            ("{} bytes with tags and meta", len(service_key(self.id)) + len(self.encode()), FACT_SIZE_MAX),
+            ("{} tags", len(self.tags), BASE_TAGS_MAX),
+            ("a tag of {} characters", max(map(len, self.tags), default=0), BASE_TAG_LENGTH_MAX),
+        ):
+            if count > limit:
+                return f"service {self.id!r} has {what.format(count)}, but the limit is {limit}"
+        return ""
+
     def encode(self) -> bytes:
         """Return the value of its fact."""
         where = (self.address, self.port)
@@ -80,9 +94,9 @@ class Service:
             MalformedMessage: a field has the wrong type or exceeds its limit.
         """
         expect_text_id(id, "service id", SERVICE_ID_LENGTH_MAX, SERVICE_ID_SIZE_MAX)
-        if (size := 1 + len(id.encode()) + len(data)) > FACT_SIZE_MAX:
+        if (size := 1 + len(id.encode()) + len(data)) > SERVICE_SIZE_MAX:
             raise MalformedMessage(
-                f"service is too large: {size} bytes with tags and meta (the limit is {FACT_SIZE_MAX})"
+                f"service is too large: {size} bytes with tags and meta (the limit is {SERVICE_SIZE_MAX})"
             )
         fields = expect_fields(unpack(data, _ARRAY_MAX), "service", _FIELD_COUNT)
         name, tags, address, port, meta, enable_tag_override, weights, tagged_addresses = fields

@@ -5,7 +5,7 @@ or change adds 1. The reserve is kept RESERVE_STEP ahead and is renewed when hal
 never waits for the disk, and a restart never reuses an incarnation even if the clock went backward.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from hashlib import blake2b
@@ -15,7 +15,9 @@ from shoal.protocol.budget import Budget
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.effects import Cloned, DuplicateFound, PersistReserve, Refuted, Send, StartRaised
+from shoal.protocol.swim.facts.tags import RECORD_ONLY_TAGS, encode_tags
 from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.members.large_values import require_large_values
 from shoal.protocol.swim.members.membership import MergeOutcome
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
@@ -29,6 +31,7 @@ from shoal.protocol.wire.statement import (
     OTHER_STATEMENTS,
     RECORD_SIZE_MAX,
     SIGNATURE_SIZE,
+    TAG_VALUE_LENGTH_MAX,
     VERSION_MAX,
     Accusation,
     Process,
@@ -101,7 +104,7 @@ class OwnRecord:
         """Sign the first record. The reserve for `incarnation` must already be on disk.
 
         Raises:
-            InvalidRequest: the name, tags or display name are invalid, or the record exceeds 640 bytes.
+            InvalidRequest: the name, tags or display name are invalid or too large.
         """
         self._context = context
         self._gossip = gossip
@@ -119,7 +122,10 @@ class OwnRecord:
         self._refutations = Budget(self._refutation_pause_s, REFUTATIONS_BURST)
         self._doubts = Budget(DOUBT_PAUSE * context.settings.probe_interval_s, DOUBTS_BURST)
         self._accused_incarnation = -1
-        self.record = self._compose(profile, incarnation, has_left=False)
+        self.record, self.large_tags = self._compose(profile, incarnation, has_left=False)
+        """`large_tags` are those that the signed record has no space for. `record.tags` includes them."""
+        self.publish_tags: Callable[[float, bytes | None], None] = lambda _now, _value: None
+        """Publishes or deletes the fact with this node's tags. `FactPublisher` sets it."""
         counted = context.shared_view.rows.get(profile.id)
         if counted is not None and counted.record.raw == self.record.raw:
             self.record = counted.record  # share the object
@@ -132,6 +138,12 @@ class OwnRecord:
     # --- publishing -----------------------------------------------------------------------------
 
     def enter(self, now: float) -> None:
+        """Publish the first record, and the tags that do not fit in it."""
+        self._list(now)
+        if self.large_tags:
+            self.publish_tags(now, encode_tags(self.profile.tags))
+
+    def _list(self, now: float) -> None:
         """Add the record to the list and broadcast it, unless it was part of the initial shared view."""
         claim = Claim(self.record)
         if self._context.membership.apply(now, claim).outcome is not MergeOutcome.KNOWN:
@@ -141,9 +153,17 @@ class OwnRecord:
         """Validate a profile without publishing it.
 
         Raises:
-            InvalidRequest: as `update`.
+            InvalidRequest: as `update`, or a member that runs an older release would not see a tag.
         """
-        self._compose(profile, self.incarnation + 1, has_left=self.has_left)
+        _, large_tags = self._compose(profile, self.incarnation + 1, has_left=self.has_left)
+        for key, value in large_tags.items():
+            if self.large_tags.get(key) != value:
+                problem = (
+                    f"the value of tag {key!r} has {len(value)} characters, but the limit is {TAG_VALUE_LENGTH_MAX}"
+                    if len(value) > TAG_VALUE_LENGTH_MAX
+                    else f"tag {key!r} does not fit: the name, tags and display name are limited to about 400 bytes"
+                )
+                require_large_values(self._context.membership, problem)
 
     def update(self, now: float, profile: Profile) -> None:
         """Publish a new record of this node, at the next incarnation.
@@ -189,17 +209,24 @@ class OwnRecord:
             raise InvalidRequest("this identity has used up its incarnations: start with a new data directory")
         back_by = self._context.timers.deadline(Timer.STOP)
         grace_s = 0 if back_by is None else max(0, round(back_by - now))
-        record = self._compose(profile, incarnation, has_left=has_left, stop_grace_s=grace_s)
+        record, large_tags = self._compose(profile, incarnation, has_left=has_left, stop_grace_s=grace_s)
+        if large_tags or self.large_tags:
+            self.publish_tags(now, encode_tags(profile.tags) if large_tags else None)
+        self.large_tags = large_tags
         self.profile, self.incarnation, self.has_left, self.record = profile, incarnation, has_left, record
         if incarnation + RESERVE_STEP // 2 > self._reserve:
             self._reserve = incarnation + RESERVE_STEP
             self._context.persist_first(PersistReserve(self._reserve))
-        self.enter(now)
+        self._list(now)
 
-    def _compose(self, profile: Profile, incarnation: int, *, has_left: bool, stop_grace_s: int = 0) -> Record:
+    def _compose(
+        self, profile: Profile, incarnation: int, *, has_left: bool, stop_grace_s: int = 0
+    ) -> tuple[Record, dict[str, str]]:
+        """Sign a record. Return it with the tags that had to be left out of its bytes, which are the largest ones."""
         try:
             check_name(profile.name)
-            check_tags(tuple(sorted(profile.tags.items())))
+            all_tags = check_tags(tuple(sorted(profile.tags.items())))
+            encode_tags(profile.tags)
             check_display_name(profile.display_name)
             encode = partial(
                 encode_record,
@@ -215,22 +242,25 @@ class OwnRecord:
                 version=profile.version,
                 license_id=profile.license_id,
                 display_name=profile.display_name,
-                tags=profile.tags,
                 later_fields=profile.later_fields,
             )
-            body = encode()
+            tags = {key: value for key, value in all_tags if len(value) <= TAG_VALUE_LENGTH_MAX}
             grown = sum(len(pack(number)) for number in (incarnation, incarnation - self._begun, self._twin))
-            size = SIGNATURE_SIZE + len(body) - grown + RECORD_GROWTH_MAX
-            if size > RECORD_SIZE_MAX:
-                raise InvalidRequest(
-                    f"the name, tags and display name make the member record too large: {size} bytes (the limit is "
-                    f"{RECORD_SIZE_MAX}); shorten the tags"
-                )
+            while (
+                size := SIGNATURE_SIZE + len(body := encode(tags=tags)) - grown + RECORD_GROWTH_MAX
+            ) > RECORD_SIZE_MAX:
+                movable = [item for item in tags.items() if item[0] not in RECORD_ONLY_TAGS]
+                if not movable:
+                    raise InvalidRequest(
+                        f"the name, region, datacenter and display name make the member record too large: {size} bytes "
+                        f"(the limit is {RECORD_SIZE_MAX}); shorten the display name"
+                    )
+                del tags[max(movable, key=lambda item: len(pack(item)))[0]]
             # The capabilities and the stop grace take 3 of the reserved bytes each, so that they do not reduce the
             # space for tags. They only fail to fit in a full record that has a twin and a much higher incarnation.
             unused = 0 if self._context.settings.watch_connections else CAN_WATCH
             capabilities = profile.capabilities & ~unused
-            announcing = encode(capabilities=capabilities, stop_grace_s=stop_grace_s)
+            announcing = encode(tags=tags, capabilities=capabilities, stop_grace_s=stop_grace_s)
             if SIGNATURE_SIZE + len(announcing) <= RECORD_SIZE_MAX:
                 body = announcing
             record = decode_statement(self._sign(body) + body)
@@ -238,7 +268,8 @@ class OwnRecord:
             raise InvalidRequest(str(error)) from None
         if not isinstance(record, Record):
             raise InvalidRequest("not a record")
-        return record
+        large_tags = {key: value for key, value in all_tags if key not in tags}
+        return (replace(record, tags=all_tags) if large_tags else record), large_tags
 
     def sign_revocation(self, subject: MemberId, version: int, *, revoked: bool) -> bytes:
         """Sign a revocation or reinstatement of an ID without applying it.

@@ -76,6 +76,9 @@ ARRAY_LENGTH_MAX = 256
 """Well above the 64 items of 32 tags, so that a record with too many tags gets a specific error."""
 TAG_KEY_LENGTH_MAX = 64
 TAG_VALUE_LENGTH_MAX = 255
+"""In a record."""
+LARGE_TAG_VALUE_LENGTH_MAX = 2_048
+"""In the fact that holds the tags of a member if they do not fit in its record."""
 
 CAN_EVENTS = 1
 """The capability bit for user events."""
@@ -85,7 +88,9 @@ CAN_WATCH = 4
 """The capability bit for accepting watch connections."""
 STREAM_PACKETS = 8
 """The capability bit for accepting packets over a stream when datagrams do not get through."""
-CAPABILITIES = CAN_EVENTS | CAN_TRANSFERS | CAN_WATCH | STREAM_PACKETS
+CAN_LARGE_VALUES = 16
+"""The capability bit for reading tags that do not fit in a record, and large services."""
+CAPABILITIES = CAN_EVENTS | CAN_TRANSFERS | CAN_WATCH | STREAM_PACKETS | CAN_LARGE_VALUES
 """The capabilities of this release."""
 STOP_GRACE_MAX_S = 600
 """The longest restart that a record can announce. A larger value is read as this."""
@@ -131,7 +136,8 @@ class Record:
     license_id: str
     display_name: str
     tags: tuple[tuple[str, str], ...]
-    """Sorted by key. The keys `region` and `dc` are set by the node."""
+    """Sorted by key. The keys `region` and `dc` are set by the node. In the member list, this includes the tags that
+    did not fit in `raw` (`swim.facts.tags`)."""
     capabilities: int = 0
     """A bit set of the optional message kinds that the member understands. It is 0 if the record lacks the field."""
     stop_grace_s: int = 0
@@ -322,7 +328,9 @@ def check_name(name: str) -> str:
     return name
 
 
-def check_tags(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]:
+def check_tags(
+    tags: tuple[tuple[str, str], ...], value_length_max: int = LARGE_TAG_VALUE_LENGTH_MAX
+) -> tuple[tuple[str, str], ...]:
     """Accept tags within their bounds, sorted by key and each key once.
 
     Raises:
@@ -333,7 +341,7 @@ def check_tags(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]
     previous = ""
     for key, value in tags:
         expect_text(key, "tag key", TAG_KEY_LENGTH_MAX)
-        expect_text(value, f"value of tag {key!r}", TAG_VALUE_LENGTH_MAX)
+        expect_text(value, f"value of tag {key!r}", value_length_max)
         if key <= previous:
             raise MalformedMessage("tag keys are empty, repeated or out of order")
         previous = key
@@ -399,7 +407,8 @@ def _read_record(raw: bytes, body: Any) -> Record:
         license_id=expect_text(license_id, "license id", LICENSE_ID_LENGTH_MAX),
         display_name=check_display_name(expect_text(display_name, "display name", 256)),
         tags=check_tags(
-            tuple((_tag_text(k), _tag_text(v)) for k, v in zip(flat_tags[::2], flat_tags[1::2], strict=True))
+            tuple((_tag_text(k), _tag_text(v)) for k, v in zip(flat_tags[::2], flat_tags[1::2], strict=True)),
+            TAG_VALUE_LENGTH_MAX,
         ),
         capabilities=capabilities if type(capabilities) is int and capabilities > 0 else 0,
         stop_grace_s=min(grace_s, STOP_GRACE_MAX_S) if is_stopping else 0,

@@ -8,6 +8,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.effects import FactDropped, FactMerged
 from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FactOutcome
+from shoal.protocol.swim.facts.tags import TAGS_KEY
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
@@ -77,6 +78,7 @@ class FactPublisher:
         """How many facts the watermarks in the current message have removed."""
         self._looked_at = 0
         """How many facts have been scanned for those watermarks."""
+        local.publish_tags = lambda now, value: self.put(now, 0, TAGS_KEY, value)
 
     # --- this node's own ------------------------------------------------------------------------
 

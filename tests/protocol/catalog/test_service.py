@@ -78,8 +78,8 @@ def test_service_with_a_mutated_field_is_decoded_or_malformed(service: Service, 
         {"name": ""},
         {"name": "x" * 256},
         {"name": "\ud800"},
-        {"tags": ("x",) * 65},
-        {"tags": ("x" * 1_025,)},
+        {"tags": ("x",) * 513},
+        {"tags": ("x" * 4_097,)},
         {"address": "x" * 256},
         {"port": -1},
         {"port": 65_536},
@@ -101,8 +101,8 @@ def test_service_with_a_mutated_field_is_decoded_or_malformed(service: Service, 
         {"tagged_addresses": (("lan", "a", -1),)},
         {"tagged_addresses": (("lan", "a", 0), ("lan", "b", 0))},
         {"tagged_addresses": (("wan", "a", 0), ("lan", "b", 0))},
-        {"tagged_addresses": tuple((f"{n:02}", "x" * 255, 0) for n in range(16))},
-        {"tags": tuple("x" * 100 + str(n) for n in range(40))},
+        {"tags": ("x" * 4_096,) * 8},
+        {"tags": tuple("x" * 100 + str(n) for n in range(400))},
     ],
     ids=lambda beyond: next(iter(beyond)),
 )
@@ -121,7 +121,7 @@ def test_service_beyond_its_bounds_is_refused(beyond: dict[str, Any]) -> None:
         Service.decode(service.id, data)
 
 
-def test_service_at_its_largest_fits_a_fact() -> None:
+def test_largest_service_of_older_releases_fits_a_fact() -> None:
     service = replace(WEB, id="\N{FISH}" * 120, tags=tuple("x" * 44 for _ in range(64)))
     service = service.checked()
     assert 3_400 < len(service.encode()) + 481 <= 3_500
@@ -139,9 +139,9 @@ def test_long_traefik_tags_are_accepted() -> None:
 @pytest.mark.parametrize(
     ("service", "sentence"),
     [
-        (Service("a", "a", ("t",) * 65), "service 'a': too many tags: 65 (the limit is 64)"),
-        (Service("a", "a", ("t",) * 200), "service 'a': too many tags: 200 (the limit is 64)"),
-        (Service("a", "a", ("t" * 1_025,)), "service 'a': tag must be a string of 0 to 1024 characters"),
+        (Service("a", "a", ("t",) * 513), "service 'a': too many tags: 513 (the limit is 512)"),
+        (Service("a", "a", ("t",) * 900), "service 'a': too many tags: 900 (the limit is 512)"),
+        (Service("a", "a", ("t" * 4_097,)), "service 'a': tag must be a string of 0 to 4096 characters"),
         (
             Service("a", "a", meta=tuple((f"{n:03}", "") for n in range(99))),
             "service 'a': too many meta entries: 99 (the limit is 64)",

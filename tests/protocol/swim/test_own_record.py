@@ -148,8 +148,8 @@ def test_echo_of_own_record_changes_nothing() -> None:
 
 @pytest.mark.parametrize(
     "tags",
-    [{"k" * 65: "v"}, {"k": "v" * 256}, {"": "v"}, {"k": "a\nb"}, {f"{i:02}": "" for i in range(33)},
-     {f"{i:02}": "v" * 40 for i in range(20)}],
+    [{"k" * 65: "v"}, {"k": "v" * 2_049}, {"": "v"}, {"k": "a\nb"}, {f"{i:02}": "" for i in range(33)},
+     {f"{i:02}": "v" * 200 for i in range(20)}],
 )  # fmt: skip
 def test_tags_out_of_bounds_change_nothing(tags: dict[str, str]) -> None:
     engine = started()
@@ -166,9 +166,11 @@ def test_record_that_fits_has_room_for_every_refutation() -> None:
     """
     engine = started(ME, None, PEER.record(FIRST))
     size = 0
-    with pytest.raises(InvalidRequest, match="the limit is 640"):
+    with pytest.raises(InvalidRequest, match=r"does not fit.*older release"):
         for size in range(1_000):
-            engine.set_tags(0.0, {"a": "x" * min(size, 255), "b": "x" * max(0, size - 255)}, ())
+            tags = {"a": "x" * min(size, 255), "b": "x" * max(0, size - 255)}
+            engine.check_tags(tags, ())
+            engine.set_tags(0.0, tags, ())
     assert engine.local.record.capabilities
     deliver_claim(engine, 0.0, ME.record(FIRST + (1 << 40), begun=FIRST, start=(1 << 64) - 1))
     assert len(engine.local.record.tags[0][1] + engine.local.record.tags[1][1]) == size - 1

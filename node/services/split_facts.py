@@ -1,0 +1,55 @@
+"""Publishes large catalog values as several facts, and reassembles those of all members (`protocol.catalog.parts`)."""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from shoal.node.services.publisher import Publish
+from shoal.protocol.catalog.parts import head_id, is_head, join, part_key, split
+from shoal.protocol.swim.effects import FactDropped, FactMerged
+from shoal.protocol.swim.members.membership import Membership
+
+
+class SplitFacts:
+    """Sits between the engine and the catalog, so that the registries and the catalog see only whole values."""
+
+    def __init__(
+        self, membership: Membership, publish: Publish, deliver: Callable[[FactMerged | FactDropped], None]
+    ) -> None:
+        self._membership = membership
+        self._publish = publish
+        self._deliver = deliver
+        self._part_counts: dict[bytes, int] = {}
+        """By key, for this node's values that are split."""
+
+    def publish(self, key: bytes, value: bytes | None, metadata: bytes = b"", /) -> None:
+        """Publish a value, or delete the key with None. Parts that have not changed are not sent again.
+
+        Raises:
+            InvalidRequest: this node's quota of facts is exceeded.
+        """
+        head, parts = (None, []) if value is None else split(key, value)
+        own_id, before = self._membership.own_id, self._part_counts.get(key, 0)
+        for index, part in enumerate(parts):
+            self._publish(part_key(own_id, key, index), part)
+            self._part_counts[key] = max(before, index + 1)
+        self._publish(key, head, metadata)
+        for index in range(len(parts), before):
+            self._publish(part_key(own_id, key, index), None)
+        if parts:
+            self._part_counts[key] = len(parts)
+        else:
+            self._part_counts.pop(key, None)
+
+    def handle_fact(self, effect: FactMerged | FactDropped) -> None:
+        """Pass on an effect of the engine. A split value is held back until it is whole, so the previous one stays."""
+        fact, facts = effect.fact, self._membership.facts
+        if fact is None or isinstance(effect, FactDropped):
+            self._deliver(effect)
+            return
+        id = head_id(fact.key)
+        head = fact if id is None else facts.find(id)
+        if head is not None and is_head(head.value):
+            if head.owner == fact.owner and (value := join(head, facts.get)) is not None:
+                self._deliver(FactMerged(head.owner, replace(head, value=value)))
+        elif id is None:
+            self._deliver(effect)
