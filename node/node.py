@@ -168,7 +168,8 @@ class Node:
         on_event(self.catalog.nodes.handle_change)
         on_effect(self.catalog.nodes.handle_members_changed, MembersChanged)
         on_effect(self._split_facts.handle_fact, FactMerged, FactDropped)
-        on_event(partial(warn_if_older, self.engine, self.services, self.external), ChangeKind.JOIN, ChangeKind.RESTART)
+        warn = partial(warn_if_older, self.engine, self.services.large_services, self.external.large_nodes)
+        on_event(warn, ChangeKind.JOIN, ChangeKind.RESTART)
         on_event(lambda _: self.catalog_sync.handle_member_change(), *STATUS_CHANGES)
         on_effect(lambda effect: self.catalog_sync.handle_synced(effect.peer), Synced)
 

@@ -5,9 +5,8 @@ member was known, and members that join later.
 """
 
 import logging
+from collections.abc import Callable
 
-from shoal.node.services.external_registry import ExternalRegistry
-from shoal.node.services.registry import ServiceRegistry
 from shoal.protocol.swim.effects import Change
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.large_values import NAMES_SHOWN_MAX, lacks_large_values
@@ -15,14 +14,16 @@ from shoal.protocol.swim.members.large_values import NAMES_SHOWN_MAX, lacks_larg
 _log = logging.getLogger("shoal.node")
 
 
-def warn_if_older(engine: Engine, services: ServiceRegistry, external: ExternalRegistry, change: Change) -> None:
+def warn_if_older(
+    engine: Engine, large_services: Callable[[], list[str]], large_nodes: Callable[[], list[str]], change: Change
+) -> None:
     """Log what a member that has just joined or restarted cannot see."""
     member = engine.membership.get(change.id)
     if member is None or not lacks_large_values(member):
         return
     hidden = [f"tag {key!a}" for key in engine.local.large_tags]
-    hidden += [f"service {id!a}" for id in services.large_services()]
-    hidden += [f"entries for external node {name!a}" for name in external.large_nodes()]
+    hidden += [f"service {id!a}" for id in large_services()]
+    hidden += [f"entries for external node {name!a}" for name in large_nodes()]
     if hidden:
         more = len(hidden) - NAMES_SHOWN_MAX
         _log.warning(
