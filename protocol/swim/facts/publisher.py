@@ -6,7 +6,7 @@ from itertools import chain
 from shoal.protocol.budget import Budget
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.context import Context, Sign
-from shoal.protocol.swim.effects import FactDropped, FactMerged
+from shoal.protocol.swim.effects import ChangeKind, FactDropped, FactMerged
 from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FactOutcome
 from shoal.protocol.swim.facts.tags import TAGS_KEY
 from shoal.protocol.swim.gossip.gossiper import Gossiper
@@ -198,7 +198,17 @@ class FactPublisher:
         outcome = facts.merge(fact, lambda id: self._context.member_s(now, id) or 0.0)
         for dropped in facts.pop_dropped():
             self._context.emit(FactDropped(dropped))
+            if dropped.key == TAGS_KEY:
+                self._refresh_tags(now, dropped.owner)
+        if outcome is FactOutcome.NEWS and fact.key == TAGS_KEY:
+            self._refresh_tags(now, fact.owner)
         return outcome
+
+    def _refresh_tags(self, now: float, owner: MemberId) -> None:
+        """Update a member's tags from its fact, and report that if the member has been announced and is live."""
+        member = self._context.membership.refresh_tags(owner)
+        if member is not None and member.is_live and member.listed_accused_incarnation != member.incarnation:
+            self._context.change(now, ChangeKind.UPDATE, member, by=owner)
 
     # --- incoming facts -------------------------------------------------------------------------
 

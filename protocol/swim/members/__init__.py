@@ -7,6 +7,7 @@ Read in this order:
     membership        the list itself; live_set and name_index are its indexes
     view_hash         the digest that nodes compare to detect differences
     admission         license and seat checks for newcomers
+    large_values      which members cannot read large tags and services
     revocations       banned ids
     address_book      every peer ever seen, for reconnecting
     address_proof     which addresses are verified

@@ -8,6 +8,7 @@ a name. Caches and copies of the list therefore follow `generation` and `changed
 
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from enum import Enum, auto
 from itertools import islice
 from random import Random
@@ -15,6 +16,7 @@ from random import Random
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
 from shoal.protocol.swim.facts.store import Facts
+from shoal.protocol.swim.facts.tags import TAGS_KEY, with_tags
 from shoal.protocol.swim.members.admission import Admission
 from shoal.protocol.swim.members.live_set import LiveSet
 from shoal.protocol.swim.members.member import Member
@@ -29,7 +31,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.key_change import KeyChange
 from shoal.protocol.wire.message import Claim, light_value
-from shoal.protocol.wire.statement import Record, Revocation, statement_subject
+from shoal.protocol.wire.statement import Record, Revocation, decode_statement, statement_subject
 
 FORGOTTEN_MAX = 4_096
 """Number of tombstones for reaped or pruned members. Without its tombstone, old gossip can add a member back once."""
@@ -278,6 +280,8 @@ class Membership:
             return MergeResult(MergeOutcome.KNOWN, member, status, record)
         member = self.writable(member.id)
         was_accused = bool(member.entry.accusations) or record.has_left
+        if entry.record is not record and member.id != self.own_id and (tags := self.facts.get(member.id, TAGS_KEY)):
+            entry = replace(entry, record=with_tags(entry.record, tags))
         member.entry = entry
         if entry.record.incarnation != record.incarnation:
             member.record_at = now
@@ -294,6 +298,19 @@ class Membership:
         if member.status is not status:
             member.since = now
         return MergeResult(MergeOutcome.NEWS, member, status, record, member.claims_name and not claimed_name)
+
+    def refresh_tags(self, id: MemberId) -> Member | None:
+        """Apply a change to the fact with another member's tags. Return the member if its tags have changed."""
+        member = self._members.get(id)
+        if member is None or id == self.own_id or not isinstance(signed := decode_statement(member.record.raw), Record):
+            return None
+        record = with_tags(signed, self.facts.get(id, TAGS_KEY))
+        if record.tags == member.record.tags:
+            return None
+        member = self.writable(id)
+        member.entry = replace(member.entry, record=record)
+        self._record_change(id)
+        return member
 
     def mark_failed(self, now: float, member: Member) -> None:
         """Declare the member's current incarnation failed."""

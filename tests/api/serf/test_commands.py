@@ -65,7 +65,7 @@ async def test_force_leave(autojump_clock, node):
 async def test_tags_are_deleted_then_set(autojump_clock, node):
     async with connect(node) as client:
         assert await client.call("tags", {"Tags": {"a": "1"}, "DeleteTags": ["a", "rack"]}) == ""
-        assert await client.call("tags", {"Tags": dict.fromkeys("bcd", "x" * 250), "DeleteTags": ["a"]}) != ""
+        assert await client.call("tags", {"Tags": dict.fromkeys("bcd", "x" * 2_000), "DeleteTags": ["a"]}) != ""
         node.fill_disk()
         assert await client.call("tags", {"Tags": {"b": "2"}}) != ""
         assert (await client.get("stats"))["tags"] == {"a": "1"}

@@ -197,8 +197,8 @@ def test_wildcard_with_nothing_to_advertise_is_refused(agent: AgentProcess) -> N
     assert "--advertise" in line
 
 
-def test_record_too_large_is_refused(agent: AgentProcess) -> None:
-    tags = [part for number in range(8) for part in ("--tag", f"key{number}={'x' * 200}")]
+def test_tags_too_large_are_refused(agent: AgentProcess) -> None:
+    tags = [part for number in range(8) for part in ("--tag", f"key{number}={'x' * 600}")]
     code, line = _refusal(agent, *tags)
     assert code == 1
-    assert "the limit is 640" in line
+    assert "the limit is 3900" in line

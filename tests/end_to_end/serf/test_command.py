@@ -72,7 +72,7 @@ class Session:
         self.record("tags", "tags", "-set", "zone=b", "-set", "empty=", "-delete", "rack")
         wait_until("the tag spreads", lambda: "zone=b" in self.agents.serf("n2", "members")[1])
         self.record("tags on another member", "members", "-name=n1", at="n2")
-        self.record("tags too large", "tags", *(f"-set={key}={'x' * 200}" for key in "abc"))
+        self.record("tags too large", "tags", *(f"-set={key}={'x' * 2_000}" for key in "abc"))
         self.record("tags after an error", "members", "-name=n1")
 
     def messages(self):

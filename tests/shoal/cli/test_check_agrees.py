@@ -45,15 +45,15 @@ def starts(run, config, monkeypatch, tmp_path):
     return compare
 
 
-def test_record_size_limit_is_the_same_to_the_byte(starts):
-    fits, too_long = 0, 255
+def test_size_limit_of_tags_is_the_same_to_the_byte(starts):
+    fits, too_long = 1_800, 2_048
     while too_long - fits > 1:
         length = (fits + too_long) // 2
-        if starts("--tag=a=" + "x" * 250, "--tag=b=" + "x" * length):
+        if starts("--tag=a=" + "x" * 2_000, "--tag=b=" + "x" * length):
             fits = length
         else:
             too_long = length
-    assert 0 < fits < 254
+    assert 1_800 < fits < 2_047
 
 
 @pytest.mark.parametrize(
@@ -93,14 +93,14 @@ def test_key_file_of_another_cluster(starts, tmp_path):
 def test_stored_tags_count_and_a_running_agent_is_allowed(starts, run, config):
     async def set_tags():
         async with open_node(config) as node:
-            await node.set_tags({"a": "x" * 250})
+            await node.set_tags({"a": "x" * 2_000})
             flags = (f"--bind={node.address}", f"--data-dir={config.data_dir}")
-            for tag, code in (("b=x", 0), ("b=" + "x" * 250, 2)):
+            for tag, code in (("b=x", 0), ("b=" + "x" * 2_000, 2)):
                 result = await trio.to_thread.run_sync(run, "config", "check", *flags, "--tag", tag)
                 assert result.exit_code == code, result.output
 
     trio.run(set_tags)
-    assert not starts("--tag=b=" + "x" * 250)
+    assert not starts("--tag=b=" + "x" * 2_000)
 
 
 async def test_tag_limit_counts_only_user_tags(config):
