@@ -14,6 +14,7 @@ A registration flows through these modules:
 Supporting modules:
 
     node_list           which nodes are listed, and under which names
+    address_index       nodes and instances by IP address, for reverse lookups
     removal_queue       spreads large removals over several loop iterations
     restore             loads the registry at startup
     timers              many named timers served by one task

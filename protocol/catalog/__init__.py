@@ -8,6 +8,7 @@
     listed                services and checks with their catalog indexes
     external              nodes without an agent; `external_definition` has the definitions of their checks
     registration          parses registrations in Consul's JSON format, using `fields`, `duration` and `text`
+    dns                   names and tags that have a special meaning in DNS
     bounds                size limits
 
 Services and checks are gossiped as signed facts (`protocol.wire.fact`). A fact's key is a one-letter prefix followed by

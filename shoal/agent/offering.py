@@ -8,11 +8,10 @@ from shoal.api.facade import Facade
 from shoal.node.config.config import Config
 from shoal.node.storage.error import StoreError
 from shoal.protocol.address import Address
+from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
 
-OFFERED_NAME: Final = "shoal"
-OFFERED_ID: Final = "shoal-metrics"
 _META: Final = (("metrics_path", "/metrics"),)
 
 _log = logging.getLogger("shoal.service")
@@ -23,13 +22,13 @@ async def offer_metrics(facade: Facade, config: Config, http: Address | None, co
 
     A failure is logged and does not stop the agent.
     """
-    held, wanted = facade.services.service(OFFERED_ID), None
+    held, wanted = facade.services.service(METRICS_ID), None
     if config.offer_metrics:
         wanted = _offer(http, "nomad") or _offer(consul_http, "consul")
     try:
         if wanted is None:
             if held is not None and held.meta == _META:
-                await facade.services.deregister_service(OFFERED_ID)
+                await facade.services.deregister_service(METRICS_ID)
         elif wanted != held:
             await facade.services.register_service(wanted)
     except (InvalidRequest, StoreError) as error:
@@ -41,4 +40,4 @@ def _offer(listener: Address | None, dialect: str) -> Service | None:
     if listener is None:
         return None
     address = "" if ip_address(listener.host).is_unspecified else listener.host
-    return Service(OFFERED_ID, OFFERED_NAME, (dialect,), address, listener.port, _META)
+    return Service(METRICS_ID, AGENT_SERVICE, (dialect,), address, listener.port, _META)

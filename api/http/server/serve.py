@@ -13,7 +13,7 @@ from shoal.api.http.server.connection_limit import ConnectionLimit, allowed_conn
 from shoal.api.http.server.listener import ListenConfig, listen
 from shoal.api.http.server.transport import PlainTransport, TlsTransport, Transport
 from shoal.node.runtime.sockets import bound_address
-from shoal.protocol.address import Address
+from shoal.protocol.address import Address, canonical_host
 
 if TYPE_CHECKING:
     from shoal.api.http.server.hypercorn_connection import HypercornConnection
@@ -109,7 +109,7 @@ class _Server:
             accepted.close()
 
     def _open(self, accepted: socket) -> "Connection | HypercornConnection":
-        client, server = accepted.getpeername()[:2], accepted.getsockname()[:2]
+        client, server = ((canonical_host(end[0]), end[1]) for end in (accepted.getpeername(), accepted.getsockname()))
         transport: Transport = (
             PlainTransport(accepted) if self._tls is None else TlsTransport(accepted, self._tls.context)
         )
