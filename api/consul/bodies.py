@@ -22,13 +22,6 @@ class ConsulTenancyBody(TypedDict, total=False):
     """Rejected unless empty."""
 
 
-class ConsulConnectBody(TypedDict, total=False):
-    """Service mesh settings. Rejected unless all are empty or false."""
-
-    SidecarService: dict[str, Any]
-    """Rejected even if empty."""
-
-
 class ConsulWeightsBody(TypedDict, total=False):
     """An instance's relative load-balancing weights, for clients to use."""
 
@@ -118,16 +111,17 @@ class ConsulInstanceBody(ConsulTenancyBody, total=False):
     TaggedAddresses: dict[str, ConsulAddressBody]
     EnableTagOverride: bool
     Kind: str
-    """Rejected unless empty or `typical`: there is no service mesh."""
+    """Ignored with a warning. The kinds of mesh proxies and gateways, such as `connect-proxy`, are rejected."""
     Proxy: dict[str, Any]
-    """Rejected unless empty."""
+    """Ignored with a warning."""
     ProxyDestination: str
-    """Rejected unless empty."""
-    Connect: ConsulConnectBody
+    """Ignored with a warning."""
+    Connect: dict[str, Any]
+    """Ignored with a warning: there is no service mesh."""
     SocketPath: str
-    """Rejected unless empty."""
+    """Ignored with a warning."""
     Ports: list[dict[str, Any]]
-    """Rejected unless empty: register one service for each port."""
+    """Without `Port`, the entry marked `Default`, or else the first, supplies the port. The rest is ignored."""
 
 
 class ConsulServiceBody(ConsulInstanceBody, total=False):

@@ -9,6 +9,7 @@ import json
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import islice
 from typing import Any, Final, NamedTuple
 from urllib.parse import unquote_to_bytes
 
@@ -106,8 +107,9 @@ def body_fields(request: Request) -> Iterator[Fields]:
     """
     fields = _read_fields(request.body)
     yield fields
-    if ignored := list(dict.fromkeys(map(str, fields.ignored()))):
-        names = ", ".join(map(quote, ignored[:LOGGED_KEYS_MAX]))
+    if ignored := {str(key): key.reason for key in fields.ignored()}:
+        listed = islice(ignored.items(), LOGGED_KEYS_MAX)
+        names = ", ".join(f"{quote(key)} ({reason})" if reason else quote(key) for key, reason in listed)
         if len(ignored) > LOGGED_KEYS_MAX:
             names += f" and {len(ignored) - LOGGED_KEYS_MAX} more"
         route = request.rule.partition("<")[0]

@@ -10,6 +10,8 @@ from pathlib import Path
 import trio
 
 from shoal.node.config.seed_source import SrvName
+from shoal.node.config.text import unquote
+from shoal.node.runtime.decoding import EncodingError, decode_text
 from shoal.node.transport.resolver import RESOLVED_MAX, NoSuchName
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
@@ -73,5 +75,9 @@ def _read_file(path: Path) -> list[str]:
         raise kind(f"cannot read {path}: {error.strerror}") from None
     if len(content) > FILE_BYTES_MAX:
         raise InvalidRequest(f"{path} is larger than {FILE_BYTES_MAX // 1_024} KiB")
-    lines = content.decode("utf-8-sig", "replace").splitlines()
-    return [word for line in lines for word in line.partition("#")[0].replace(",", " ").split()]
+    try:
+        lines = decode_text(content, errors="replace").splitlines()  # a comment may be in any encoding
+    except EncodingError as error:
+        raise InvalidRequest(f"{path} is {error}") from None
+    words = (word for line in lines for word in line.partition("#")[0].replace(",", " ").split())
+    return list(filter(None, map(unquote, words)))  # also drops the byte order marks of concatenated files

@@ -65,6 +65,16 @@ def default_data_dir(environ: Mapping[str, str]) -> Path:
 
 
 @dataclass(frozen=True, slots=True)
+class SkippedFile:
+    """A file in a configuration directory that failed to load, and may belong to another program."""
+
+    path: Path
+    error: str
+    is_unreadable: bool
+    """Whether it could not even be read as text."""
+
+
+@dataclass(frozen=True, slots=True)
 class Definitions:
     """The validated services and checks that the configuration files define."""
 
@@ -72,7 +82,21 @@ class Definitions:
     checks: tuple[CheckDefinition, ...] = ()
     """Both service checks and node checks."""
     warnings: tuple[str, ...] = field(default=(), compare=False)
-    """About content that has no effect. Each warning names its file."""
+    """About content that has no effect or is probably a mistake. Each warning names its source."""
+    files: frozenset[Path] = field(default=frozenset(), compare=False)
+    """The files that define a service or check."""
+    skipped: tuple[SkippedFile, ...] = field(default=(), compare=False)
+
+    def check_replaces(self, earlier: "Definitions") -> None:
+        """Check that a reload to these definitions would not lose any because a file failed to load.
+
+        Raises:
+            ConfigError: a skipped file had definitions until now, or is newly unreadable and so may have some.
+        """
+        known = {file.path for file in earlier.skipped}
+        for file in self.skipped:
+            if file.path in earlier.files or (file.is_unreadable and file.path not in known):
+                raise ConfigError(file.error)
 
 
 class Given(TypedDict, total=False):

@@ -6,22 +6,26 @@ an error would keep the agent from starting.
 """
 
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 from shoal.node.config.config import ALIASES, BY_KEY
-from shoal.node.config.duplicate_keys import collect, occurrences
+from shoal.node.config.duplicate_keys import Repeated, collect, occurrences
 from shoal.node.config.suggestion import describe_unknown, find_typo, suggest
+from shoal.protocol.catalog.bounds import PORT_MAX
 from shoal.protocol.catalog.duration import DURATION_MAX, SECOND, format_duration
-from shoal.protocol.catalog.fields import Fields, Undecoded, fold_key
+from shoal.protocol.catalog.fields import Fields, Undecoded, fold_key, kind_of
 from shoal.protocol.catalog.registration import (
     ABSENT_KINDS,
     CHECK_FIELDS,
     NAMESPACE,
     OF_SERVICE,
+    PORTS,
     SERVICE_FIELDS,
     TENANCY,
     Unsupported,
-    reject_unsupported,
+    find_default_port,
 )
 from shoal.protocol.catalog.text import quote, shorten
 from shoal.protocol.error import InvalidRequest
@@ -37,7 +41,6 @@ _TOKEN: Final = Unsupported("Token", "tokens for definitions in files")
 _SERVICE_EXTRAS: Final = (
     *(row for row in OF_SERVICE if row is not NAMESPACE),
     _TOKEN,
-    Unsupported("Connect", "mesh proxies"),
     Unsupported("Locality", "localities"),
 )
 _NESTED_CHECK_EXTRAS: Final = (*TENANCY, _TOKEN, Unsupported("H2PingUseTLS", "H2PING checks"))
@@ -58,6 +61,8 @@ _OPTIONS: Final = {
 }
 """Each key that selects a type of check, with the options that apply to only some types."""
 _PROGRAMS: Final = ("args", "script_args", "script")
+_UNLIKELY_META: Final = frozenset({"join", "bind", "advertise", *(key for key in BY_KEY if "_" in key)})
+"""Settings whose names, unlike `protocol` or `region`, are rarely meant as metadata."""
 
 
 class DefinitionRules:
@@ -72,12 +77,18 @@ class DefinitionRules:
 
     def service(self, given: Mapping[str, Any]) -> dict[str, Any]:
         """Return a service, with all of its checks in `checks`."""
+        if not Fields(given).is_set("port") and (port := _find_port(given)):
+            given = {key: value for key, value in given.items() if fold_key(key) not in ("port", "ports")}
+            given["port"] = port
+            self._warn(f'only port {port} of "ports" is registered: {PORTS.reason}')
         found = self._known(given, SERVICE_FIELDS, _SERVICE_EXTRAS)
         checks = _blocks("checks", found.pop("checks", []))
         checks += [check for check in _blocks("check", found.pop("check", [])) if any(check.values())]
         service = {name: _single(name, values) for name, values in found.items()}
         if isinstance(service.get("meta"), dict):
             service["meta"] = _entries("meta", service["meta"])
+            for key in sorted(service["meta"].keys() & _UNLIKELY_META) if self._is_toml else ():
+                self._warn(f"{key} is read as metadata: to use it as a setting, move it above the first table")
         if isinstance(service.get("weights"), dict):
             service["weights"] = _WEIGHTS | self._flat(service["weights"], _WEIGHTS)
         if isinstance(service.get("tagged_addresses"), dict):
@@ -108,6 +119,10 @@ class DefinitionRules:
         if isinstance(check.get("header"), dict):
             check["header"] = _entries("header", check["header"])
         fields = Fields(check)
+        try:
+            urlsplit(fields.text("http")).port  # noqa: B018
+        except ValueError:
+            self._warn("http is not a valid URL, so the check will always fail: check its brackets and port")
         for name in _DURATIONS:
             self._check_unit(name, check.get(name))
         numbers = {name: fields.duration_s(fold_key(name)) for name in _DURATIONS}
@@ -161,26 +176,24 @@ class DefinitionRules:
         """Return the values of each known field, however it is spelled; `extras` are Consul's other fields."""
         known = {fold_key(name): name for name in names}
         unsupported = {fold_key(row.key): row for row in extras}
+        present = [key for key in given if fold_key(key) in known]
         found: dict[str, list[Any]] = {}
         for key, value in given.items():
             folded = fold_key(key)
             if folded in unsupported:
                 self._drop_unsupported(key, value, unsupported[folded])
             elif folded not in known:
-                self._drop_unknown(key, list(known.values()))
+                self._drop_unknown(key, list(known.values()), present)
             elif values := [one for one in occurrences(value) if one is not None]:
                 found.setdefault(known[folded], []).extend(values)
         return found
 
     def _drop_unsupported(self, key: str, value: object, row: Unsupported) -> None:
-        is_sidecar = row.key == "Connect" and bool(value)  # even an empty sidecar_service asks for a proxy
-        try:
-            reject_unsupported(Fields({key: is_sidecar or value}), [row])
-        except Undecoded:
+        if any(row.is_requested(Fields({key: one})) for one in occurrences(value)):
             self._warn(f"ignored {quote(key)}: {row.reason}")
 
-    def _drop_unknown(self, key: str, known: list[str]) -> None:
-        reject_typo("field", key, known)
+    def _drop_unknown(self, key: str, known: list[str], present: list[str]) -> None:
+        reject_typo("field", key, known, present)
         if self._is_toml and (key in BY_KEY or key in ALIASES):
             raise InvalidRequest(f"{key} is a setting of the agent: move it above the first table of the file")
         if self._is_toml and fold_key(key) == "serviceid":
@@ -188,13 +201,13 @@ class DefinitionRules:
         self._warn(f"ignored the unknown field {quote(key)}{suggest(key, known)}")
 
 
-def reject_typo(what: str, key: str, known: Iterable[str]) -> None:
-    """Check that an unknown key is not a misspelling of a known one.
+def reject_typo(what: str, key: str, known: Iterable[str], present: Iterable[str]) -> None:
+    """Check that an unknown key is not a misspelling of a known one that is absent: `beta` beside `meta` is not.
 
     Raises:
         InvalidRequest: it is.
     """
-    if meant := find_typo(key, known):
+    if (meant := find_typo(key, known)) and fold_key(meant) not in map(fold_key, present):
         raise InvalidRequest(f"unknown {what} '{shorten(key)}'; did you mean {meant!r}?")
 
 
@@ -204,10 +217,28 @@ def find_blocks(values: Iterable[Any]) -> list[dict[str, Any]] | None:
     return items if all(isinstance(item, dict) for item in items) else None
 
 
+def describe_non_block(value: object) -> str:
+    """Describe the type of a key's value in which `find_blocks` found something other than objects."""
+    wrong = next(one for one in occurrences(value) if find_blocks([one]) is None)
+    if not isinstance(wrong, list):
+        return kind_of(wrong)
+    return f"a list that contains {kind_of(next(item for item in wrong if not isinstance(item, dict | None)))}"
+
+
+def _find_port(service: Mapping[str, Any]) -> int:
+    """Return the default port in a service's `ports`, or 0. A malformed one is only warned about."""
+    with suppress(Undecoded):
+        port = find_default_port(Fields(service).raw("ports"))
+        return port if 0 < port <= PORT_MAX else 0
+    return 0
+
+
 def _blocks(name: str, values: list[Any]) -> list[dict[str, Any]]:
     blocks = find_blocks(values)
     if blocks is None:
-        raise InvalidRequest(f"{name} must be an object or a list of objects")
+        raise InvalidRequest(
+            f"{name} must be an object or a list of objects, not {describe_non_block(Repeated(values))}"
+        )
     return blocks
 
 

@@ -11,13 +11,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Literal, NoReturn
 
-from shoal.node.config.config import Definitions
-from shoal.node.config.definition_rules import DefinitionRules, find_blocks, reject_typo
+from shoal.node.config.config import Definitions, SkippedFile
+from shoal.node.config.definition_rules import DefinitionRules, describe_non_block, find_blocks, reject_typo
 from shoal.node.config.duplicate_keys import collect, occurrences
 from shoal.node.config.parse import ConfigError
 from shoal.protocol.catalog.check import clip_text
 from shoal.protocol.catalog.definition import CheckDefinition, check_definition, name_checks
-from shoal.protocol.catalog.fields import Fields, Undecoded
+from shoal.protocol.catalog.fields import Fields, Undecoded, kind_of
 from shoal.protocol.catalog.registration import read_check, read_service
 from shoal.protocol.catalog.service import Service, name_service
 from shoal.protocol.catalog.text import quote
@@ -44,14 +44,16 @@ def read_consul_file(text: str, file: Path) -> dict[str, Any]:
     is_hcl = file.suffix == ".hcl" and not text.lstrip().startswith("{")
     try:
         if is_hcl:
-            from shoal.node.config.hcl import parse_hcl  # only a node with such a file pays for the library
+            from shoal.node.config.hcl import parse_hcl  # only a node with such a file pays for the import
 
             return parse_hcl(text)
         values = json.loads(text, parse_constant=_refuse_constant, object_pairs_hook=collect)
     except ValueError as error:
         raise ConfigError(f"in {file}: invalid {'HCL' if is_hcl else 'JSON'}: {error}") from None
     if not isinstance(values, dict | None):
-        raise ConfigError(f"in {file}: expected an object with {', '.join(KEYS[:-1])} or {KEYS[-1]}")
+        raise ConfigError(
+            f"in {file}: expected an object with {', '.join(KEYS[:-1])} or {KEYS[-1]}, not {kind_of(values)}"
+        )
     return values or {}
 
 
@@ -68,6 +70,7 @@ class DefinitionReader:
         self._services: dict[str, Service] = {}
         self._checks: dict[str, CheckDefinition] = {}
         self._warnings: list[str] = []
+        self._skipped: list[SkippedFile] = []
         self._ignored_settings: list[str] = []
         """A phrase for each file that has some."""
 
@@ -80,7 +83,8 @@ class DefinitionReader:
             what: What = "service" if key.lower().startswith("service") else "check"
             parts = find_blocks(occurrences(value))
             if parts is None:
-                raise ConfigError(f"in {file}: {key} is not a definition" + (f": write [[{what}]]" if is_ours else ""))
+                advice = f"write [[{what}]]" if is_ours else "write an object or a list of objects"
+                raise ConfigError(f"in {file}: {key} is not a definition: {advice}, not {describe_non_block(value)}")
             for number, part in enumerate(parts, 1):
                 where = f"in {file}: {_describe(what, number, part)}"
                 warnings: list[str] = []
@@ -97,6 +101,11 @@ class DefinitionReader:
         """Add a warning about a whole file."""
         self._warnings.append(warning)
 
+    def skip(self, file: SkippedFile, what: str) -> None:
+        """Record that a file failed to load, and warn about it."""
+        self._skipped.append(file)
+        self.warn(f"ignored {what}: {file.error}")
+
     def _skip_settings(self, file: Path, values: Mapping[str, Any]) -> None:
         """Record the keys that define nothing, unless they are a mistake in a definition."""
         settings = [key for key in values if key.lower() not in KEYS]
@@ -104,7 +113,8 @@ class DefinitionReader:
             return
         try:
             for key in settings:
-                reject_typo("key", key, KEYS)
+                is_block = bool(find_blocks(occurrences(values[key])))  # may be one more definition
+                reject_typo("key", key, KEYS, present=() if is_block else values)
         except InvalidRequest as error:
             raise ConfigError(f"in {file}: {error}") from None
         if {key.lower() for key in settings} & {"name", "kind"} == {"name"}:  # with a kind it is a configuration entry
@@ -157,7 +167,8 @@ class DefinitionReader:
                 raise ConfigError(f"{where} refers to the service {quote(check.service_id)}, which no file defines")
             if check.runs_programs and not scripts_enabled:
                 raise ConfigError(f"{where} runs a program: allow that with enable_script_checks, as a flag or in TOML")
-        return Definitions(tuple(self._services.values()), tuple(self._checks.values()), self._all_warnings())
+        services, checks = tuple(self._services.values()), tuple(self._checks.values())
+        return Definitions(services, checks, self._all_warnings(), frozenset(self.files.values()), tuple(self._skipped))
 
     def _all_warnings(self) -> tuple[str, ...]:
         warnings = self._warnings[:WARNINGS_MAX]

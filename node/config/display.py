@@ -1,9 +1,9 @@
 """Formats settings and definitions for `shoal config show`, with secrets masked."""
 
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import fields
 from typing import Any
-from urllib.parse import urlsplit, urlunsplit
 
 from shoal.node.config.schema import MANY, OFF, Kind
 from shoal.protocol.catalog.definition import CheckDefinition
@@ -50,9 +50,9 @@ def describe_definition(one: Service | CheckDefinition) -> str:
 
 
 def _mask_url(url: str) -> str:
-    parts = urlsplit(url)
-    place = f"{MASK}@{parts.netloc.rpartition('@')[2]}" if "@" in parts.netloc else parts.netloc
-    return urlunsplit(parts._replace(netloc=place, query=parts.query and MASK))
+    """Mask the credentials and the query. The URL may be malformed, which `urlsplit` would reject."""
+    url = re.sub(r"\A(\s*+(?:[\w+.-]*+:)?//)?[^/?#]*@", rf"\1{MASK}@", url)
+    return re.sub(r"\?[^#]+", f"?{MASK}", url, count=1)
 
 
 _MASKS: dict[str, Callable[[Any], Any]] = {

@@ -10,23 +10,24 @@ import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from textwrap import dedent
 from typing import TYPE_CHECKING, Any
 
-from shoal.node.config.config import ALIASES, BY_KEY, SETTINGS, merge_aliases
+from shoal.node.config.config import ALIASES, BY_KEY, SETTINGS, SkippedFile, merge_aliases
 from shoal.node.config.definitions import CONSUL_SUFFIXES, KEYS, DefinitionReader, read_consul_file
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import MANY, Kind
-from shoal.node.config.suggestion import describe_unknown
+from shoal.node.config.suggestion import describe_unknown, find_typo
 from shoal.node.config.toml import read_toml
 from shoal.node.process.regular_file import open_file
-from shoal.node.runtime.decoding import decode_text
+from shoal.node.runtime.decoding import EncodingError, decode_text
 
 if TYPE_CHECKING:
     from shoal.node.config.handlers import HandlerSpec
 
 FILE_SIZE_MAX = 1024 * 1024
 """Enough for a thousand services and their checks."""
+SCAN_SIZE_MAX = 4 * FILE_SIZE_MAX
+"""How much of an HCL file that failed to load is searched for definitions. A larger one is assumed to have some."""
 TABLE_DEPTH_MAX = 4
 """No setting's key has more words than this."""
 _TABLES = frozenset(setting.key for setting in SETTINGS if setting.kind is Kind.TAGS)
@@ -34,8 +35,11 @@ _TABLES = frozenset(setting.key for setting in SETTINGS if setting.kind is Kind.
 _OWN_NAMES = {Kind.LISTENER: "bind", Kind.PATH: "file"}
 """TOML does not allow both `http` and `[http]`, so inside the table the value is called `bind` or `file`."""
 _SUFFIXES = (".toml", *CONSUL_SUFFIXES)
-_HCL_DEFINITION = re.compile(r'(?im)^(?:\{\s*)?"?(?:service|check)s?"?\s*[={:]')
-"""An unindented, unlabeled block. Nomad's jobs indent their services, and Consul's policies label them."""
+_TAGS_HEADER = re.compile(r"""(?m)^[ \t]*+\[[ \t]*+["']?tags["']?[ \t]*+\]""")
+
+
+class UnreadableFile(ConfigError):
+    """A file cannot be opened, is too large or is not text."""
 
 
 class SerfFile(ConfigError):
@@ -62,11 +66,12 @@ class ConfigFiles:
         try:
             self.read(file)
         except SerfFile as error:
-            self.definitions.warn(f"ignored a file: {error}")
+            self.definitions.skip(SkippedFile(file, str(error), is_unreadable=False), "a file")
         except ConfigError as error:
             if file.suffix != ".hcl" or _has_definitions(file):
                 raise
-            self.definitions.warn(f"ignored an HCL file in which no service or check was found: {error}")
+            skipped = SkippedFile(file, str(error), isinstance(error, UnreadableFile))
+            self.definitions.skip(skipped, "an HCL file in which no service or check was found")
 
     def read(self, file: Path) -> None:
         """Read a file, overriding earlier ones. Raises ConfigError if it is unreadable or invalid."""
@@ -102,8 +107,20 @@ class ConfigFiles:
             from shoal.node.config.handlers import read_tables  # an agent without handlers does not load it
 
             self.handlers += read_tables(values.pop("handler"), file)
+        if isinstance(tags := values.get("tags"), dict) and _TAGS_HEADER.search(text):
+            self._check_tags_table(tags, values, file)
         for key, value in _read_tables(values, f"in {file}").items():
             self._put(key, value, file)
+
+    def _check_tags_table(self, tags: Mapping[str, Any], values: Mapping[str, Any], file: Path) -> None:
+        """Report settings that were appended below `[tags]`, where TOML makes them part of that table."""
+        for key, value in tags.items():
+            if (key in BY_KEY or key in ALIASES) and key not in values:
+                found = f"in {file}: {key} is below [tags], so it is read as a tag"
+                advice = "to use it as a setting, move it above the first table of the file"
+                if not isinstance(value, str):
+                    raise ConfigError(f"{found}, which must be a string: {advice}")
+                self.definitions.warn(f"{found}: {advice}")
 
     def _put(self, key: str, value: Any, file: Path) -> None:
         setting, source = BY_KEY[key], str(file)
@@ -132,26 +149,37 @@ def find_files(file: str | None, directories: Iterable[str]) -> list[Path]:
 
 
 def _has_definitions(file: Path) -> bool:
-    """Return whether an HCL file that failed to load appears to define a service or check."""
+    """Return whether an HCL file that failed to load appears to define a service or check, in any encoding.
+
+    Nomad's jobs nest their services, and Consul's policies label them. A file that cannot be opened does not count,
+    because Consul's own settings are often readable only by its user.
+    """
+    from shoal.node.config.hcl import find_outer_keys
+
     try:
-        return bool(_HCL_DEFINITION.search(dedent(read_config_text(file))))
-    except ConfigError:
+        with open_file(file) as stream:
+            raw = stream.read(SCAN_SIZE_MAX + 1)
+    except OSError:
         return False
+    if len(raw) > SCAN_SIZE_MAX:
+        return True
+    text = raw.replace(b"\0", b"").decode("ascii", errors="ignore")  # also recovers the ASCII in UTF-16 and UTF-32
+    return any(find_typo(key, KEYS) for key in find_outer_keys(text))
 
 
 def read_config_text(file: Path) -> str:
-    """Return a file's text. Raises ConfigError if it is unreadable, too large or not text."""
+    """Return a file's text. Raises UnreadableFile if it cannot be opened, is too large or is not text."""
     try:
         with open_file(file) as stream:
             raw = stream.read(FILE_SIZE_MAX + 1)
     except OSError as error:
-        raise ConfigError(f"the config file {file} cannot be read: {error.strerror}") from None
+        raise UnreadableFile(f"the config file {file} cannot be read: {error.strerror}") from None
     if len(raw) > FILE_SIZE_MAX:
-        raise ConfigError(f"the config file {file} is larger than {FILE_SIZE_MAX} bytes")
+        raise UnreadableFile(f"the config file {file} is larger than {FILE_SIZE_MAX} bytes")
     try:
         return decode_text(raw)
-    except ValueError as error:
-        raise ConfigError(f"the config file {file} is {error}") from None
+    except EncodingError as error:
+        raise UnreadableFile(f"the config file {file} is {error}") from None
 
 
 def _read_tables(values: Mapping[str, Any], where: str) -> dict[str, Any]:

@@ -12,7 +12,16 @@ from shoal.node.config.config import ALIASES, BY_KEY, RENAMED, SETTINGS, Config,
 from shoal.node.config.parse import ConfigError, read_text, reported_at
 from shoal.node.config.schema import MANY, Kind
 from shoal.node.config.suggestion import describe_unknown
-from shoal.node.config.text import BLANKS, QUOTES, read_path, reject_comment, split_list, unquote, unquote_path
+from shoal.node.config.text import (
+    BLANKS,
+    QUOTES,
+    doubt_tag,
+    read_path,
+    reject_comment,
+    split_list,
+    unquote,
+    unquote_path,
+)
 
 if TYPE_CHECKING:
     from shoal.node.config.files import ConfigFiles
@@ -91,11 +100,22 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
     sources |= {RENAMED.get(key, key): Source("variable", (BY_KEY | ALIASES)[key].variable) for key in variables}
     sources |= {key: Source("flag", BY_KEY[key].flag) for key in from_flags}
     config = Config.from_read({**(files.settings if files else {}), **from_environ, **from_flags}, environ)
-    if files is None:
-        return Loaded(config, sources, {})
-    definitions = files.definitions.finish(scripts_enabled=config.enable_script_checks)
-    config = replace(config, definitions=definitions, handlers=files.handlers, files=files.files)
-    return Loaded(config, sources, files.definitions.files)
+    if files is not None:
+        definitions = files.definitions.finish(scripts_enabled=config.enable_script_checks)
+        config = replace(config, definitions=definitions, handlers=files.handlers, files=files.files)
+    if doubts := _doubt_tags(config.tags, sources["tags"]):
+        definitions = replace(config.definitions, warnings=(*doubts, *config.definitions.warnings))
+        config = replace(config, definitions=definitions)
+    return Loaded(config, sources, files.definitions.files if files else {})
+
+
+def _doubt_tags(tags: Mapping[str, str], source: Source) -> list[str]:
+    """Return a warning for each tag in a flag or variable that was probably meant as several."""
+    if source.kind == "file":
+        return []
+    advice = "repeat the flag" if source.kind == "flag" else "separate them with commas"
+    doubts = filter(None, (doubt_tag(key, value) for key, value in tags.items()))
+    return [f"{source.name}: {doubt}; for several tags, {advice}" for doubt in doubts]
 
 
 def _locate_files(flags: Mapping[str, Any], environ: Mapping[str, str]) -> tuple[str | None, list[str]]:
@@ -162,5 +182,5 @@ def _read_environ(environ: Mapping[str, str]) -> dict[str, Any]:
                 with reported_at(variable):
                     reject_comment(text)
             parts = tuple(split_list(text)) if setting.kind in MANY else (text,)
-            read[setting.key] = read_text(setting, parts, variable)
+            read[setting.key] = read_text(setting, parts, variable, is_variable=True)
     return read

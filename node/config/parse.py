@@ -5,7 +5,7 @@ Error messages say what was found and what is allowed.
 """
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from types import MappingProxyType
@@ -88,17 +88,17 @@ def reported_at(where: str) -> Iterator[None]:
         raise ConfigError(f"{where}: {error}") from None
 
 
-def read_text(setting: Setting, parts: tuple[str, ...], where: str) -> Any:
+def read_text(setting: Setting, parts: tuple[str, ...], where: str, *, is_variable: bool = False) -> Any:
     """Parse a variable, or each occurrence of a flag. Raises a ConfigError whose message starts with `where`."""
     with reported_at(where):
-        value = _convert_text(setting, parts)
+        value = _convert_text(setting, parts, is_listed=is_variable)
     return read_value(setting, value, where)
 
 
-def _convert_text(setting: Setting, parts: tuple[str, ...]) -> object:
+def _convert_text(setting: Setting, parts: tuple[str, ...], *, is_listed: bool) -> object:
     """Convert text to the value that TOML would provide."""
     if setting.kind is Kind.TAGS:
-        return _split_tags(parts)
+        return _collect_tags(split_tag(part, is_listed=is_listed) for part in parts)
     if setting.kind in MANY:
         return list(parts)
     text = unquote_path(parts[-1]) if setting.kind is Kind.PATH else unquote(parts[-1])
@@ -141,9 +141,9 @@ def check_tag_count(count: int) -> None:
         raise InvalidRequest(f"too many tags: {count} (the limit is {USER_TAGS_MAX})")
 
 
-def _split_tags(parts: tuple[str, ...]) -> dict[str, str]:
+def _collect_tags(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
     tags: dict[str, str] = {}
-    for key, value in map(split_tag, parts):
+    for key, value in pairs:
         if key in tags:
             raise ValueError(f"tag {quote_value(key)} is given twice")
         tags[key] = value
@@ -155,7 +155,12 @@ def _explain_shape(setting: Setting, value: Any) -> str:
     match value:
         case dict() if setting.kind is Kind.TAGS:
             key, wrong = next((k, v) for k, v in value.items() if not (isinstance(k, str) and isinstance(v, str)))
-            return f"the tag {quote_value(key)} is {quote_value(wrong)}, not a string: write it in quotes"
+            advice: dict[type, str] = {
+                dict: "write a key that has a dot in quotes",
+                list: 'join its items, as in "a,b"',
+            }
+            found = f"the tag {quote_value(key)} is {quote_value(wrong)}"
+            return f"{found}, not a string: {advice.get(type(wrong), 'write it in quotes')}"
         case _ if setting.kind is Kind.TAGS:
             return f'{quote_value(value)} is not a table: write each tag as tags.KEY = "VALUE"'
         case list() if setting.kind in MANY:
@@ -167,8 +172,11 @@ def _explain_shape(setting: Setting, value: Any) -> str:
             return f"{quote_value(value)} is a string: write {value.lower()} without quotes"
         case [str() as only] if setting.kind is not Kind.FLAG:
             return f"{quote_value(value)} is a list, but a single value is expected: write {_quote_double(only)}"
-        case int() | float() if setting.kind in (Kind.NAME, Kind.PLACE, Kind.TEXT, Kind.TLS_VERSION):
+        case int() | float() if setting.kind in (Kind.NAME, Kind.PLACE, Kind.TEXT, Kind.TLS_VERSION, Kind.PATH):
             return f"{quote_value(value)} is not a string: write it in quotes"
+        case list() | dict():
+            shape = "list" if isinstance(value, list) else "table"
+            return f"{quote_value(value)} is not {setting.kind.value}: it is a {shape}"
     return f"{quote_value(value)} is not {setting.kind.value}"
 
 

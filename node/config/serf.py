@@ -1,7 +1,8 @@
 """Translates a Serf agent's JSON configuration to TOML, for `shoal config import`.
 
-Every translated value goes through the setting's own parser, so the result is a valid configuration. Whatever is left
-out becomes a note. Secrets appear neither in the TOML nor in a note or an error.
+Every translated value goes through the setting's own parser, so the result is a valid configuration on a machine with
+the same network interfaces. Whatever is left out becomes a note.
+Secrets appear neither in the TOML nor in a note or an error.
 """
 
 import json
@@ -19,6 +20,7 @@ from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, Kind, show_value
 from shoal.node.config.suggestion import suggest
 from shoal.node.config.text import quote_value
 from shoal.protocol.address import split_host_port
+from shoal.protocol.catalog.fields import kind_of, replace_surrogates
 
 SERF_RPC = "127.0.0.1:7373"
 """Serf serves its RPC here by default, while Shoal's is off."""
@@ -30,6 +32,7 @@ TRANSLATED: dict[str, type] = {
     "start_join": list, "retry_join": list, "snapshot_path": str, "rejoin_after_leave": bool,
     "leave_on_terminate": bool, "disable_coordinates": bool, "reconnect_timeout": str, "tombstone_timeout": str,
     "rpc_addr": str, "rpc_auth": str, "event_handlers": list, "encrypt_key": str, "keyring_file": str,
+    "interface": str,
 }  # fmt: skip
 """Serf's settings that have a counterpart, with their types."""
 NO_COUNTERPART = {
@@ -41,7 +44,6 @@ NO_COUNTERPART = {
         "replay_on_join": "Handlers do not receive events from before the join.",
         "user_event_size_limit query_size_limit query_response_size_limit": "The protocol fixes the size limits.",
         "discover": "Shoal has no mDNS discovery. List addresses or a DNS name in `join`.",
-        "interface": "Set `bind` to the interface's name.",
         "skip_leave_on_interrupt": "SIGINT always leaves the cluster. Send SIGTERM to stop without leaving.",
         "enable_syslog syslog_facility": "Shoal logs to standard error, which systemd forwards to the journal.",
         "statsd_addr statsite_addr": "Scrape /metrics with Prometheus instead.",
@@ -90,7 +92,8 @@ def read_serf_files(texts: Mapping[Path, str]) -> dict[str, Any]:
             if key not in TRANSLATED:
                 merged[key] = None
             elif value is not None and not _has_type(value, TRANSLATED[key]):
-                raise ConfigError(f"in {file}: {key} must be {_TYPE_NAMES[TRANSLATED[key]]}")
+                found = _describe_wrong(value, TRANSLATED[key])
+                raise ConfigError(f"in {file}: {key} must be {_TYPE_NAMES[TRANSLATED[key]]}, {found}")
             elif value and isinstance(value, list):
                 merged[key] = merged.get(key, []) + value
             elif value and isinstance(value, dict):
@@ -103,6 +106,14 @@ def read_serf_files(texts: Mapping[Path, str]) -> dict[str, Any]:
 def _has_type(value: object, expected: type) -> bool:
     items = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
     return isinstance(value, expected) and all(isinstance(item, str) for item in items)
+
+
+def _describe_wrong(value: Any, expected: type) -> str:
+    """Name the type of a wrong value or item. The value itself may be a secret."""
+    if not isinstance(value, expected):
+        return f"not {kind_of(value)}"
+    items: Any = value.values() if isinstance(value, dict) else value
+    return f"but it contains {kind_of(next(item for item in items if not isinstance(item, str)))}"
 
 
 class Translation:
@@ -175,10 +186,27 @@ class Translation:
         for key in ("bind", "advertise"):
             if key in self._serf:
                 self._set(key, key, _complete_address(self._serf[key], DEFAULT_GOSSIP_PORT))
-        port = split_host_port(self.settings.get("bind", "0.0.0.0"), DEFAULT_GOSSIP_PORT)[1] or DEFAULT_GOSSIP_PORT
+        host, port = split_host_port(self.settings.get("bind", "0.0.0.0"), DEFAULT_GOSSIP_PORT)
+        if "interface" in self._serf:
+            if host in ("0.0.0.0", "::"):  # Serf only checks that any other address belongs to the interface
+                self._bind_interface(self._serf["interface"], port)
+        elif "bind" in self._serf and "bind" not in self.settings:
+            self.notes.append("bind is not set, so the node will listen on every interface. Set it to an IP address.")
+        port = port or DEFAULT_GOSSIP_PORT
         for key in ("start_join", "retry_join"):
             seeds = (seed.rpartition("/")[2] for seed in self._serf.get(key, ()))  # Serf allows NAME/ADDRESS
             self._add(key, "join", (_complete_address(seed, port) for seed in seeds))
+
+    def _bind_interface(self, name: str, port: int) -> None:
+        """Bind to an interface even if this machine lacks it: without `bind`, the node would listen on all of them."""
+        bind = self.settings["bind"] = f"{replace_surrogates(name)}:{port}"
+        try:
+            read_value(BY_KEY["bind"], bind, "interface")
+        except ConfigError:
+            self.notes.append(
+                f"interface {quote_value(name)} was copied to `bind`, but cannot be used on this machine. The agent "
+                "starts only where that interface has an IP address."
+            )
 
     def _translate_tags(self) -> None:
         tags = self._serf.get("tags", {}) | ({"role": self._serf["role"]} if "role" in self._serf else {})

@@ -8,6 +8,7 @@ raises ValueError for text that is malformed or ambiguous.
 import os
 import re
 import string
+from datetime import date, time
 from pathlib import Path
 
 PATH_LENGTH_MAX = 4096
@@ -21,7 +22,7 @@ QUOTES = "\"'\u201c\u201d\u2018\u2019"
 _QUOTED = re.compile("\"[^\"]*+\"|'[^']*+'|\u201c[^\u201c\u201d]*+\u201d|\u2018[^\u2018\u2019]*+\u2019")
 _ITEM = re.compile(rf"[ \t]*+(?:[^,\n={QUOTES}]*+=[ \t]*+)?(?:{_QUOTED.pattern})[^,\n]*+|[^,\n]++")
 """An item of a list. A quote protects commas only at the start of the item or of its value, so O'Brien needs none."""
-_SECOND_TAG = re.compile(r"[^=]*?[,;\s][\w./-]++[ \t]*+=[^=]")
+_SEVERAL_TAGS = re.compile(r"[\w.-]*+(?:[,; ] ?\w[\w.-]*+=[\w.-]++)++")
 """A value such as `web,zone=a`, which may be meant as the rest of a list of tags."""
 _COMMENT = re.compile(r"\s#\s")
 _CONTROL = re.compile(r"[\x00-\x1f]")
@@ -29,6 +30,8 @@ _CONTROL = re.compile(r"[\x00-\x1f]")
 
 def quote_value(value: object) -> str:
     """Return a value for an error message, shortened if it is long."""
+    if isinstance(value, date | time):
+        return str(value)  # as written in TOML
     try:
         shown = repr(value)
     except ValueError:  # Python does not print integers of more than 4,300 digits
@@ -66,21 +69,33 @@ def check_one_address(text: str) -> None:
         raise ValueError(f"{quote_value(text)} is not host:port: list each address separately")
 
 
-def split_tag(text: str) -> tuple[str, str]:
-    """Split KEY=VALUE at the first equals sign, and unquote both sides. The value may be empty."""
-    key, equals, value = unquote(text).partition("=")
-    key, value = unquote(key), value.strip(BLANKS)
-    if not equals or not key or "," in key:
-        raise ValueError(f'{quote_value(text)} is not key=value; to put a comma in a value, write key="a,b"')
-    if key[0] in QUOTES or key[-1] in QUOTES or (value.startswith(('"', "\u201c")) and not _QUOTED.match(value)):
+def split_tag(text: str, *, is_listed: bool = False) -> tuple[str, str]:
+    """Split KEY=VALUE at the first equals sign. The value may be empty.
+
+    A flag's value is kept as written, apart from a line ending. It is trimmed and unquoted only if the key has to be
+    too, as in `role = "web"`, or if the tag `is_listed` in a variable, where quotes protect commas.
+    """
+    whole = text.strip(BLANKS)
+    written, equals, value = (whole[1:-1] if _QUOTED.fullmatch(whole) else text.rstrip("\r\n")).partition("=")
+    key = unquote(written)
+    if not equals or not key:
+        advice = '; to put a comma in a value, write key="a,b"' if is_listed else ""
+        raise ValueError(f"{quote_value(text)} is not key=value{advice}")
+    if key[0] in QUOTES or key[-1] in QUOTES:
         raise ValueError(f"{quote_value(text)} has an unmatched quote")
-    quoted = _QUOTED.match(value)
-    if _SECOND_TAG.match(value, quoted.end() if quoted else 0):
-        raise ValueError(
-            f"{quote_value(text)} looks like several tags: repeat the flag, or use commas in a variable; "
-            "for a single tag, quote its value, as in 'key=\"a,b=c\"'"
-        )
+    if key == written and not is_listed:
+        return key, value
+    value = value.strip(BLANKS)
+    if value.startswith(('"', "\u201c")) and not _QUOTED.match(value):
+        raise ValueError(f"{quote_value(text)} has an unmatched quote")
     return key, unquote(value)
+
+
+def doubt_tag(key: str, value: str) -> str:
+    """Return a warning if one tag was probably meant as several, or else an empty string."""
+    if "," not in key and not _SEVERAL_TAGS.fullmatch(value):
+        return ""
+    return f"{quote_value(f'{key}={value}')} is read as one tag with the key {quote_value(key)}"
 
 
 def read_path(text: str) -> Path:

@@ -20,6 +20,19 @@ def decode_token(raw: bytes) -> str:
     return "\n".join(line for line in lines if line and not line.startswith("#")).strip("\"'")
 
 
+def decode_secret(raw: bytes) -> bytes:
+    """Return the content of a password file without its byte order mark, line ending and surrounding blank lines.
+
+    Unlike in a token file, spaces, quotes, `#` and bytes that are not UTF-8 are part of the secret.
+
+    Raises:
+        EncodingError: the file is UTF-16 or UTF-32.
+    """
+    lines = decode_text(raw, errors="surrogateescape").encode(errors="surrogateescape").splitlines(keepends=True)
+    used = [number for number, line in enumerate(lines) if line.strip()]
+    return b"".join(lines[used[0] : used[-1] + 1]).rstrip(b"\r\n") if used else b""
+
+
 def create_file(path: Path, mode: int = 0o600) -> BinaryIO:
     """Open a new file for writing. Raise FileExistsError if the path exists."""
     return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb")

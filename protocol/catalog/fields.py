@@ -9,12 +9,13 @@ is never lost because of its output. Names and IDs are strict, because two diffe
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from math import isfinite
 from typing import Any, Final
 
 from shoal.protocol.catalog.duration import DURATION_MAX, SECOND, read_duration
+from shoal.protocol.catalog.text import quote, shorten
 from shoal.protocol.error import InvalidRequest
 
 _INTEGER_MAX: Final = (1 << 63) - 1
@@ -42,6 +43,8 @@ class IgnoredKey:
 
     The key itself is among them if it is valid, but another key overrode it.
     """
+    reason: str = ""
+    """Why it was ignored, if it asks for a feature that Shoal lacks."""
 
     def __str__(self) -> str:
         return ".".join(self.path)
@@ -71,16 +74,20 @@ class Fields:
         self._keys = {fold_key(key): key for key, value in values.items() if value is not None}
         self._values = {name: values[key] for name, key in self._keys.items()}
         self._read: set[str] = set()
-        self._discarded: set[str] = set()
+        self._discarded: dict[str, str] = {}
         self._parts: dict[str, list[Fields]] = {}
 
     def _get(self, name: str, default: object) -> Any:
         self._read.add(name)
         return self._values.get(name, default)
 
-    def discard(self, name: str) -> None:
-        """Count a key as ignored even though it was read."""
-        self._discarded.add(name)
+    def raw(self, name: str) -> object:
+        """Return a value of any type, or None if it is missing."""
+        return self._get(name, None)
+
+    def discard(self, name: str, reason: str = "") -> None:
+        """Count a key as ignored even though it was read. With a reason, it counts even if its value is blank."""
+        self._discarded[name] = reason
 
     def ignored(self) -> list[IgnoredKey]:
         """Return the keys that nothing has read, here and in nested objects, unless their values are blank."""
@@ -89,8 +96,9 @@ class Fields:
     def _ignored(self, path: tuple[str, ...]) -> Iterator[IgnoredKey]:
         known = frozenset(self._read)
         for name, key in self._keys.items():
-            if (name not in known or name in self._discarded) and not _is_blank(self._values[name]):
-                yield IgnoredKey((*path, key), known)
+            reason = self._discarded.get(name, "")
+            if reason or ((name not in known or name in self._discarded) and not _is_blank(self._values[name])):
+                yield IgnoredKey((*path, key), known, reason)
             for part in self._parts.get(name, ()):
                 yield from part._ignored((*path, key))
 
@@ -121,14 +129,14 @@ class Fields:
     def _raw_text(self, name: str) -> str:
         value = self._get(name, "")
         if not isinstance(value, str):
-            raise _wrong(name, "a string", value)
+            raise self._wrong(name, "a string", value)
         return value
 
     def flag(self, name: str) -> bool:
         """Return a boolean."""
         value = self._get(name, False)
         if not isinstance(value, bool):
-            raise _wrong(name, "true or false", value)
+            raise self._wrong(name, "true or false", value)
         return value
 
     def integer(self, name: str, default: int = 0) -> int:
@@ -136,8 +144,12 @@ class Fields:
         value = self._get(name, default)
         if isinstance(value, float) and value.is_integer():
             value = int(value)
-        if not isinstance(value, int) or isinstance(value, bool) or abs(value) > _INTEGER_MAX:
-            raise _wrong(name, "a whole number", value)
+        if isinstance(value, float):
+            raise Undecoded(f"{self._label(name)} must be a whole number, not {value}")
+        if not isinstance(value, int) or isinstance(value, bool):
+            raise self._wrong(name, "a whole number", value)
+        if abs(value) > _INTEGER_MAX:
+            raise Undecoded(f"{self._label(name)} is out of range for a 64-bit integer")
         return value
 
     def number(self, name: str) -> float:
@@ -146,9 +158,7 @@ class Fields:
 
     def numbers(self, name: str) -> tuple[float, ...]:
         """Return a list of numbers."""
-        value = self._get(name, [])
-        if not isinstance(value, list):
-            raise _wrong(name, "a list of numbers", value)
+        value = self._container(name, list, "a list of numbers", _is_number)
         return tuple(_number(name, item) for item in value)
 
     def duration_s(self, name: str) -> float:
@@ -169,41 +179,34 @@ class Fields:
             except ValueError as error:
                 raise Undecoded(str(error)) from None
         if isinstance(value, bool) or not isinstance(value, int | float):
-            raise _wrong(name, "a duration", value)
+            raise self._wrong(name, "a duration", value)
         if abs(value) > DURATION_MAX or not isfinite(value):
             raise Undecoded(f"{name} exceeds the maximum duration")
         return value
 
     def texts(self, name: str) -> tuple[str, ...]:
         """Return a list of strings, reading null as ""."""
-        value = self._get(name, [])
-        if not isinstance(value, list) or not all(item is None or isinstance(item, str) for item in value):
-            raise _wrong(name, "a list of strings", value)
+        value = self._container(name, list, "a list of strings", _is_text)
         return tuple(replace_surrogates(item or "") for item in value)
 
     def text_map(self, name: str) -> dict[str, str]:
         """Return a map of strings, reading null as "". Keys keep their case."""
-        value = self._get(name, {})
-        if not isinstance(value, dict) or not all(item is None or isinstance(item, str) for item in value.values()):
-            raise _wrong(name, "a map of strings", value)
+        value = self._container(name, dict, "a map of strings", _is_text)
         return {_key(name, key): replace_surrogates(item or "") for key, item in value.items()}
 
     def texts_map(self, name: str) -> dict[str, tuple[str, ...]]:
         """Return a map of string lists, reading null as empty. Keys keep their case."""
-        value = self._get(name, {})
-        if not isinstance(value, dict):
-            raise _wrong(name, "a map of string lists", value)
+        value = self._container(name, dict, "a map of string lists", lambda items: isinstance(items or [], list))
         lists = {_key(name, key): items or [] for key, items in value.items()}
-        for items in lists.values():
-            if not isinstance(items, list) or not all(item is None or isinstance(item, str) for item in items):
-                raise _wrong(name, "a map of string lists", items)
+        for key, items in lists.items():
+            if wrong := [item for item in items if not _is_text(item)]:
+                found = f"the list for {quote(key)} contains {kind_of(wrong[0])}"
+                raise Undecoded(f"{self._label(name)} must be a map of string lists, but {found}")
         return {key: tuple(replace_surrogates(item or "") for item in items) for key, items in lists.items()}
 
     def part_map(self, name: str) -> "dict[str, Fields]":
         """Return a map of objects, reading null as an empty object. Keys keep their case."""
-        value = self._get(name, {})
-        if not isinstance(value, dict) or not all(item is None or isinstance(item, dict) for item in value.values()):
-            raise _wrong(name, "a map of objects", value)
+        value = self._container(name, dict, "a map of objects", _is_object)
         _check_count(name, len(value))
         parts = {_key(name, key): Fields(item or {}) for key, item in value.items()}
         self._parts[name] = list(parts.values())
@@ -215,16 +218,44 @@ class Fields:
         if value is None:
             return None
         if not isinstance(value, dict):
-            raise _wrong(name, "an object", value)
+            raise self._wrong(name, "an object", value)
         return self._parts.setdefault(name, [Fields(value)])[0]
 
     def parts(self, name: str) -> "list[Fields]":
         """Return a list of objects, skipping nulls."""
-        value = self._get(name, [])
-        if not isinstance(value, list) or not all(item is None or isinstance(item, dict) for item in value):
-            raise _wrong(name, "a list of objects", value)
+        value = self._container(name, list, "a list of objects", _is_object)
         _check_count(name, len(value))
         return list(self._parts.setdefault(name, [Fields(item) for item in value if item is not None]))
+
+    def _container(self, name: str, shape: type[Any], wanted: str, is_valid: Callable[[object], bool]) -> Any:
+        """Return a list or map whose items are all valid. The error names the first one that is not."""
+        value = self._get(name, shape())
+        if not isinstance(value, shape):
+            raise self._wrong(name, wanted, value)
+        for place, item in value.items() if isinstance(value, dict) else enumerate(value, 1):
+            if not is_valid(item):
+                where = f"item {place}" if shape is list else f"the value of {quote(replace_surrogates(place))}"
+                raise Undecoded(f"{self._label(name)} must be {wanted}, but {where} is {kind_of(item)}")
+        return value
+
+    def _wrong(self, name: str, wanted: str, value: object) -> Undecoded:
+        return Undecoded(f"{self._label(name)} must be {wanted}, not {kind_of(value)}")
+
+    def _label(self, name: str) -> str:
+        """Return a key for an error message, with the underscores that it was written with."""
+        return shorten(self._keys.get(name, name).lower())
+
+
+def _is_text(value: object) -> bool:
+    return isinstance(value, str | None)
+
+
+def _is_object(value: object) -> bool:
+    return isinstance(value, dict | None)
+
+
+def _is_number(value: object) -> bool:
+    return isinstance(value, int | float) and not isinstance(value, bool)
 
 
 def _is_blank(value: object) -> bool:
@@ -246,7 +277,7 @@ def _check_count(name: str, count: int) -> None:
 
 def _number(name: str, value: object) -> float:
     if isinstance(value, bool) or not isinstance(value, int | float):
-        raise _wrong(name, "a number", value)
+        raise Undecoded(f"{name} must be a number, not {kind_of(value)}")
     try:
         return float(value)
     except OverflowError:
@@ -259,10 +290,6 @@ def _key(name: str, key: str) -> str:
     return key
 
 
-def _wrong(name: str, wanted: str, value: object) -> Undecoded:
-    return Undecoded(f"{name} must be {wanted}, not {kind_of(value)}")
-
-
 def kind_of(value: object) -> str:
     """Describe the type of a value for an error message."""
     match value:
@@ -271,10 +298,12 @@ def kind_of(value: object) -> str:
         case bool():
             return "a boolean"
         case int() | float():
-            return "this number"
+            return "a number"
         case str():
             return "a string"
         case list():
-            return "this list"
-        case _:
-            return "this object"
+            return "a list"
+        case dict():
+            return "an object"
+        case _:  # only TOML has other types
+            return "a date or time"

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from shoal.protocol.catalog.bounds import META_KEY_LENGTH_MAX, META_MAX, META_VALUE_LENGTH_MAX, PORT_MAX, WEIGHT_MAX
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
-from shoal.protocol.catalog.fields import Fields, Undecoded
+from shoal.protocol.catalog.fields import PARTS_MAX, Fields, Undecoded
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.catalog.text import quote, shorten
 from shoal.protocol.error import InvalidRequest
@@ -59,8 +59,9 @@ _STATUSES: Final = {status.value: status for status in CheckStatus}
 class Unsupported(NamedTuple):
     """A field that requests a Consul feature that Shoal lacks.
 
-    Ignoring it would register the wrong thing, such as a proxy as a plain service. It is therefore
-    rejected unless its value is blank. Clients routinely send null, false, "" and objects that contain only those.
+    It is rejected if ignoring it would register the wrong thing, such as a service in another namespace, and is
+    otherwise ignored with a warning. A blank value asks for nothing: clients routinely send null, false, "" and objects
+    that contain only those.
     """
 
     key: str
@@ -75,8 +76,16 @@ class Unsupported(NamedTuple):
 
     @property
     def reason(self) -> str:
-        """Why any other value is rejected."""
+        """Why any other value is rejected or ignored."""
         return f"{self.feature} are not supported"
+
+    def is_requested(self, fields: Fields) -> bool:
+        """Return whether an object asks for the feature. Even an empty `SidecarService` asks for a proxy."""
+        name = self.key.lower()
+        value = fields.raw(name)
+        if self is CONNECT and isinstance(value, dict) and Fields(value).raw("sidecarservice") is not None:
+            return True
+        return fields.is_set(name) and not (isinstance(value, str) and self.accepts(value))
 
 
 NAMESPACE: Final = Unsupported("Namespace", "namespaces", "default")
@@ -86,14 +95,20 @@ SAMENESS_GROUP: Final = Unsupported("SamenessGroup", "sameness groups")
 
 TENANCY: Final = (NAMESPACE, PARTITION, PEER, SAMENESS_GROUP)
 """Rejected in every body, service and check."""
-OF_SERVICE: Final = (
-    *TENANCY,
-    Unsupported("Kind", "mesh proxies or gateways", "typical"),
+CONNECT: Final = Unsupported("Connect", "service meshes")
+PORTS: Final = Unsupported("Ports", "named ports")
+IGNORED_OF_SERVICE: Final = (
+    CONNECT,
+    PORTS,
+    Unsupported("Kind", "service kinds", "typical"),
     Unsupported("Proxy", "mesh proxies"),
     Unsupported("ProxyDestination", "mesh proxies"),
-    Unsupported("SocketPath", "services on Unix sockets"),
-    Unsupported("Ports", "services with several ports"),
+    Unsupported("SocketPath", "Unix sockets"),
 )
+"""The service is still correct without these, so they are ignored with a warning."""
+OF_SERVICE: Final = (*TENANCY, *IGNORED_OF_SERVICE)
+MESH_KINDS: Final = ("connect-proxy", "mesh-gateway", "terminating-gateway", "ingress-gateway", "api-gateway")
+"""Rejected in requests: such an instance only works in a mesh, and would be listed as a plain service."""
 OF_COORDINATE: Final = (*TENANCY, Unsupported("Segment", "network segments"))
 
 
@@ -104,23 +119,20 @@ def reject_unsupported(fields: Fields, table: Iterable[Unsupported]) -> None:
         Undecoded: it asks for an unsupported feature.
     """
     for row in table:
-        name = row.key.lower()
-        if fields.is_set(name) and not (row.default and row.accepts(fields.text(name))):
+        if row.is_requested(fields):
             raise Undecoded(f"{row.reason}: omit {row.key}")
 
 
-def reject_connect(fields: Fields) -> None:
-    """Check that a service does not ask to join the mesh. Even an empty `SidecarService` asks for a proxy.
-
-    Only requests are checked. In a definition file `Connect` is ignored: the service itself is correct without it, and
-    an error would keep the agent from starting.
+def find_default_port(ports: object) -> int:
+    """Return the port of the entry in `Ports` that is marked `Default`, or else of the first; 0 if none has a port.
 
     Raises:
-        Undecoded: the service asks to join the mesh.
+        Undecoded: a port or a default has the wrong type.
     """
-    connect = fields.part("connect")
-    if connect is not None and (connect.part("sidecarservice") is not None or fields.is_set("connect")):
-        raise Undecoded("service mesh is not supported: omit Connect")
+    given = ports if isinstance(ports, list) else [ports]
+    entries = [Fields(one if isinstance(one, dict) else {"port": one}) for one in given[:PARTS_MAX]]
+    usable = [entry for entry in entries if entry.integer("port")]
+    return min(usable, key=lambda entry: not entry.flag("default")).integer("port") if usable else 0
 
 
 def read_status(text: str) -> CheckStatus | None:
@@ -182,7 +194,12 @@ def read_common_fields(fields: Fields, id: str, name: str) -> Service:
     Raises:
         InvalidRequest: an unsupported field, an unusable name or address, or a port out of range.
     """
-    reject_unsupported(fields, OF_SERVICE)
+    reject_unsupported(fields, TENANCY)
+    if (kind := fields.raw("kind")) in MESH_KINDS:
+        raise Undecoded(f"mesh proxies and gateways are not supported, so Kind cannot be {quote(str(kind))}")
+    for row in IGNORED_OF_SERVICE:
+        if row.is_requested(fields):
+            fields.discard(row.key.lower(), row.reason)
     reject_dot_segments(id, name)
     address = fields.text("address")
     if address in _ANY_ADDRESSES:
@@ -192,7 +209,7 @@ def read_common_fields(fields: Fields, id: str, name: str) -> Service:
         name=name,
         tags=fields.texts("tags"),
         address=address,
-        port=_read_port(fields),
+        port=_read_service_port(fields),
         meta=tuple(sorted(fields.text_map("meta").items())),
         enable_tag_override=fields.flag("enabletagoverride"),
         tagged_addresses=tuple(
@@ -300,8 +317,22 @@ def _read_args(fields: Fields) -> tuple[str, ...]:
     return (shell or SHELL, "-c", script)
 
 
+def _read_service_port(fields: Fields) -> int:
+    """Return `Port`, or else the default port in `Ports`."""
+    if fields.integer("port") or not PORTS.is_requested(fields):
+        return _read_port(fields)
+    port = find_default_port(fields.raw("ports"))
+    if not port:
+        raise InvalidRequest("Invalid service Ports: no entry has a Port")
+    fields.discard("ports", f"{PORTS.reason}, so only port {port} is registered")
+    return _check_port(port)
+
+
 def _read_port(fields: Fields) -> int:
-    port = fields.integer("port")
+    return _check_port(fields.integer("port"))
+
+
+def _check_port(port: int) -> int:
     if not 0 <= port <= PORT_MAX:
         raise InvalidRequest(f"Invalid service port {port}: must be 0 to {PORT_MAX}")
     return port

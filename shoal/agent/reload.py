@@ -70,6 +70,7 @@ class Reloader:
     async def _apply(self, fresh: Config) -> tuple[str, ...]:
         """Check everything, store the services, and then apply what cannot fail; return a line for each change."""
         node = self._node
+        fresh.definitions.check_replaces(self._applied.definitions)
         async with node.record_lock, node.licensing.lock:  # keeps the checks valid until the changes are applied
             prepared = (
                 node.licensing.prepare_reload(fresh),

@@ -44,7 +44,8 @@ def check(**flags: object) -> None:
 
     If it is invalid, this prints the error that the agent would report and exits with code 2. The check
     covers the files that the settings name, this machine's addresses and the data directory. It ignores ports that are
-    in use, because the agent may be running, and a network that is not up yet.
+    in use, because the agent may be running, and a network that is not up yet. It warns about likely mistakes, such as
+    a handler whose script is missing.
 
     \b
     Example:
@@ -137,7 +138,12 @@ def _load(flags: Mapping[str, Any], *, check_machine: bool = False) -> Loaded:
             dry_run.check_on_this_machine(loaded.config)
     except InvalidRequest as error:
         raise BadSetting(str(error)) from None
-    for warning in loaded.config.definitions.warnings:
+    warnings = list(loaded.config.definitions.warnings)
+    if check_machine:
+        from shoal.agent.missing_programs import find_missing_programs
+
+        warnings += find_missing_programs(loaded.config)
+    for warning in warnings:
         print_text(f"shoal: warning: {escape(warning)}", err=True)
     return loaded
 

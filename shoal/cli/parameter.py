@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from shoal.node.config.text import check_one_address, read_path, split_tag, unquote, unquote_path
+from shoal.node.config.text import check_one_address, doubt_tag, read_path, split_tag, unquote, unquote_path
 from shoal.protocol.address import split_host_port
 
 if TYPE_CHECKING:
@@ -44,9 +44,12 @@ class TagParam(click.ParamType[tuple[str, str]]):
         if isinstance(value, tuple):
             return value
         try:
-            return split_tag(str(value))
+            tag = split_tag(str(value))
         except ValueError as error:
             self.fail(str(error), param, ctx)
+        if (doubt := doubt_tag(*tag)) and not (ctx and ctx.resilient_parsing):
+            click.echo(f"shoal: warning: {doubt}; for several, repeat the flag", err=True)
+        return tag
 
 
 class DurationParam(click.ParamType[float]):

@@ -22,7 +22,7 @@ from shoal.api.http.request import Request, parse_bool
 from shoal.api.http.responses import Problem, Response, empty_response, write_response
 from shoal.api.openapi.parameters import EXPRESSION, HASH, PRETTY, REPLACE_CHECKS, WAIT
 from shoal.node.runtime.scheduler import Steps
-from shoal.protocol.catalog.registration import OWN_SERVICE, read_service, reject_connect
+from shoal.protocol.catalog.registration import OWN_SERVICE, read_service
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
@@ -83,7 +83,6 @@ class ServiceRoutes(Handlers):
         """Register a service with its checks, or replace it."""
         token_id = self._access.require(Scope.SERVICE_WRITE, request)
         with body_fields(request) as fields:
-            reject_connect(fields)
             service, checks = read_service(fields, single_first=True)
         replaces = request.query().first("replace-existing-checks")
         try:

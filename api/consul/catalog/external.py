@@ -32,7 +32,6 @@ from shoal.protocol.catalog.registration import (
     TENANCY,
     read_common_fields,
     read_status,
-    reject_connect,
     reject_dot_segments,
     reject_unsupported,
 )
@@ -177,7 +176,6 @@ def _read_service_and_checks(fields: Fields, node: str) -> tuple[Service | None,
 
 
 def _read_service(fields: Fields) -> Service:
-    reject_connect(fields)
     id, name = fields.name("id"), fields.name("service")
     if not name:
         raise failed(NAME_WITH_ID_MISSING if id else NAME_MISSING)

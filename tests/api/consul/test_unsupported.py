@@ -129,13 +129,10 @@ async def test_other_tenant_in_a_body_is_rejected(path, body, keys):
 @pytest.mark.parametrize(("path", "body", "keys"), SERVICES)
 async def test_service_that_cannot_be_represented_is_rejected(path, body, keys):
     rejected = [
-        {"Kind": "connect-proxy"},
-        {"Proxy": {"DestinationServiceName": "db"}},
-        {"ProxyDestination": "db"},
-        {"Connect": {"Native": True}},
-        {"connect": {"sidecar_service": {}}},
-        {"SocketPath": "/run/web.sock"},
-        {"Ports": [{"Name": "http", "Port": 80, "Default": True}]},
+        {"Kind": "connect-proxy", "Proxy": {"DestinationServiceName": "db"}},
+        {"Kind": "mesh-gateway"},
+        {"Ports": [{"Name": "http", "Default": True}]},
+        {"Ports": [{"Port": 65_536}]},
     ]
     accepted = [
         {"Kind": "", "Proxy": None, "Connect": None, "SocketPath": "", "Ports": None, "Locality": None},
@@ -143,6 +140,42 @@ async def test_service_that_cannot_be_represented_is_rejected(path, body, keys):
         {"Proxy": {"Mode": "", "MeshGateway": {}, "Expose": {}, "Upstreams": []}, "Connect": {}},
     ]
     await assert_fields(path, body, keys, rejected, accepted)
+
+
+@pytest.mark.parametrize(("path", "body", "keys"), SERVICES)
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"Kind": "database"},
+        {"Proxy": {"DestinationServiceName": "db"}},
+        {"ProxyDestination": "db"},
+        {"Connect": {"Native": True}},
+        {"connect": {"sidecar_service": {}}},
+        {"SocketPath": "/run/web.sock"},
+        {"Ports": [{"Name": "http", "Port": 80, "Default": True}]},
+    ],
+    ids=str,
+)
+async def test_service_is_registered_without_its_mesh_fields(path, body, keys, fields, caplog):
+    await assert_fields(path, body, keys, [], [fields])
+    [line] = caplog.messages
+    assert next(iter(fields)) in line
+
+
+@pytest.mark.parametrize(
+    ("fields", "port"),
+    [
+        ({"Ports": [{"Port": 81}, {"Port": 82, "Default": True}]}, 82),
+        ({"Port": 0, "Ports": [{"Name": "none"}, {"Port": 81}, {"Port": 82}]}, 81),
+        ({"Port": 80, "Ports": [{"Port": 82, "Default": True}]}, 80),
+    ],
+)
+async def test_ports_supply_the_default_port(fields, port):
+    view = MemoryNode(1)
+    await fetch_consul(view, "PUT", "/v1/agent/service/register", {"Name": "multi", **fields})
+    await fetch_consul(view, "PUT", "/v1/catalog/register", EXTERNAL | {"Service": {"Service": "multi", **fields}})
+    listed = await fetch_consul(view, "GET", "/v1/catalog/service/multi")
+    assert [one["ServicePort"] for one in listed.json] == [port, port]
 
 
 async def test_coordinate_in_a_segment_is_rejected():

@@ -135,3 +135,13 @@ async def test_join_request_cannot_name_a_source(tmp_path, server):
         await until(lambda: len(b.seeds._states) >= len(seeds), 10)
         assert not b.seeds.joined
         assert not server.queries
+
+
+async def test_seed_file_is_read_or_its_encoding_is_named(tmp_path):
+    file = tmp_path / "seeds"
+    file.write_bytes(b'\xef\xbb\xbf127.0.0.2 # caf\xe9\r\n\xef\xbb\xbf"127.0.0.3"\r\n\r\n')
+    assert await addresses(file) == ["127.0.0.2:7946", "127.0.0.3:7946"]
+    for encoding in ("utf-16", "utf-16-be"):
+        file.write_text("127.0.0.2\n", encoding)
+        with pytest.raises(InvalidRequest, match="UTF-16"):
+            await addresses(file)

@@ -3,10 +3,15 @@
 import json
 import random
 import re
+import subprocess
+import sys
+import tracemalloc
 from pathlib import Path
 
 import pytest
 
+from shoal.node.config.files import FILE_SIZE_MAX
+from shoal.node.config.hcl import parse_hcl
 from shoal.node.config.load import load_config
 from shoal.node.config.parse import ConfigError
 from shoal.protocol.catalog.registration import CHECK_FIELDS, SERVICE_FIELDS
@@ -37,7 +42,7 @@ def load_service(request, tmp_path):
 
 def test_mistakes_are_errors_that_name_the_cause(load_service):
     for fields, words in [
-        ({"prot": 80}, "prot 'port'"),
+        ({"mata": {}}, "mata 'meta'"),
         ({"chek": HTTP}, "chek 'check'"),
         ({"Tag": []}, "Tag 'tags'"),
         ({"adress": "h"}, "adress 'address'"),
@@ -69,6 +74,11 @@ def test_mistakes_are_errors_that_name_the_cause(load_service):
 def test_other_ignored_keys_get_one_warning_each(load_service):
     for fields, key in [
         ({"team": "a"}, "team"),
+        ({"beta": True, "Meta": {"a": "b"}}, "beta"),
+        ({"post": 1}, "post"),
+        ({"check": HTTP | {"internal": True}}, "internal"),
+        ({"check": HTTP | {"http": "http://[::1/up"}}, "URL"),
+        ({"ports": [{"port": 81, "default": True}]}, "ports"),
         ({"description": ""}, "description"),
         ({"token": "s3cret"}, "token"),
         ({"connect": {"sidecar_service": {}}}, "connect"),
@@ -153,7 +163,11 @@ checks = [{ name = "mem", alias_service = "web-1" }]
 """
 
 
-@pytest.mark.parametrize("text", [HCL, HCL.replace("\n", "\r\n"), json.dumps(CONSUL)], ids=["lf", "crlf", "json"])
+@pytest.mark.parametrize(
+    "text",
+    [HCL, HCL.replace("\n", "\r\n"), HCL.replace("\n", "\r"), json.dumps(CONSUL)],
+    ids=["lf", "crlf", "cr", "json"],
+)
 def test_hcl_defines_the_same_as_toml(tmp_path, text):
     assert load_text(tmp_path, text, "hcl") == load_text(tmp_path, TOML)
 
@@ -175,6 +189,7 @@ def test_repeated_hcl_blocks_stay_separate(tmp_path):
         (r'"\u00fc \xc3\xbc \101 ü # //"', "ü ü A ü # //"),
         (r'"${HOME:-"/a\b"} $x %{y} $"', r'${HOME:-"/a\b"} $x %{y} $'),
         ('<<EOF\n  a \\n "b" EOF\n\nEOF', '  a \\n "b" EOF\n\n'),
+        ("<<EOF\ra\r\nb\rEOF", "a\nb\n"),
         ("<<-EOF\n    a\n      b\n    EOF", "a\n  b\n"),
     ],
 )
@@ -244,8 +259,60 @@ def test_other_file_in_the_directory_gets_a_warning(tmp_path, name, text):
     assert name in defined.warnings[0]
 
 
-@pytest.mark.parametrize("text", ['service { name = "a" prot = 1 }', '  services = [{ name = "a" }'])
-def test_broken_hcl_definition_in_the_directory_is_an_error(tmp_path, text):
-    (tmp_path / "a.hcl").write_text(text)
+@pytest.mark.parametrize(
+    "content",
+    [
+        b'service { name = "a" prot = 1 }',
+        b'  services = [{ name = "a" }',
+        b'# web\n  service { name = "a" port = }',
+        b'/* web */ datacenter = "a" service { name = "a" port = }',
+        b'acl {\nservice { name = "a" }',
+        b'servce { name = "a" }',
+        b'{\n  "datacenter": "a",\n  "service": {',
+        '# café\nservice { name = "a" }'.encode("cp1252"),
+        'service { name = "a" }'.encode("utf-16"),
+        b"#" * FILE_SIZE_MAX + b'\nservice { name = "a" }',
+    ],
+    ids=len,
+)
+def test_broken_hcl_definition_in_the_directory_is_an_error(tmp_path, content):
+    (tmp_path / "a.hcl").write_bytes(content)
     with pytest.raises(ConfigError, match=r"a\.hcl"):
         load_config({"config_dir": (str(tmp_path),)}, {"HOME": "/h"})
+
+
+@pytest.mark.parametrize(
+    "ports", ["ports { port = 1 } ports { port = 2 default = true }", "ports = [{ port = 2 }, { port = 3 }]"]
+)
+def test_ports_supply_the_default_port(tmp_path, ports):
+    defined = load_text(tmp_path, f'service {{ name = "a" {ports} }}', "hcl")
+    assert (defined.services[0].port, len(defined.warnings)) == (2, 1)
+
+
+@pytest.mark.parametrize(
+    ("form", "piece"),
+    [
+        ("/*{}*/", "a\n"),
+        ("a = <<A\n{}A", "\n"),
+        ("a = <<-A\n{} A", " a\n"),
+        ('a = "{}"', "a"),
+        ('a = "${{{}}}"', "{}"),
+        ("{}", "#\n"),
+    ],
+)
+def test_hcl_needs_memory_in_proportion_to_the_file(form, piece):
+    text = form.format(piece * 200_000)
+    tracemalloc.start()
+    try:
+        parse_hcl(text)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 10 * len(text)
+
+
+def test_hcl_is_read_without_docstrings_and_assertions():
+    program = "import sys; from shoal.node.config.hcl import parse_hcl; print(parse_hcl(sys.stdin.read()))"
+    command = [sys.executable, "-OO", "-bb", "-W", "error", "-c", program]
+    result = subprocess.run(command, input=HCL, capture_output=True, text=True, timeout=60, check=True)
+    assert (result.stdout, result.stderr) == (f"{parse_hcl(HCL)}\n", "")

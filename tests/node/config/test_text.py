@@ -74,12 +74,74 @@ def test_tag_flag_is_trimmed_and_keeps_its_value(value):
     assert load_config({"tags": (f" role = {value} ",)}, HOME).tags == {"role": value}
 
 
+OPTIONS = ["-Xmx1g -Dmode=fast", "text/html; charset=utf-8"]
+
+
+@pytest.mark.parametrize("value", [*OPTIONS, '"abc"', "'abc'", '"a","b"', '"open', "cn=a,ou=b", " ", "a "])
+def test_tag_flag_keeps_its_value_as_written(value):
+    config = load_config({"tags": (f"k={value}",)}, HOME)
+    assert (config.tags, config.definitions.warnings) == ({"k": value}, ())
+
+
+@pytest.mark.parametrize("value", OPTIONS)
+def test_tag_in_a_variable_may_contain_equals_signs(value):
+    assert load_config({}, HOME | {"SHOAL_TAGS": f"k={value},a=b"}).tags == {"k": value, "a": "b"}
+
+
+@pytest.mark.parametrize(
+    ("flags", "environ", "tags"),
+    [
+        ({"tags": ("a=1,b=2",)}, {}, {"a": "1,b=2"}),
+        ({"tags": ("a,b=2",)}, {}, {"a,b": "2"}),
+        ({}, {"SHOAL_TAGS": "a=1 b=2"}, {"a": "1 b=2"}),
+    ],
+)
+def test_tag_that_looks_like_several_gets_a_warning(flags, environ, tags):
+    config = load_config(flags, HOME | environ)
+    assert (config.tags, len(config.definitions.warnings)) == (tags, 1)
+
+
+@pytest.mark.parametrize(
+    ("text", "count"),
+    [
+        ('[tags]\nrole = "a"\njoin = "10.0.0.1"', 1),
+        ('[[service]]\nname = "a"\n[service.meta]\nprotocol = "http"\njoin = "10.0.0.1"', 1),
+        ('tags.join = "early"', 0),
+        ('join = ["a"]\n[tags]\njoin = "early"', 0),
+    ],
+)
+def test_setting_below_a_table_of_strings_gets_a_warning(text, count, tmp_path):
+    (tmp_path / "a.toml").write_text(text)
+    warnings = load_config({"config": str(tmp_path / "a.toml")}, HOME).definitions.warnings
+    assert ["join" in warning for warning in warnings] == [True] * count
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ('[tags]\njoin = ["a"]', "move it above"),
+        ("profile = [1, 2]", "it is a list"),
+        ("data_dir = 2024-01-01", ": 2024-01-01 is not"),
+        ("service = [1]", "contains a number"),
+        ('service = {name = "a", tags = ["a", 1]}', "item 2 is a number"),
+        ('service = {name = "a", meta = {v = 2024-01-01}}', 'the value of "v" is a date'),
+        ('service = {name = "a", enable_tag_override = "yes"}', "enable_tag_override must be .* not a string"),
+        ('service = {name = "a", check = "up"}', "not a string"),
+        ('check = {name = "a", http = "http://h", interval = "1s", header = {X = "1"}}', '"X" is a string'),
+    ],
+)
+def test_type_error_says_what_was_found(text, message, tmp_path):
+    (tmp_path / "a.toml").write_text(text)
+    with pytest.raises(ConfigError, match=message):
+        load_config({"config": str(tmp_path / "a.toml")}, HOME)
+
+
 @pytest.mark.parametrize(
     ("key", "text"),
     [
         *(("data_dir", text) for text in ('"/x', '/x"', "'/x", "/x'", '"/x" # state', "/x\ry", "~nosuchuser/x")),
         *(("join", text) for text in ("a;b", '"a', '["a"]')),
-        *(("tags", text) for text in ("a=1 b=2", "a=1;b=2", '"a=1', 'a="1', " =1", "a,b=1")),
+        *(("tags", text) for text in ('"a=1', 'a = "1', " =1")),
         ("config", "~nosuchuser/x"),
         ("config_dir", "~nosuchuser/x"),
     ],
@@ -92,8 +154,6 @@ def test_malformed_value_is_rejected_with_its_source(key, text):
 
 
 def test_ambiguous_value_is_rejected():
-    with pytest.raises(ConfigError, match=r"^--tag"):
-        load_config({"tags": ("a=1,b=2",)}, HOME)
     with pytest.raises(ConfigError, match=r"^SHOAL_DATA_DIR"):
         load_config({}, {"SHOAL_DATA_DIR": "/x # state"})
     assert load_config({}, {"SHOAL_DATA_DIR": '"/x # 2"'}).data_dir == Path("/x # 2")

@@ -6,7 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from shoal.node.runtime.decoding import EncodingError
 from shoal.node.storage.error import StoreError
+from shoal.node.storage.file import decode_secret
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, SECRET_SIZE_MAX
 from shoal.node.storage.secret_file import (
     IDENTITY_FILE_NAME,
@@ -135,3 +137,12 @@ def test_oversized_file_or_directory_is_rejected_as_a_secret(tmp_path: Path) -> 
         read_secret(path)
     with pytest.raises(StoreError, match="cannot be read"):
         read_secret(tmp_path)
+
+
+def test_secret_is_read_as_editors_save_it():
+    secret = b'#"open sesame" \xe9 '
+    for form in (b"%s", b"%s\n", b"\xef\xbb\xbf%s\r\n", b"%s\n\n", b"\r\n%s\r\n \r\n"):
+        assert decode_secret(form % secret) == secret
+    assert decode_secret(b"\xef\xbb\xbf\r\n") == b""
+    with pytest.raises(EncodingError, match="UTF-16"):
+        decode_secret("sesame".encode("utf-16"))

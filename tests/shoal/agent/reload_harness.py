@@ -29,7 +29,8 @@ class Reloading:
 def read(file: Path) -> Config:
     """Read the configuration of a node without HTTP."""
     flags = {"name": "n1", "bind": "127.0.0.1:0", "http": "off", "data_dir": str(file.parent / "d")}
-    return load_config({**flags, "config": str(file)}, {})
+    directories = tuple(map(str, file.parent.glob("conf.d")))
+    return load_config({**flags, "config": str(file), "config_dir": directories}, {})
 
 
 @asynccontextmanager

@@ -152,3 +152,32 @@ async def test_reload_keeps_the_status_of_unchanged_checks(tmp_path: Path) -> No
         assert services.check("up") == before
         assert before is not None
         assert before.output == "fine"
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("web.hcl", '# café\nservice { name = "web" }'.encode("cp1252")),
+        ("web.hcl", b'service "web" { port = }'),
+        ("web.hcl", b"\xff" * 100),
+        ("web.hcl", b"#" * 2_000_000),
+        ("web.hcl", None),
+        ("new.hcl", None),
+        ("new.json", None),
+    ],
+    ids=range(7),
+)
+async def test_file_that_fails_to_load_fails_the_reload(tmp_path, name, content):
+    """None stands for a file that cannot be opened. One that was already skipped at startup is tolerated."""
+    (directory := tmp_path / "conf.d").mkdir()
+    (directory / "web.hcl").write_text('service { name = "web" }')
+    (directory / "consul.hcl").symlink_to("missing")
+    async with reloading(tmp_path, "") as me:
+        assert await me.write("") == ()
+        (file := directory / name).unlink(missing_ok=True)
+        file.symlink_to("gone") if content is None else file.write_bytes(content)
+        with pytest.raises(InvalidRequest, match=name):
+            await me.write('tags.role = "new"')
+        assert (list(me.node.services.services()), me.node.tags()) == (["web"], {})
+        file.unlink()
+        assert ("service web: removed" in await me.write("")) == (name == "web.hcl")

@@ -2,6 +2,7 @@
 
 import json
 import random
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -217,3 +218,27 @@ def test_reload_prints_changes_pending_restarts_and_errors(agent: FakeAgent, run
     result = run("reload", "--http", agent.url)
     assert (result.exit_code, result.stderr.count("\n")) == (1, 1)
     assert "bind is wrong" in result.stderr
+
+
+@pytest.mark.parametrize("options", [(), ("--json",)])
+def test_show_masks_a_malformed_url(run, tmp_path, options):
+    (tmp_path / "a.toml").write_text('check = {name = "a", http = "http://me:s3cret@[::1/up?s3cret", interval = "1s"}')
+    result = run("config", "show", "--config", str(tmp_path / "a.toml"), *options)
+    assert (result.exit_code, "http://***@[::1/up?***" in result.stdout, "s3cret" in result.output) == (0, True, False)
+
+
+def test_check_warns_about_missing_programs(run, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "my run.sh").touch(0o700)
+    (tmp_path / "plain.sh").touch(0o600)
+    (tmp_path / "a.toml").write_text("""enable_script_checks = true
+        handler = [{script = "./gone-table"}]
+        check = [{name = "a", args = ["./gone-check"], interval = "1s"}]""")
+    fine = ["'./my run.sh' a", "sh plain.sh", "cd x && ./y", "$HOME/x", "echo a>b", "sh -c x", "A=$(b c) sh", "sh 2>a"]
+    broken = ["/gone-path a", "gone-command|cat", "A=1 exec ./gone-exec", "sh gone-script", "./plain.sh"]
+    flags = [f"--event-handler=user={script}" for script in (*fine, *broken)]
+    result = run("config", "check", "--config", "a.toml", "--data-dir", "data", *flags)
+    assert result.exit_code == 0
+    assert re.findall(r"warning: .*?: '(.*?)'", result.stderr) == [
+        *("/gone-path", "gone-command", "./gone-exec", "gone-script", "./plain.sh", "./gone-table", "./gone-check")
+    ]

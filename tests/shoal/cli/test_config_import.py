@@ -4,6 +4,7 @@ import json
 import re
 import tomllib
 
+import psutil
 import pytest
 
 from shoal.node.config.serf import NO_COUNTERPART
@@ -61,7 +62,7 @@ def test_files_are_merged_in_order(convert):
 
 def test_skipped_settings_are_reported(convert):
     rejected = {"node_name": "a b", "bind": "a:b:c", "tombstone_timeout": "soon", "event_handlers": ["x=y", "\ud800"]}
-    serf = dict.fromkeys([*NO_COUNTERPART, "encrypt"], SECRET) | rejected | {"tags": {"long": "x" * 300, "ok": "1"}}
+    serf = dict.fromkeys([*NO_COUNTERPART, "encrypt"], SECRET) | rejected | {"tags": {"long": "x" * 100_000, "ok": "1"}}
     settings, result = convert(serf | {"line\nbreak\x7f": 1})
     assert settings == {"rpc": "127.0.0.1:7373", "tags": {"ok": "1"}}
     assert [key for key in serf if key not in result.stdout or key not in result.stderr] == []
@@ -108,3 +109,18 @@ def test_serf_file_points_to_the_import(run, tmp_path, name, content, flag, exit
     result = run("config", "show", flag, str(tmp_path / name if flag == "--config" else tmp_path))
     assert result.exit_code == exit_code
     assert f"shoal config import {tmp_path / name}" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("bind", "expected"), [("", "{}:7946"), ("0.0.0.0:5000", "{}:5000"), ("127.0.0.1:5000", "127.0.0.1:5000")]
+)
+def test_interface_becomes_the_bind_address(convert, bind, expected):
+    name = next(name for name, entries in psutil.net_if_addrs().items() if entries[0].address == "127.0.0.1")
+    settings, _ = convert({"interface": name, "bind": bind})
+    assert settings["bind"] == expected.format(name)
+
+
+def test_interface_of_another_machine_is_kept(run, tmp_path):
+    (tmp_path / "serf.json").write_text('{"interface": "absent9"}')
+    result = run("config", "import", str(tmp_path / "serf.json"))
+    assert (tomllib.loads(result.stdout)["bind"], "absent9" in result.stderr) == ("absent9:7946", True)

@@ -24,17 +24,22 @@ def test_variables_ignore_quotes_and_line_endings(form, run, agent, monkeypatch,
         assert (client.url, client.token) == (agent.url, TOKEN)
 
 
+@pytest.mark.parametrize(("value", "is_doubted"), [('"abc"', False), ("-Xmx1g -Dmode=fast", False), ("1,b=2", True)])
+def test_tag_value_is_sent_as_written(run, agent, value, is_doubted):
+    agent.answer("PUT /v1/cluster/tags", {"tags": {"a": value}})
+    result = run("tags", "--set", f"a={value}")
+    assert (agent.last().body["set"], bool(result.stderr)) == ({"a": value}, is_doubted)
+
+
 def test_tags_are_trimmed(run, agent):
     agent.answer("PUT /v1/cluster/tags", {"tags": {}})
     assert (
-        run("tags", "--set", "role = web", "--set", 'a="1,2"', "--delete", " b, c", "--delete", '"d "').exit_code == 0
+        run("tags", "--set", "role = web", "--set", 'a = "1,2"', "--delete", " b, c", "--delete", '"d "').exit_code == 0
     )
     assert agent.last().body == {"set": {"role": "web", "a": "1,2"}, "delete": ["b", "c", "d "]}
 
 
-@pytest.mark.parametrize(
-    "line", ["tags --set a=1,b=2", "join a,b", "leave --data-dir ~nosuchuser", 'leave --data-dir "/x']
-)
+@pytest.mark.parametrize("line", ["tags --set a", "join a,b", "leave --data-dir ~nosuchuser", 'leave --data-dir "/x'])
 def test_malformed_argument_is_a_usage_error(line, run, agent):
     assert (run(*line.split()).exit_code, agent.asked) == (2, [])
 

@@ -148,7 +148,7 @@ async def test_register_kinds(kind: dict[str, object], wanted: CheckDefinition) 
         ),
         (
             {"Name": "c", "TTL": "1s", "Header": {"A": "b"}},
-            "Request decode failed: header must be a map of string lists, not a string",
+            'Request decode failed: header must be a map of string lists, but the value of "A" is a string',
         ),
     ],
 )
