@@ -22,6 +22,13 @@ class ConsulTenancyBody(TypedDict, total=False):
     """Rejected unless empty."""
 
 
+class ConsulConnectBody(TypedDict, total=False):
+    """Service mesh settings. They are ignored with a warning."""
+
+    SidecarService: dict[str, Any]
+    """No proxy is registered."""
+
+
 class ConsulWeightsBody(TypedDict, total=False):
     """An instance's relative load-balancing weights, for clients to use."""
 
@@ -116,7 +123,7 @@ class ConsulInstanceBody(ConsulTenancyBody, total=False):
     """Ignored with a warning."""
     ProxyDestination: str
     """Ignored with a warning."""
-    Connect: dict[str, Any]
+    Connect: ConsulConnectBody
     """Ignored with a warning: there is no service mesh."""
     SocketPath: str
     """Ignored with a warning."""

@@ -234,7 +234,7 @@ class Fields:
             raise self._wrong(name, wanted, value)
         for place, item in value.items() if isinstance(value, dict) else enumerate(value, 1):
             if not is_valid(item):
-                where = f"item {place}" if shape is list else f"the value of {quote(replace_surrogates(place))}"
+                where = f"item {place}" if shape is list else f"the value of {quote(replace_surrogates(str(place)))}"
                 raise Undecoded(f"{self._label(name)} must be {wanted}, but {where} is {kind_of(item)}")
         return value
 
