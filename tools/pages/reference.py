@@ -26,8 +26,8 @@ which overrides files. An unknown setting is an error.
   them. A variable that is then empty counts as not set. A path with an unmatched quote is an error, and so is a
   variable that ends in a ` # comment`. The client commands read their variables in the same way, but do not look for
   comments.
-* **Tags** are trimmed around the `=`. To put a comma in a value, quote it: `SHOAL_TAGS='roles="web,db",zone=a'`. Each
-  `--tag` sets one tag, so `--tag roles=web,db` needs no quotes, and `--tag a=1,b=2` is rejected as ambiguous.
+* **Tags:** each `--tag` sets one tag and keeps its value as written; `--tag a=1,b=2` gets a warning. In `SHOAL_TAGS`,
+  values are trimmed and quotes protect commas: `SHOAL_TAGS='roles="web,db",zone=a'`.
 * **Files** must be UTF-8, with or without a byte order mark. This also applies to certificates, keys, tokens, licenses
   and request bodies. Token files may contain `#` comment lines.
 * **TOML tables** can replace a key's prefix: `allow_open` under `[http]` means `http_allow_open`. In that form, the
