@@ -4,7 +4,10 @@ import logging
 
 from shoal.node.process.log import log_revocation, log_trace
 from shoal.node.transport.driver import Driver
-from shoal.protocol.swim.effects import DatagramsBlocked, DuplicateFound, RevocationMerged, Traced
+from shoal.protocol.path_condition import PathCondition
+from shoal.protocol.swim.effects import DatagramsBlocked, DuplicateFound, PathChanged, RevocationMerged, Traced
+from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.statement import STREAM_PACKETS
 
 _log = logging.getLogger("shoal.node")
 
@@ -17,13 +20,35 @@ def log_effects(driver: Driver) -> None:
         member = None if effect.about is None else membership.get(effect.about)
         log_trace(effect, "" if member is None else membership.shown_name(member))
 
+    def consequence(id: MemberId) -> str:
+        if driver.engine.context.is_capable(id, STREAM_PACKETS):
+            return "events, queries and messages use TCP until then"
+        return "its version of Shoal cannot receive events, queries and messages over TCP, so they may be lost"
+
+    def on_path_changed(effect: PathChanged) -> None:
+        if (member := membership.get(effect.id)) is None:
+            return
+        name = membership.shown_name(member)
+        if effect.condition is PathCondition.OK:
+            _log.info("the UDP path to %s has recovered", name)
+        else:
+            _log.warning(
+                "the path to %s drops large datagrams: check the MTU and allow UDP payloads of 1,400 bytes "
+                "between %s and %s; %s",
+                name,
+                member.record.address,
+                driver.engine.local.profile.address,
+                consequence(effect.id),
+            )
+
     def on_blocked(effect: DatagramsBlocked) -> None:
         if (member := membership.get(effect.id)) is not None:
             _log.warning(
-                "%s responds only over TCP: allow UDP between %s and %s, the address that this node advertises",
+                "%s responds only over TCP: allow UDP between %s and %s, the address that this node advertises; %s",
                 membership.shown_name(member),
                 member.record.address,
                 driver.engine.local.profile.address,
+                consequence(effect.id),
             )
 
     def on_duplicate(effect: DuplicateFound) -> None:
@@ -35,5 +60,6 @@ def log_effects(driver: Driver) -> None:
 
     driver.subscribe(on_traced, Traced)
     driver.subscribe(on_blocked, DatagramsBlocked)
+    driver.subscribe(on_path_changed, PathChanged)
     driver.subscribe(on_duplicate, DuplicateFound)
     driver.subscribe(lambda effect: log_revocation(effect.revocation), RevocationMerged)

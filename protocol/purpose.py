@@ -4,7 +4,7 @@ from enum import IntEnum
 
 
 class Purpose(IntEnum):
-    """Why a stream was opened. A name conflict can reject a join, but never a sync, a ping or a watch."""
+    """Why a stream was opened. A name conflict can reject a join, but no other stream."""
 
     JOIN = 1
     SYNC = 2
@@ -13,3 +13,5 @@ class Purpose(IntEnum):
     """An operator asked a member to bring a peer in. A peer that left or was reinstated rejoins when invited."""
     WATCH = 5
     """An idle connection whose close tells the initiator that the peer may have exited."""
+    TUNNEL = 6
+    """Carries events, queries and direct messages between two members whose datagrams do not get through."""

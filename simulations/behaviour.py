@@ -74,6 +74,7 @@ KINDS: dict[type[Effect], int] = {
     delivery.QueryEnded: 36,
     effects.RestartAnnounced: 37,
     effects.PersistJoinTime: 38,
+    effects.PathChanged: 39,
 }
 """A stable number for each effect type, which survives renaming the class."""
 

@@ -14,6 +14,7 @@ from shoal.protocol.swim.effects import (
     Expelled,
     FactMerged,
     JoinEnded,
+    PathChanged,
     RevocationMerged,
     Send,
     SteppedDown,
@@ -93,6 +94,8 @@ class Recorder:
                 self.counts["expulsions"] += 1
             elif isinstance(effect, DatagramsBlocked):
                 self.counts["found_blocked"] += 1
+            elif isinstance(effect, PathChanged):
+                self.counts[f"found_{effect.condition}"] += 1
             elif isinstance(effect, SteppedDown):
                 self.counts["stepped_down"] += 1
             elif isinstance(effect, Cloned | DuplicateFound):

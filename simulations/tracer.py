@@ -21,6 +21,7 @@ from shoal.protocol.swim.effects import (
     KeyChangeReceived,
     LeaveEnded,
     OthersDropped,
+    PathChanged,
     PersistContact,
     PersistJoinTime,
     PersistPresence,
@@ -262,6 +263,8 @@ class Tracer:
                     yield f"{self._name(owner)} {what}"
                 case DatagramsBlocked(id):
                     yield f"{self._name(id)} is reachable only over TCP"
+                case PathChanged(id, condition):
+                    yield f"the path to {self._name(id)} is {condition}"
                 case (
                     PersistReserve()
                     | PersistContact()

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from shoal.node.config.schema import Kind, show_value
 from shoal.node.node import Node
+from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.evidence import GONE, HOST_SILENT, Evidence, PathKind, PathResult, PathTried
 from shoal.protocol.swim.detector.suspicion import host_timeout_s, restart_grace_s
@@ -70,6 +71,8 @@ class Explanation:
     """Whether this node has an open watch connection to the member."""
     fails_in_s: float | None = None
     """For a suspect, the time that is left of the suspicion timeout; for a restarting member, of its grace period."""
+    path: PathCondition = PathCondition.OK
+    """What the network between this node and the member does to datagrams."""
 
 
 def explain(node: Node, member: Member) -> Explanation:
@@ -84,7 +87,13 @@ def explain(node: Node, member: Member) -> Explanation:
         forgotten=member.evidence.dropped,
         is_watched=member.id in node.engine.watches.watched,
         fails_in_s=None if deadline is None else max(0.0, deadline - node.driver.now),
+        path=node.engine.path_condition(member.id),
     )
+
+
+def faulty_paths(node: Node) -> dict[str, PathCondition]:
+    """Return the members whose path drops large datagrams or all of them, by name."""
+    return {_name_of(node, id): condition for id, condition in node.engine.faulty_paths.items()}
 
 
 def _entry(node: Node, member: Member, evidence: Evidence) -> ExplainedChange:

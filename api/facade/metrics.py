@@ -10,6 +10,7 @@ from shoal.node.node import Node
 from shoal.node.process import log_queue
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.distribution import Distribution
+from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import format_ulid
 
@@ -333,6 +334,20 @@ def _engine(node: Node) -> tuple[Metric, ...]:
             "shoal_datagrams_blocked_total",
             "Times that a member was found to be reachable over TCP but not UDP.",
             counters.datagrams_blocked,
+        ),
+        _gauge_by(
+            "shoal_faulty_paths",
+            "Members whose path drops large datagrams (small_mtu) or all datagrams (tcp_only).",
+            "condition",
+            {
+                condition.value: list(node.engine.faulty_paths.values()).count(condition)
+                for condition in (PathCondition.SMALL_MTU, PathCondition.TCP_ONLY)
+            },
+        ),
+        _counter(
+            "shoal_tunneled_packets_total",
+            "Packets of events, queries and messages that were sent over TCP because datagrams got lost.",
+            counters.packets_tunneled,
         ),
         _gauge("shoal_broadcast_queue", "Broadcasts waiting to be sent.", len(node.engine.gossip.queue)),
         _gauge("shoal_rumor_queue", "Deprecated name for shoal_broadcast_queue.", len(node.engine.gossip.queue)),

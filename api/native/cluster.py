@@ -211,6 +211,7 @@ def log_answer(log: Explanation) -> ExplanationAnswer:
         "forgotten": log.forgotten,
         "entries": [_entry_answer(entry) for entry in log.entries],
         "watched": log.is_watched,
+        "path": log.path,
         "fails_in_s": log.fails_in_s,
     }
 

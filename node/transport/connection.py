@@ -296,7 +296,7 @@ class StreamConnection:
     def _handle(self, text: bytes, peer: PeerHello) -> None:
         driver = self._driver
         try:
-            message = decode_stream_message(text, driver.verifier.open_statement)
+            message = decode_stream_message(text, driver.verifier.open_statement, driver.verifier.open_segment)
             effects = driver.engine.handle_stream_message(driver.now, self._number, message)
         except MalformedMessage as error:
             raise ConnectionEnded(f"the peer violated the protocol: {error}") from None

@@ -31,9 +31,17 @@ from shoal.protocol.security.identity import Identity
 from shoal.protocol.swim.effects import Dial, StreamClose, StreamSend, StreamVerdict
 from shoal.protocol.ulid import MemberId, format_ulid
 
-DIALED_MAX = {Purpose.PING: 64, Purpose.SYNC: 32, Purpose.JOIN: 32, Purpose.INVITE: 32, Purpose.WATCH: 8}
+DIALED_MAX = {
+    Purpose.PING: 64,
+    Purpose.SYNC: 32,
+    Purpose.JOIN: 32,
+    Purpose.INVITE: 32,
+    Purpose.WATCH: 8,
+    Purpose.TUNNEL: 64,
+}
 """Concurrent outgoing streams, by purpose. HTTP clients can trigger joins and invitations, and duplicate identities
-trigger pings. Neither may starve syncs, of which the engine runs at most 28."""
+trigger pings. Neither may starve syncs, of which the engine runs at most 28. It keeps at most 32 tunnels, and the
+other slots are for those that are still closing."""
 SYNC_BUCKETS = (1_000, 10_000, 100_000, 1_000_000, 10_000_000)
 """Bytes."""
 STREAM_LONGEST_S = 120.0

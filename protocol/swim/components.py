@@ -8,6 +8,7 @@ from functools import cached_property
 from random import Random
 
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.detector.corroboration import Corroborator
 from shoal.protocol.swim.detector.datagram_check import DatagramCheck
@@ -35,6 +36,7 @@ from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.shared_view import SharedView
 from shoal.protocol.swim.messaging.delivery import AdmitMessage, DeliveryError
 from shoal.protocol.swim.messaging.event_log import EventLog
+from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.messaging.unicast import Unicast
 from shoal.protocol.swim.own_record import OwnRecord, Profile
 from shoal.protocol.swim.reaper import Reaper
@@ -86,7 +88,8 @@ class Components:
         self.watches = Watches(context, corroborator)
         self.restarts = PlannedRestarts(context, prober, corroborator, self.watches)
         self.stop_sequence = StopSequence(context, local, pinger, self.watches)
-        self.datagram_check = check = DatagramCheck(context, pinger)
+        self.datagram_check = check = DatagramCheck(context, gossip, pinger)
+        self.tunnels = Tunnels(context, gossip, check)
         self.reaper = reaper = Reaper(context, gossip, facts, keys, suspicions)
         self.revocation_handler = RevocationHandler(context, gossip, keys, reaper)
         late = LateAccusations(context, gossip, pinger)
@@ -100,7 +103,7 @@ class Components:
         self.duplicates = DuplicateCheck(context, pinger)
         self.join_check = JoinCheck(context, gossip, pinger, suspicions, self.duplicates, updates, keys)
         self.seat_conflict = SeatConflict(context, gossip, local, streams, self.leave_sequence)
-        self.events = events = EventLog(context, gossip, local, prober, sign)
+        self.events = events = EventLog(context, gossip, self.tunnels, local, prober, sign)
         self.dispatcher = Dispatcher(
             context,
             gossip,
@@ -124,7 +127,7 @@ class Components:
     @cached_property
     def unicast(self) -> Unicast:
         """Direct messages and queries. The component is created on first use."""
-        return Unicast(self.context, self.gossip, self.local, self._admit_message)
+        return Unicast(self.context, self.gossip, self.tunnels, self.local, self._admit_message)
 
     def _admit_message(self, sender: MemberId, size: int) -> DeliveryError | None:
         return self.admit_message(sender, size)
@@ -144,6 +147,15 @@ class Components:
     def coordinate(self) -> Coordinate | None:
         """This node's network coordinate, or None if coordinates are disabled."""
         return self.coordinates.own
+
+    def path_condition(self, id: MemberId) -> PathCondition:
+        """Return what is known about the path to a member. Paths are checked only after datagrams were lost."""
+        return self.context.paths.get(id, PathCondition.OK)
+
+    @property
+    def faulty_paths(self) -> dict[MemberId, PathCondition]:
+        """The live members whose path condition is not `OK`."""
+        return dict(self.context.paths)
 
     def round_trip_s(self, id: MemberId) -> float | None:
         """Return the smoothed round-trip time of this node's probes of a member, if it has been measured."""

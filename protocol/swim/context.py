@@ -7,6 +7,7 @@ from random import Random
 
 from shoal.protocol.address import Address
 from shoal.protocol.distribution import Distribution
+from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.awareness import Awareness
 from shoal.protocol.swim.detector.evidence import Evidence
@@ -58,6 +59,8 @@ class Counters:
     retries: int = 0
     datagrams_blocked: int = 0
     """Checks that found a member reachable over TCP but not over UDP."""
+    packets_tunneled: int = 0
+    """Packets that were sent through a tunnel instead of in a datagram."""
     watches_closed: int = 0
     """Open watch connections that were closed by the watched member or the network."""
     segments_sent: int = 0
@@ -95,6 +98,8 @@ class Context:
         self.membership.admission.was_met = lambda id: self.book.get(id) is not None
         self.long_lived_peers = LongLivedPeers(self.membership, self.book, rng, self.member_s)
         self.times = TimesTable()
+        self.paths: dict[MemberId, PathCondition] = {}
+        """The live members whose path is known to be faulty. Only `DatagramCheck` changes it."""
         self.timers = TimerQueue()
         self.awareness = Awareness(settings.awareness_max, enabled=settings.lha_probe)
         self.counters = Counters()

@@ -25,6 +25,7 @@ from shoal.protocol.wire.message import (
     Message,
     Nack,
     NoSeat,
+    Padding,
     Ping,
     PingReq,
     RecordReq,
@@ -82,6 +83,15 @@ class Dispatcher:
         self._handle_transfer = handle_transfer
         self._events = events
 
+    def handle_several(self, now: float, sender: MemberId, messages: tuple[Message, ...]) -> None:
+        """Handle a packet that has more than one message."""
+        first, second = messages[:2]
+        if type(first) is Ping and type(second) is Padding:
+            self._pinger.answer_padded(sender, first, second)
+            return
+        for message in with_one_question(messages):
+            self.handle(now, sender, message)
+
     def handle(self, now: float, sender: MemberId, message: Message) -> None:  # noqa: PLR0912  # one branch per kind
         """Handle one message from an authenticated sender."""
         match message:
@@ -90,7 +100,7 @@ class Dispatcher:
             case Ack():
                 if sender in self._gossip.proofs.asked:
                     self._gossip.proofs.record_response(sender, message.number)
-                self._datagram_check.handle_ack(sender)
+                self._datagram_check.handle_ack(now, sender)
                 if self._was_awaited(now, sender, message.number) and message.view_hash is not None:
                     self._streams.consider_hash(now, sender, message.view_hash)
             case PingReq():
@@ -117,6 +127,8 @@ class Dispatcher:
                 self._events.handle(now, sender, message)
             case Fragment() | FragmentAck():
                 self._handle_transfer(now, sender, message)
+            case Padding():
+                pass
             case Unknown():
                 self._context.counters.unknown_messages[message.kind] += 1
             case _:

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from shoal.protocol.address import Address
+from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
@@ -243,6 +244,14 @@ class DatagramsBlocked:
 
 
 @dataclass(frozen=True, slots=True)
+class PathChanged:
+    """The path to a member drops large datagrams, or has recovered. `DatagramsBlocked` reports the third condition."""
+
+    id: MemberId
+    condition: PathCondition
+
+
+@dataclass(frozen=True, slots=True)
 class KeyChangeReceived:
     """Pass a verified key change to `KeyUpdater.receive`, which checks whether its issuer may make it."""
 
@@ -315,6 +324,7 @@ Effect = (
     | Changed
     | Traced
     | DatagramsBlocked
+    | PathChanged
     | KeyChangeReceived
     | OthersDropped
     | LeaveEnded

@@ -18,7 +18,6 @@ from shoal.protocol.swim import lifecycle
 from shoal.protocol.swim.components import Components
 from shoal.protocol.swim.context import Sign
 from shoal.protocol.swim.detector.evidence import PathResult
-from shoal.protocol.swim.dispatch import with_one_question
 from shoal.protocol.swim.effects import ChangeKind, Contact, Effect, StreamClose
 from shoal.protocol.swim.gossip.gossiper import Room
 from shoal.protocol.swim.member_events import MemberEvent, Reactions
@@ -74,12 +73,14 @@ class Engine(Components):
 
     def _build_reactions(self) -> Reactions:
         """Return the handlers of each member event, in the order in which they run."""
+        forget_path = (self.datagram_check.forget, self.tunnels.close_with)
         return {
             MemberEvent.ALIVE: (
                 self.reconnector.handle_alive,
                 self.prober.watch,
                 self.watches.handle_alive,
                 self.streams.handle_alive,
+                self.tunnels.handle_alive,
                 self.seat_conflict.handle_alive,
             ),
             MemberEvent.SUSPECTED: (
@@ -87,16 +88,19 @@ class Engine(Components):
                 self.corroborator.begin,
                 self.ring_check.handle_suspected,
             ),
-            MemberEvent.FAILED: (self.watches.forget, self.reaper.handle_failed),
+            MemberEvent.FAILED: (self.watches.forget, *forget_path, self.reaper.handle_failed),
             MemberEvent.UNREACHABLE: (self.reconnector.handle_failed,),
-            MemberEvent.LEFT: (self.reconnector.forget, self.watches.forget),
-            MemberEvent.REVOKED: (self.streams.close_with, self.reconnector.forget, self.watches.forget),
+            MemberEvent.LEFT: (self.reconnector.forget, self.watches.forget, self.datagram_check.forget),
+            MemberEvent.REVOKED: (self.streams.close_with, self.reconnector.forget, self.watches.forget, *forget_path),
             MemberEvent.REMOVED: (
                 self.reaper.forget_peer_state,
                 self.events.handle_removed,
                 self.watches.forget,
+                *forget_path,
             ),
             MemberEvent.LONG_LIVED: (self.reconnector.handle_long_lived,),
+            MemberEvent.PATH_DISTRUSTED: (self.events.send_hash,),
+            MemberEvent.PATH_TRUSTED: (self.tunnels.close_with,),
             MemberEvent.SEATS_CHANGED: (self.seat_conflict.settle,),
             MemberEvent.SELF_REVOKED: (self.leave_sequence.handle_revoked,),
             MemberEvent.SELF_INVITED: (self._rejoin,),
@@ -110,6 +114,7 @@ class Engine(Components):
             Timer.CORROBORATION: self.corroborator.handle_timer,
             Timer.LATE_ACCUSATION: self.updates.merge_deferred,
             Timer.WATCH: self.watches.handle_timer,
+            Timer.TUNNEL: self.tunnels.handle_timer,
             Timer.RESTART: self.restarts.expire,
             Timer.STOP: self.stop_sequence.republish,
             Timer.RELAYED_ACK: self.relayed_acks.handle_timer,
@@ -399,8 +404,10 @@ class Engine(Components):
         self.check_stall(now)
         if packet.claims:
             self.updates.accept_gossip(now, sender, packet.claims)
-        for message in with_one_question(packet.messages) if len(packet.messages) > 1 else packet.messages:
-            self.dispatcher.handle(now, sender, message)
+        if len(packet.messages) > 1:
+            self.dispatcher.handle_several(now, sender, packet.messages)
+        elif packet.messages:
+            self.dispatcher.handle(now, sender, packet.messages[0])
         if replies := self.updates.pop_replies():
             self.gossip.send(now, sender, (), replies, piggyback=False)
         return context.drain()
@@ -465,7 +472,7 @@ class Engine(Components):
         self.check_stall(now)
         if self.duplicates.handle_stream_opened(stream):
             self.context.emit(StreamClose(stream))
-        elif not self.watches.handle_opened(now, stream, peer, purpose):
+        elif not any(owner.handle_opened(now, stream, peer, purpose) for owner in (self.watches, self.tunnels)):
             self.streams.handle_opened(now, stream, peer, purpose)
         return self.context.drain()
 
@@ -476,6 +483,8 @@ class Engine(Components):
             MalformedMessage: the message is out of sequence. Close the stream and call `handle_stream_closed`.
         """
         self.check_stall(now)
+        if stream in self.tunnels:
+            return self.handle_packet(now, *self.tunnels.unwrap(now, stream, message))
         try:
             self.streams.handle_message(now, stream, message)
         finally:
@@ -497,6 +506,7 @@ class Engine(Components):
         self.check_stall(now)
         self.duplicates.handle_stream_failed(now, stream, refused=False)
         self.watches.handle_closed(now, stream, reason)
+        self.tunnels.handle_closed(stream)
         self.streams.handle_closed(now, stream, refusal, reason, own_echo=own_echo)
         lifecycle.finish_join(self, now)
         return self.context.drain()
@@ -510,6 +520,7 @@ class Engine(Components):
         self.check_stall(now)
         self.duplicates.handle_stream_failed(now, stream, refused=True)
         self.watches.handle_closed(now, stream, reason)
+        self.tunnels.handle_closed(stream)
         self.streams.handle_port_refused(now, stream, reason)
         lifecycle.finish_join(self, now)
         return self.context.drain()

@@ -21,6 +21,8 @@ class MemberEvent(Enum):
     REVOKED = "The member was revoked."
     REMOVED = "The member was reaped, pruned or revoked, or dropped from the list because this node left."
     LONG_LIVED = "A periodic refresh found the member to be a long-lived peer."
+    PATH_DISTRUSTED = "Datagrams to or from the member get lost, so it may have missed events."
+    PATH_TRUSTED = "A check found that datagrams reach the member."
     SEATS_CHANGED = "New members were added, possibly exceeding the license's seat limit."
     SELF_REVOKED = "This node was revoked."
     SELF_INVITED = "This node had left and has now completed the handshake of a join or an invitation."

@@ -69,6 +69,8 @@ class Timer(IntEnum):
     """This node's stop grace period is over and it is still running: withdraw the announcement."""
     LATE_ACCUSATION = auto()
     """Merge the deferred accusations of a member."""
+    TUNNEL = auto()
+    """Close a tunnel if it is idle. Keyed by its stream."""
 
 
 TimerKey = tuple[Timer, MemberId | int | None]

@@ -112,6 +112,14 @@ class KeysShown:
     view_hash: int
 
 
+@dataclass(frozen=True, slots=True)
+class Padding:
+    """Follows a ping that tests the path. The response is a bare ack with the same padding."""
+
+    size: int
+    """The number of filler bytes."""
+
+
 @light_value
 class Claim:
     """A verified statement in transit, with its age.
@@ -142,6 +150,7 @@ Message = (
     | KeysShown
     | NoSeat
     | TwinPing
+    | Padding
     | SegmentMessage
     | Fragment
     | FragmentAck
@@ -173,6 +182,13 @@ class StreamPong:
 
     number: int
     view_hash: int
+
+
+@light_value
+class TunnelPacket:
+    """A packet that travels through a tunnel instead of in a datagram."""
+
+    packet: Packet
 
 
 @dataclass(frozen=True, slots=True)
@@ -272,4 +288,4 @@ class SyncEnd:
 
 
 SyncMessage = SyncRoot | SyncBuckets | SyncSummaries | SyncClaims | SyncEnd | KeyringOffer
-StreamMessage = StreamPing | StreamPong | Join | JoinAnswer | SyncMessage | Unknown
+StreamMessage = StreamPing | StreamPong | Join | JoinAnswer | SyncMessage | TunnelPacket | Unknown

@@ -32,6 +32,7 @@ from shoal.protocol.wire.kinds import (
     KEYS_SHOWN,
     NACK,
     NO_SEAT,
+    PADDING,
     PING,
     PING_REQ,
     RECORD_REQ,
@@ -48,6 +49,7 @@ from shoal.protocol.wire.message import (
     Nack,
     NoSeat,
     Packet,
+    Padding,
     Ping,
     PingReq,
     RecordReq,
@@ -111,6 +113,8 @@ def encode_message(message: Message) -> tuple[object, ...]:  # noqa: PLR0911  # 
             return (NO_SEAT, winner)
         case TwinPing(number, twin, address):
             return (TWIN_PING, number, *twin, address.packed_host(), address.port)
+        case Padding(size):
+            return (PADDING, bytes(size))
         case SegmentPush() | SegmentRequest() | LogHash() | LogHeads():
             return encode_segment_message(message)
         case Fragment() | FragmentAck():
@@ -234,6 +238,11 @@ def _read_twin_ping(item: tuple[Any, ...]) -> Message:
     )
 
 
+def _read_padding(item: tuple[Any, ...]) -> Message:
+    _, filler = expect_fields(item, "padding", 2)
+    return Padding(len(expect_blob(filler, "padding", PACKET_SIZE_MAX)))
+
+
 def _read_keys_shown(item: tuple[Any, ...]) -> Message:
     _, ids, view_hash = expect_fields(item, "keys shown", 3)
     expect_blob(ids, "key ids", KEYS_SHOWN_MAX * KEY_ID_SIZE)
@@ -254,6 +263,7 @@ _PACKET_READERS: dict[int, Callable[[tuple[Any, ...]], Message]] = {
     NO_SEAT: _read_no_seat,
     TWIN_PING: _read_twin_ping,
     KEYS_SHOWN: _read_keys_shown,
+    PADDING: _read_padding,
     FRAGMENT: read_fragment,
     FRAGMENT_ACK: read_fragment_ack,
 }

@@ -3,7 +3,7 @@
 A stream message is one msgpack array, `[kind, field, ...]`. This module handles pings and joins itself, and delegates
 each larger family of messages to a module of its own (see `sync`).
 
-The decoder raises only MalformedMessage and whatever `open_statement` raises.
+The decoder raises only MalformedMessage and whatever `open_statement` and `open_segment` raise.
 """
 
 from collections.abc import Callable
@@ -14,6 +14,7 @@ from shoal.protocol.wire.claim import OpenStatement, encode_claim, read_claim
 from shoal.protocol.wire.field import (
     U32_MAX,
     U64_MAX,
+    expect_blob,
     expect_bool,
     expect_fields,
     expect_int,
@@ -25,6 +26,7 @@ from shoal.protocol.wire.kinds import (
     JOIN_ANSWER,
     STREAM_PING,
     STREAM_PONG,
+    TUNNEL_PACKET,
     read_unknown,
 )
 from shoal.protocol.wire.message import (
@@ -34,8 +36,11 @@ from shoal.protocol.wire.message import (
     StreamMessage,
     StreamPing,
     StreamPong,
+    TunnelPacket,
     Unknown,
 )
+from shoal.protocol.wire.packet import decode_packet, encode_packet
+from shoal.protocol.wire.segment import OpenSegment
 from shoal.protocol.wire.sync import SYNC_READERS, sync_fields
 
 STREAM_MESSAGE_SIZE_MAX = 60_000
@@ -57,13 +62,17 @@ def _stream_fields(message: StreamMessage) -> tuple[object, ...]:
             return (JOIN, encode_claim(record))
         case JoinAnswer(record, datagrams_reach):
             return (JOIN_ANSWER, encode_claim(record), datagrams_reach)
+        case TunnelPacket(packet):
+            return (TUNNEL_PACKET, encode_packet(packet))
         case Unknown(kind):
             return (kind,)
     return sync_fields(message)
 
 
-def decode_stream_message(data: bytes, open_statement: OpenStatement) -> StreamMessage:
-    """Decode a stream message.
+def decode_stream_message(
+    data: bytes, open_statement: OpenStatement, open_segment: OpenSegment | None = None
+) -> StreamMessage:
+    """Decode a stream message. Without `open_segment`, segments of user events are skipped.
 
     Raises:
         MalformedMessage: a field has the wrong type or is out of range.
@@ -73,6 +82,9 @@ def decode_stream_message(data: bytes, open_statement: OpenStatement) -> StreamM
     item = unpack(data)
     if type(item) is not tuple or not item or type(item[0]) is not int:
         raise MalformedMessage("a stream message must be an array that begins with its kind")
+    if item[0] == TUNNEL_PACKET:
+        payload = expect_blob(expect_fields(item, "tunnel packet", 2)[1], "packet", STREAM_MESSAGE_SIZE_MAX)
+        return TunnelPacket(decode_packet(payload, open_statement, open_segment))
     read = _STREAM_READERS.get(item[0])
     if read is None:
         return read_unknown(item[0])

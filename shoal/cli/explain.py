@@ -18,6 +18,10 @@ SCREEN_LINES = 23
 """The summary leaves one line of a 24-line terminal for the prompt."""
 SCREEN_COLUMNS = 80
 PATHS_SHOWN_MAX = 6
+PATH_FAULTS = {
+    "small_mtu": "the path to it drops large datagrams: check the MTU of VPNs and overlays",
+    "tcp_only": "it responds only over TCP: allow UDP on the gossip port in both directions",
+}
 
 
 class ExplainEntry(msgspec.Struct, frozen=True):
@@ -54,6 +58,7 @@ class MemberHistory(msgspec.Struct, frozen=True):
     namesakes: tuple[Namesake, ...] = ()
     watched: bool = False
     fails_in_s: float | None = None
+    path: str = "ok"
 
 
 @click.command()
@@ -144,6 +149,8 @@ def _format_heading(history: MemberHistory) -> list[str]:
         lines.append(f"  it is restarting, and has {format_duration(history.fails_in_s)} left to return")
     elif history.fails_in_s is not None:
         lines.append(f"  it will be declared failed in {format_duration(history.fails_in_s)} unless it responds")
+    if history.path in PATH_FAULTS:
+        lines.append(f"  {PATH_FAULTS[history.path]}")
     if history.watched:
         lines.append("  this agent has a watch connection to it, which closes if the process exits")
     return lines

@@ -19,6 +19,7 @@ from shoal.protocol.swim.members.member import EVIDENCE_MAX
 from shoal.protocol.swim.members.membership import FORGOTTEN_MAX, LIST_FACTOR_MAX
 from shoal.protocol.swim.members.merge import ACCUSATIONS_MAX
 from shoal.protocol.swim.members.revocations import FORMER_MEMBERS_MAX, REVOCATIONS_MAX
+from shoal.protocol.swim.messaging.tunnels import TUNNELS_MAX
 from shoal.protocol.swim.sync.streams import PEER_STREAMS_MAX, STREAMS_MAX
 from shoal.protocol.swim.sync.sync_limiter import BACKOFFS_MAX, SETTLED_MAX
 from shoal.protocol.swim.timers import STALE_MIN
@@ -85,7 +86,7 @@ def _measures(node: Node) -> Iterator[Measure]:
     yield "ROUNDS * awareness_max", len(engine.relayed_acks), RELAYED_ACK_ROUNDS * max(2, node.settings.awareness_max)
     yield "PEERS_MAX", len(engine.coordinates._read), PEERS_MAX
     yield "the member list and the address book (times)", len(context.times), len(membership) + len(context.book)
-    yield "CHECKS_MAX (datagram checks)", len(engine.datagram_check), DATAGRAM_CHECKS_MAX
+    yield from _paths(node)
     yield "the member list (suspicion paths)", len(suspicions._paths), len(membership)
     yield "the member list (key requests)", len(engine.keys._asked), len(membership)
     yield "the member list (key confirmations)", len(engine.keys._shown), len(membership)
@@ -99,6 +100,14 @@ def _measures(node: Node) -> Iterator[Measure]:
     for budget in _budgets(node):
         yield "HOLDERS_MAX", len(budget._full_at), HOLDERS_MAX
     yield from _rows(node)
+
+
+def _paths(node: Node) -> Iterator[Measure]:
+    """Return the measures of path checks and tunnels."""
+    engine = node.engine
+    yield "CHECKS_MAX (datagram checks)", len(engine.datagram_check), DATAGRAM_CHECKS_MAX
+    yield "TUNNELS_MAX", len(engine.tunnels), 2 * TUNNELS_MAX
+    yield "the member list (faulty paths)", len(engine.context.paths), len(engine.membership)
 
 
 def _rows(node: Node) -> Iterator[Measure]:

@@ -8,7 +8,7 @@ from shoal.simulations.faults.attack import Attack
 from shoal.simulations.faults.fact import PutFact, PutFacts, RemoveFact, RemoveFacts
 from shoal.simulations.faults.fault import Fault
 from shoal.simulations.faults.key import AddKey, ReplaceKey, RetireKeys, UseKey
-from shoal.simulations.faults.link import BlockDatagrams, Cut, Disorder, Flap, Lose, ResetStreams
+from shoal.simulations.faults.link import BlockDatagrams, Cut, Disorder, Flap, LimitDatagrams, Lose, ResetStreams
 from shoal.simulations.faults.messaging import Ask, Fire, ForgeEvents, SendMessage
 from shoal.simulations.faults.process import (
     Block,
@@ -34,6 +34,7 @@ AnyFault = (
     | Attack
     | Block
     | BlockDatagrams
+    | LimitDatagrams
     | Crash
     | Cut
     | Disorder
@@ -88,6 +89,7 @@ __all__ = [
     "Join",
     "Jump",
     "Leave",
+    "LimitDatagrams",
     "Lose",
     "Pause",
     "PutFact",

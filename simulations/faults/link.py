@@ -156,6 +156,33 @@ class BlockDatagrams(NetworkFault, frozen=True):
         return f"datagrams to and from {names(self.nodes)} are blocked for {self.for_s:g} s"
 
 
+class LimitDatagrams(NetworkFault, frozen=True):
+    """Drop the datagrams above a size on some links, as a VPN or an overlay does; streams work."""
+
+    can_cause_false_positives: ClassVar[bool] = False
+    sources: tuple[int, ...]
+    targets: tuple[int, ...]
+    """An empty side means all other nodes."""
+    size: int
+    """The largest UDP payload that gets through, in bytes. With 0, UDP is blocked."""
+    both_ways: bool = True
+
+    def apply(self, world: World) -> None:
+        sources, targets = _ends(world, self.sources, self.targets)
+        world.network.limit_size(sources, targets, self.size, both_ways=self.both_ways)
+        world.after(self.for_s, lambda: world.network.lift_limit(sources, targets, self.size, both_ways=self.both_ways))
+
+    @property
+    def concerns(self) -> tuple[int, ...]:
+        return (*self.sources, *self.targets)
+
+    def text(self) -> str:
+        which = f"datagrams over {self.size} bytes" if self.size else "all datagrams"
+        sources, targets = (names(side) or "all others" for side in (self.sources, self.targets))
+        link = f"between {sources} and {targets}" if self.both_ways else f"from {sources} to {targets}"
+        return f"{which} {link} are dropped for {self.for_s:g} s"
+
+
 class Disorder(NetworkFault, frozen=True):
     """Duplicate and delay a fraction of all datagrams."""
 

@@ -4,6 +4,7 @@ from math import isfinite
 from typing import Literal
 
 from shoal.protocol.error import InvalidRequest
+from shoal.simulations.faults import LimitDatagrams
 from shoal.simulations.scenario import Draft
 
 ProfileName = Literal["lan", "wan", "local"]
@@ -13,6 +14,9 @@ INTERVALS: dict[ProfileName, float] = {"lan": 1.0, "wan": 5.0, "local": 1.0}
 DRIFTS = (0.0, 0.00002, 0.0002)
 """A clock without NTP drifts by up to 20 ppm, and a bad one by ten times that."""
 GRACE_OPTION = {"grace": "the restart grace period: default or 0 (chosen at random)"}
+PATH_OPTION = {"path": "ok (the default), small_mtu for one member's links, or tcp_only between two members"}
+SMALL_MTU_PAYLOAD = 1_232
+"""The largest UDP payload on an IPv6 link with the minimum MTU of 1,280 bytes."""
 
 
 def settle(draft: Draft, least: int = 2) -> float:
@@ -46,6 +50,15 @@ def choose_grace(draft: Draft) -> None:
     choices = ("default", "0")
     if draft.choice("grace", draft.rng.choice(choices), choices) == "0":
         draft.settings["restart_grace_s"] = 0.0
+
+
+def choose_path(draft: Draft, one: int, other: int) -> None:
+    """Apply the `path` option for the whole run: limit all links of `other`, or block UDP between the two nodes."""
+    path = draft.choice("path", "ok", ("ok", "small_mtu", "tcp_only"))
+    if path == "small_mtu":
+        draft.at(0.0, LimitDatagrams(draft.lasts_s, (other,), (), SMALL_MTU_PAYLOAD))
+    elif path == "tcp_only":
+        draft.at(0.0, LimitDatagrams(draft.lasts_s, (one,), (other,), 0))
 
 
 def need(draft: Draft, least: int) -> None:

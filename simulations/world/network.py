@@ -61,9 +61,10 @@ class Network:
         self._rng = rng
         self.latency = latency or Latency.uniform(0.0005, 0.002)
         self.counts: Counter[str] = Counter()
-        """Packet counts by outcome: `cut`, `lost`, `blocked`, `duplicated`, `delayed`."""
+        """Packet counts by outcome: `cut`, `lost`, `blocked`, `too_large`, `duplicated`, `delayed`."""
         self._cuts: list[Cut] = []
         self._blocked: dict[int, float] = {}
+        self._size_limits: list[tuple[Cut, int]] = []
         self._loss = 0.0
         self._loss_from: Counter[int] = Counter()
         self._loss_to: Counter[int] = Counter()
@@ -99,6 +100,7 @@ class Network:
         """Clear all network faults."""
         self._cuts.clear()
         self._blocked.clear()
+        self._size_limits.clear()
         self._loss_from.clear()
         self._loss_to.clear()
         self._loss, self._duplicates, self._disorder, self._calm = 0.0, 0.0, (0.0, 0.0), True
@@ -143,10 +145,32 @@ class Network:
         self._blocked.pop(node.index, None)
         self._update_calm()
 
+    def limit_size(
+        self, sources: Sequence[Node], targets: Sequence[Node], size: int, *, both_ways: bool = True
+    ) -> None:
+        """Drop the datagrams from the sources to the targets that exceed `size` bytes. A size of 0 blocks UDP."""
+        self._size_limits += [(links, size) for links in _cuts(sources, targets, both_ways)]
+        self._update_calm()
+
+    def lift_limit(
+        self, sources: Sequence[Node], targets: Sequence[Node], size: int, *, both_ways: bool = True
+    ) -> None:
+        """Undo one such limit."""
+        for links in _cuts(sources, targets, both_ways):
+            if (links, size) in self._size_limits:
+                self._size_limits.remove((links, size))
+        self._update_calm()
+
+    @property
+    def limits_size(self) -> bool:
+        """Whether the size of a datagram matters on any link."""
+        return bool(self._size_limits)
+
     def _update_calm(self) -> None:
         self._calm = not (
             self._cuts
             or self._blocked
+            or self._size_limits
             or self._loss
             or self._loss_from
             or self._loss_to
@@ -167,13 +191,19 @@ class Network:
         share = max(self._blocked.get(source.index, 0.0), self._blocked.get(target.index, 0.0))
         return share >= 1.0 or (share > 0.0 and self._rng.random() < share)
 
+    def _is_too_large(self, source: Node, target: Node, size: int) -> bool:
+        return any(
+            (size > limit or not limit) and source.index in sources and target.index in targets
+            for (sources, targets), limit in self._size_limits
+        )
+
     def loss_between(self, source: Node, target: Node) -> float:
         """Return the loss rate of a path, ignoring cuts."""
         arriving = 1.0 - min(1.0, self._loss_to[target.index] / 1_000_000)
         leaving = 1.0 - min(1.0, self._loss_from[source.index] / 1_000_000)
         return 1.0 - (1.0 - self._loss) * arriving * leaving
 
-    def datagram_delays(self, source: Node, target: Node) -> tuple[float, ...]:
+    def datagram_delays(self, source: Node, target: Node, size: int = 0) -> tuple[float, ...]:
         """Sample a datagram's delays in seconds: none if it is lost, and two if it is duplicated."""
         rng, draw = self._rng, self.latency.draw
         if self._calm:
@@ -183,6 +213,9 @@ class Network:
             return ()
         if self._blocked and self._is_blocked(source, target):
             self.counts["blocked"] += 1
+            return ()
+        if self._size_limits and self._is_too_large(source, target, size):
+            self.counts["too_large"] += 1
             return ()
         loss = self.loss_between(source, target)
         if loss and rng.random() < loss:

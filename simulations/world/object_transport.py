@@ -1,11 +1,12 @@
 """Passes datagrams between engines as objects, after checking their signatures."""
 
+from shoal.protocol.security.datagram import INTRODUCTION_OVERHEAD, INTRODUCTION_SIZE_MIN, SEALED_OVERHEAD
 from shoal.protocol.swim.context import Sign
 from shoal.protocol.swim.effects import KeyChangeReceived, Send
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import MemberId, compose_ulid
 from shoal.protocol.wire.message import Claim, Packet
-from shoal.protocol.wire.segment import SegmentPush
+from shoal.protocol.wire.packet import encode_packet
 from shoal.protocol.wire.statement import Record, Revocation
 from shoal.simulations.world.later_version import add_message, is_later
 from shoal.simulations.world.node import Node
@@ -15,6 +16,14 @@ from shoal.simulations.world.world import World
 
 Parcel = tuple[Node, MemberId, Packet, Record | None]
 """Target, sender, packet, and the sender's record as its introduction."""
+
+
+def _datagram_size(packet: Packet, introduction: Record | None) -> int:
+    """Return how many bytes a packet would take on the wire."""
+    size = len(encode_packet(packet))
+    if introduction is None:
+        return size + SEALED_OVERHEAD
+    return max(INTRODUCTION_SIZE_MIN, size + INTRODUCTION_OVERHEAD + len(introduction.raw))
 
 
 class ObjectTransport:
@@ -86,7 +95,8 @@ class ObjectTransport:
         if network.is_calm:
             schedule.plan(schedule.now + network.latency.draw(world.rng), self._arrive, parcel)
             return
-        for delay_s in network.datagram_delays(node, target):
+        size = _datagram_size(packet, introduction) if network.limits_size else 0
+        for delay_s in network.datagram_delays(node, target, size):
             schedule.plan(schedule.now + delay_s, self._arrive, parcel)
 
     def inject(self, node: Node, target: Node, packet: Packet, introduction: Record | None = None) -> None:
@@ -113,7 +123,7 @@ class ObjectTransport:
         revocations = target.engine.membership.revocations
         if len(revocations) and revocations.is_revoked(sender):  # the gate's first check
             return
-        if world.messaging.fired and self._has_forged_segment(target, packet):
+        if world.messaging.fired and world.signatures.has_forged_segment(target, packet):
             world.mute(target, sender)
             return
         now = self._schedule.now * clock.rate + clock.offset_s
@@ -131,15 +141,6 @@ class ObjectTransport:
                 return
         effects = target.engine.handle_introduced(now, sender, packet, introduction)
         world.perform(target, "packet", effects, claims, packet)
-
-    def _has_forged_segment(self, target: Node, packet: Packet) -> bool:
-        """Check the event segments whose signer the receiver knows. The engine drops the others."""
-        segments = (message.segment for message in packet.messages if type(message) is SegmentPush)
-        return any(
-            target.engine.public_key(segment.sender) is not None
-            and not self._world.signatures.is_signed_by(segment.sender, segment.raw)
-            for segment in segments
-        )
 
     # --- keys -----------------------------------------------------------------------------------
 

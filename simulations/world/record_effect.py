@@ -17,6 +17,7 @@ from shoal.protocol.swim.effects import (
     KeyChangeReceived,
     LeaveEnded,
     OthersDropped,
+    PathChanged,
     PersistContact,
     PersistJoinTime,
     PersistPresence,
@@ -79,7 +80,16 @@ def record_effect(node: Node, effect: Effect) -> None:  # noqa: PLR0912  # one b
             node.twins_found += 1
         case Expelled() | SteppedDown():
             node.refusals.append(effect)
-        case FactMerged() | FactDropped() | OthersDropped() | Synced() | Traced() | DatagramsBlocked() | Refuted():
+        case (
+            FactMerged()
+            | FactDropped()
+            | OthersDropped()
+            | Synced()
+            | Traced()
+            | DatagramsBlocked()
+            | PathChanged()
+            | Refuted()
+        ):
             pass  # the member list reflects the first four, the next are only logged, and only faults change addresses
         case (
             Send()

@@ -343,7 +343,7 @@ class SealedStreams:
         world, node, guard = self._world, end.node, self._guard_of(end.node)
         now = node.now(world.now)
         try:
-            message = decode_stream_message(text, guard.verifier.open_statement)
+            message = decode_stream_message(text, guard.verifier.open_statement, guard.verifier.open_segment)
             effects = node.engine.handle_stream_message(now, end.number, message)
         except MalformedMessage as error:
             self._end(end, f"the peer broke the protocol: {error}")

@@ -168,7 +168,7 @@ class SealedTransport:
             return
         if self.tap is not None:
             self.tap(source, target, datagram)
-        for delay_s in world.network.datagram_delays(source, target):
+        for delay_s in world.network.datagram_delays(source, target, len(datagram)):
             world.schedule.plan(world.schedule.now + delay_s, self._arrive, (address, datagram))
 
     # --- receiving ------------------------------------------------------------------------------

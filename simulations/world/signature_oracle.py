@@ -4,7 +4,8 @@ from collections.abc import Callable
 from hashlib import blake2b
 
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.message import Claim
+from shoal.protocol.wire.message import Claim, Packet
+from shoal.protocol.wire.segment import SegmentPush
 from shoal.protocol.wire.statement import SIGNATURE_SIZE, Record, Revocation, Statement, statement_author
 from shoal.simulations.world.node import Node
 
@@ -37,6 +38,14 @@ class SignatureOracle:
             return False
         self._genuine.add(raw)
         return True
+
+    def has_forged_segment(self, target: Node, packet: Packet) -> bool:
+        """Check the event segments whose signer the receiver knows. The engine drops the others."""
+        segments = (message.segment for message in packet.messages if type(message) is SegmentPush)
+        return any(
+            target.engine.public_key(segment.sender) is not None and not self.is_signed_by(segment.sender, segment.raw)
+            for segment in segments
+        )
 
 
 def hash_signer(key: bytes) -> Callable[[bytes], bytes]:

@@ -17,7 +17,7 @@ from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.effects import Dial, StreamClose, StreamSend, StreamVerdict
 from shoal.protocol.swim.sync.join_check import Candidate
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.message import Claim, Join, JoinAnswer, StreamMessage, SyncClaims
+from shoal.protocol.wire.message import Claim, Join, JoinAnswer, StreamMessage, SyncClaims, TunnelPacket
 from shoal.simulations.world.node import Node
 from shoal.simulations.world.signature_oracle import readable
 from shoal.simulations.world.world import World
@@ -282,7 +282,8 @@ class ObjectStreams:
         claims = claims_of(message)
         if isinstance(message, SyncClaims) and len(readable_claims := readable(node, claims)) < len(claims):
             claims, message = readable_claims, replace(message, claims=readable_claims)
-        if not all(world.signatures.is_genuine(claim.statement) for claim in claims):
+        is_forged = isinstance(message, TunnelPacket) and world.signatures.has_forged_segment(node, message.packet)
+        if is_forged or not all(world.signatures.is_genuine(claim.statement) for claim in claims):
             world.mute(node, sender.id)
             self._break((node.index, end.number), "a false statement")
             return
@@ -352,4 +353,6 @@ def claims_of(message: StreamMessage) -> tuple[Claim, ...]:
     """Return the claims in a stream's message."""
     if isinstance(message, SyncClaims):
         return message.claims
+    if isinstance(message, TunnelPacket):
+        return message.packet.claims
     return (message.record,) if isinstance(message, Join | JoinAnswer) else ()

@@ -194,6 +194,8 @@ TYPES["remaining"] = Value(int, 0, 3_600_000)
 TYPES["body_size"] = Value(int, 0, 66_000)
 TYPES["blocks"] = _bytes(0, 66_000)
 TYPES["outcomes"] = _bytes(0, 32)
+TYPES["filler"] = _bytes(0, 1400)
+TYPES["packet"] = _bytes(0, 60_000)
 TYPES["mask"] = _bytes(0, 14)
 TYPES["query_name"] = Value(str, 1, 255, lambda value: is_clean(value) and len(value.encode()) <= 255)
 TYPES["query_payload"] = _bytes(0, 8192)
@@ -213,6 +215,7 @@ PACKET: Final[Table] = {
     8: ("twin ping", fields("number:u32 incarnation:version start:u64 host:host port:port")),
     9: ("keys shown", fields("key_ids:key_ids view_hash:u64")),
     11: ("record-req", fields("target:b16 incarnation:version")),
+    12: ("padding", fields("filler:filler")),
     26: ("segment push", fields("segment:segment age:u32 until:b16", defaults={"until": None})),
     27: ("segment request", fields("id:b16 run:run indexes:[position]32")),
     28: ("log hash", fields("hash:u64")),
@@ -237,6 +240,7 @@ STREAM: Final[Table] = {
     23: ("sync claims", fields("claims:[claim]512 wanted:[want]1200 forgotten:[gone]1200 last:flag")),
     24: ("sync end", fields("")),
     25: ("keyring offer", fields("changes:[change]32")),
+    34: ("tunnel packet", fields("packet:packet")),
 }
 STATEMENTS: Final[Table] = {  # `id` is who signs: subject, accuser, issuer or owner
     1: (

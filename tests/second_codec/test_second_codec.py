@@ -47,6 +47,7 @@ MEANINGS: Final[dict[str, dict[str, Any]]] = {
     "record-req": {"target": NODE, "incarnation": 5},
     "forgotten": {"subject": NODE, "incarnation": 5},
     "show keys": {},
+    "padding": {"filler": bytes(3)},
     "no seat": {"winner": NODE},
     "twin ping": {"number": 7, "incarnation": 5, "start": 8, "host": bytes([10, 0, 0, 1]), "port": 7946},
     "keys shown": {"key_ids": b"key1key2", "view_hash": 8},
@@ -70,6 +71,7 @@ MEANINGS: Final[dict[str, dict[str, Any]]] = {
     },
     "fragment ack": {"sender": 5, "lane": 0, "floor": 6, "outcomes": b"\0", "number": 7, "mask": b"\5", "nonce": 0},
     "stream ping": {"number": 7},
+    "tunnel packet": {"packet": bytes.fromhex("91921c08")},
     "stream pong": {"number": 7, "view_hash": 8},
     "sync root": {"view": COUNTING[16:32], "keyring": bytes(16)},
     "sync summaries": {

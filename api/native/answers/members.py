@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Literal, NotRequired, TypedDict
 
 from shoal.api.native.answers.times import Moment, UnixMilliseconds, UnixTime
+from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 
 
@@ -201,6 +202,8 @@ class ExplanationAnswer(TypedDict):
     entries: Sequence[EvidenceAnswer]
     watched: NotRequired[bool]
     """Whether this node has an open watch connection to the member."""
+    path: NotRequired[PathCondition]
+    """`small_mtu` if the path to the member drops large datagrams, `tcp_only` if it drops all, and otherwise `ok`."""
     fails_in_s: NotRequired[float | None]
     """Seconds until a suspect or restarting member is declared failed, unless it responds. It is an estimate."""
     namesakes: NotRequired[Sequence[MemberRefAnswer]]

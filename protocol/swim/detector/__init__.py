@@ -12,7 +12,7 @@ Read in this order:
     ring_check       finding the other victims when several hosts fail together
     planned_restart  waiting for members that announced a restart
     relayed_ack      checking a member that answers only through relays
-    datagram_check   detecting blocked UDP
+    datagram_check   detecting blocked UDP and small MTUs
     evidence         the reasons that `shoal explain` shows
     peer_times       round-trip times
 """

@@ -13,7 +13,7 @@ from shoal.protocol.swim.effects import Send
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.message import Ack, Claim, Message, Nack, Packet, Ping, PingReq, RecordReq
+from shoal.protocol.wire.message import Ack, Claim, Message, Nack, Packet, Padding, Ping, PingReq, RecordReq
 
 PINGS_MAX = 512
 """Outstanding pings. Beyond this, a new ping fails immediately and a ping-req gets a nack."""
@@ -89,6 +89,7 @@ class Pinger:
         at: Address | None = None,
         message: Callable[[int], Message] = Ping,
         times: int = 1,
+        padding: int | None = None,
     ) -> None:
         """Ping a peer.
 
@@ -107,6 +108,7 @@ class Pinger:
             message: Builds the request from the sequence number that the ack will echo.
             times: Number of transmissions, spread over `wait_s`. The last of several is never brief or plain, because
                 the peer may not know this node.
+            padding: Test the path: attach this many filler bytes and no gossip, and ask for an ack of the same size.
         """
         context = self._context
         address = at or context.address(target)
@@ -120,7 +122,12 @@ class Pinger:
         def send(at_s: float) -> None:
             is_last_chance = times > 1 and not self._outstanding[number].left
             is_bare = is_brief and not is_last_chance and not self._gossip.proofs.is_proven(target, address)
-            if at is not None or is_bare:
+            if padding is not None:
+                if not self._gossip.proofs.is_proven(target, address):
+                    self._gossip.proofs.record_challenge(target, number, address)
+                packet = Packet((message(number), Padding(padding)))
+                context.emit(Send(target, address, packet, introduce, is_plain=not introduce))
+            elif at is not None or is_bare:
                 self._gossip.proofs.record_challenge(target, number, address)
                 context.emit(Send(target, address, Packet((message(number),)), is_plain=True))
             elif is_plain and not is_last_chance:
@@ -158,6 +165,14 @@ class Pinger:
         else:
             del self._outstanding[number]
             ping.done(now, False)
+
+    def answer_padded(self, sender: MemberId, ping: Ping, padding: Padding) -> None:
+        """Answer a ping that tests the path. The ack is no larger than the ping, so any address may get it."""
+        address = self._context.address(sender)
+        if address is not None:
+            packet = Packet((Ack(ping.number, None), padding))
+            is_proven = self._gossip.proofs.is_proven(sender, address)
+            self._context.emit(Send(sender, address, packet, is_answer=not is_proven, is_plain=True))
 
     def relay(self, now: float, origin: MemberId, request: PingReq) -> None:
         """Handle a ping-req: ping the target, and send the requester an ack or a nack within its budget."""

@@ -6,6 +6,8 @@ what it has sent.
 
 Suspects and failed members get no gossip on pings, and no queued accusations at all. Most of them are dead, and the
 rest learn that they are accused from the pings of corroborating members.
+
+On a path that drops large datagrams, pings and acks carry no gossip either, and gossip rounds send smaller datagrams.
 """
 
 from collections import OrderedDict
@@ -13,6 +15,7 @@ from collections.abc import Callable, Sequence
 
 from shoal.protocol.address import Address
 from shoal.protocol.budget import Budget
+from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import Send
@@ -67,6 +70,8 @@ INTRODUCTION_SIZE = 400
 """The typical overhead of an introduction: the record and a second layer of encryption."""
 PAYLOAD_CAPACITY = 1_300
 """The default payload capacity: 1,400 bytes minus the header, nonce, tag and prefix."""
+SMALL_MTU_RESERVE = 200
+"""Bytes left unused on a path that drops large datagrams. The remaining 1,200 fit the smallest MTU that IPv6 allows."""
 
 
 def default_capacity(peer: MemberId, introduce: bool) -> int:
@@ -176,6 +181,9 @@ class Gossiper:
         """Return the claims for one datagram: the required ones first, then queued ones."""
         room = self.room(to, introduce) - 4 - MESSAGE_SIZE_MAX * message_count
         chosen = list(_fitting(claims, room))
+        if self._context.paths.get(to) is PathCondition.SMALL_MTU:
+            room -= SMALL_MTU_RESERVE
+            piggyback = piggyback and not message_count
         if piggyback and self.has_broadcasts:
             room -= sum(map(encoded_claim_size, chosen))
             packed = {claim.statement.raw for claim in chosen}

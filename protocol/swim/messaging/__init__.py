@@ -8,4 +8,6 @@ For user events, read `event` (the values and effects), `run_log` (what a member
 
 For direct messages and queries, read `delivery` (the effects and errors), `transfer_sender` and `transfer_receiver`
 (reliable transfers), `queries`, and `unicast` (the entry point).
+
+`tunnels` carries both over TCP when a path drops their datagrams.
 """

@@ -24,6 +24,7 @@ from shoal.protocol.swim.messaging.event_reader import HEADS_KEPT_S, EventReader
 from shoal.protocol.swim.messaging.event_repair import EventRepair
 from shoal.protocol.swim.messaging.event_window import EventWindow
 from shoal.protocol.swim.messaging.event_writer import EventWriter
+from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
@@ -41,11 +42,13 @@ ACK_SEGMENTS = 32
 class EventLog:
     """The engine's entry point for user events."""
 
-    def __init__(self, context: Context, gossip: Gossiper, local: OwnRecord, prober: Prober, sign: Sign) -> None:
+    def __init__(
+        self, context: Context, gossip: Gossiper, tunnels: Tunnels, local: OwnRecord, prober: Prober, sign: Sign
+    ) -> None:
         self._context = context
         self._local = local
         self._prober = prober
-        self._peers = peers = EventPeers(context, gossip)
+        self._peers = peers = EventPeers(context, gossip, tunnels)
         self._reader = reader = EventReader(context)
         self.window = window = EventWindow(context, reader)
         self.writer = EventWriter(context, local, sign, peers, window, reader)
@@ -168,6 +171,11 @@ class EventLog:
     def _hash_for(self, peer: MemberId) -> tuple[LogHash, ...]:
         is_wanted = self.window.active and self._context.is_capable(peer, CAN_EVENTS)
         return (LogHash(self.window.hash),) if is_wanted else ()
+
+    def send_hash(self, now: float, peer: MemberId) -> None:
+        """Send the hash to a peer that the pings, on which it normally rides, may not reach."""
+        for message in self._hash_for(peer):
+            self._peers.send(now, peer, message)
 
     def _announce(self, now: float) -> None:
         context = self._context

@@ -11,16 +11,19 @@ from shoal.protocol.budget import Budget
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import Send
 from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Packet, Ping
-from shoal.protocol.wire.segment import LogHeads, Segment, SegmentMessage, SegmentPush
-from shoal.protocol.wire.statement import CAN_EVENTS
+from shoal.protocol.wire.segment import SEGMENT_DATA_MAX, LogHeads, Segment, SegmentMessage, SegmentPush
+from shoal.protocol.wire.statement import CAN_EVENTS, STREAM_PACKETS
 
 DIRECT_MAX = 32
 """The most peers to which a sender pushes directly."""
 RELAY_FANOUT = 8
 UNPROVEN_BURST = 4
 """Datagrams to an unverified address; after that, one per probe interval. Each follows a ping that verifies it."""
+SMALL_SEGMENT_DATA_MAX = 1_024
+"""The data per segment while some peer cannot use a tunnel. Its datagram then fits an MTU of 1,280 bytes."""
 
 
 def _size_max(message: SegmentMessage) -> int:
@@ -33,11 +36,15 @@ def _size_max(message: SegmentMessage) -> int:
 class EventPeers:
     """Sends event messages, and only to members that announce the capability."""
 
-    def __init__(self, context: Context, gossip: Gossiper) -> None:
+    def __init__(self, context: Context, gossip: Gossiper, tunnels: Tunnels) -> None:
         self._context = context
         self._gossip = gossip
+        self._tunnels = tunnels
+        self.doubt = tunnels.doubt
+        """Reports that a peer's datagrams seem to get lost."""
         self._ring: list[MemberId] = []
         self._generation = -1
+        self._all_tunnel = True
         self._unproven = Budget(context.settings.probe_interval_s, UNPROVEN_BURST)
 
     @property
@@ -48,7 +55,13 @@ class EventPeers:
             self._generation = context.membership.generation
             others = (id for id in context.membership.live_ids() if id != context.own_id)
             self._ring = sorted(id for id in others if context.is_capable(id, CAN_EVENTS))
+            self._all_tunnel = all(context.is_capable(id, STREAM_PACKETS) for id in self._ring)
         return self._ring
+
+    @property
+    def segment_data_max(self) -> int:
+        """The most data that this node puts in a segment."""
+        return SMALL_SEGMENT_DATA_MAX if self.ring and not self._all_tunnel else SEGMENT_DATA_MAX
 
     @property
     def is_direct(self) -> bool:
@@ -56,10 +69,13 @@ class EventPeers:
         return len(self.ring) <= DIRECT_MAX
 
     def send(self, now: float, to: MemberId, message: SegmentMessage) -> None:
-        """Send a message in a datagram of its own."""
+        """Send a message in a datagram of its own, or through a tunnel."""
         context, proofs = self._context, self._gossip.proofs
         address = context.address(to)
         if address is None or not context.is_capable(to, CAN_EVENTS):
+            return
+        packet = Packet((message,))
+        if self._tunnels.carry(now, to, packet):
             return
         is_proven = proofs.is_proven(to, address)
         fits = _size_max(message) <= self._gossip.room(to, False)
@@ -69,7 +85,7 @@ class EventPeers:
                 self._gossip.send(now, to, (ping,), piggyback=False)
             elif not is_proven:
                 return
-        context.emit(Send(to, address, Packet((message,)), is_plain=not fits))
+        context.emit(Send(to, address, packet, is_plain=not fits))
 
     def push(self, now: float, segment: Segment, age_ms: int, until: MemberId) -> int:
         """Push a segment to the members between this node and `until`. Return the number of datagrams.

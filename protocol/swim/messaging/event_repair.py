@@ -29,6 +29,9 @@ ROUND_SEGMENTS_MAX = 64
 ATTEMPTS_PER_STEP = 8
 BACKOFF_MAX = 20
 """The pause between requests doubles after every eight that bring nothing, up to this many rounds."""
+DOUBT_REQUESTS = 4
+DOUBT_ANY_REQUESTS = 16
+"""After this many requests that bring nothing, the path to the source or the sender is checked; later, to any peer."""
 DENIERS_MAX = 16
 OLD_DENIERS_MAX = 3
 """Enough for events from before this node joined, which only a replay would show."""
@@ -49,6 +52,8 @@ class Gap:
     """The peer that most recently showed that it has later segments."""
     due: float
     attempts: int = 0
+    requests: int = 0
+    """Like `attempts`, but never reset by a head."""
     denials: int = 0
     deniers: set[MemberId] = field(default_factory=set)
     floor: Floor | None = None
@@ -145,6 +150,10 @@ class EventRepair:
         gap.attempts += 1
         if peer is None:
             return 0
+        enough = DOUBT_REQUESTS if peer in (gap.source, log.sender) else DOUBT_ANY_REQUESTS
+        if gap.requests >= enough and peer not in gap.deniers:
+            self._peers.doubt(now, peer)
+        gap.requests += 1
         indexes = tuple(islice((index for index in range(log.end, log.known_end) if index not in log.segments), count))
         self._context.counters.segments_requested += len(indexes)
         self._peers.send(now, peer, SegmentRequest(log.sender, log.run, indexes))

@@ -19,7 +19,7 @@ from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.field import U63_MAX
-from shoal.protocol.wire.segment import SEGMENT_DATA_MAX, SEGMENT_EVENTS_MAX, Head, Segment, encode_segment
+from shoal.protocol.wire.segment import SEGMENT_EVENTS_MAX, Head, Segment, encode_segment
 from shoal.protocol.wire.user_event import EventBody, encode_event, join_events
 
 QUEUE_SIZE_MAX = 64 * 1024
@@ -106,12 +106,12 @@ class EventWriter:
         self._number = 0 if log is None else log.number
 
     def _enqueue(self, data: bytes) -> None:
-        if len(data) + ARRAY_HEADER_SIZE <= SEGMENT_DATA_MAX:
+        if len(data) + ARRAY_HEADER_SIZE <= self._peers.segment_data_max:
             self._queue.append(Piece(self._number, data))
         else:
             data = join_events([data])
-            for part, start in enumerate(range(0, len(data), SEGMENT_DATA_MAX)):
-                stop = start + SEGMENT_DATA_MAX
+            for part, start in enumerate(range(0, len(data), self._peers.segment_data_max)):
+                stop = start + self._peers.segment_data_max
                 self._queue.append(Piece(self._number, data[start:stop], part, stop >= len(data)))
         self.queued_size += len(data)
 
@@ -140,7 +140,7 @@ class EventWriter:
             self._send_segment(now)
 
     def _is_partial(self) -> bool:
-        return self.queued_size < SEGMENT_DATA_MAX and self._queue[0].part is None
+        return self.queued_size < self._peers.segment_data_max and self._queue[0].part is None
 
     def _is_blocked(self, now: float) -> bool:
         victim = self._window.next_victim(self._context.own_id)
@@ -153,7 +153,7 @@ class EventWriter:
         first = queue.popleft()
         batch, size = [first.data], len(first.data)
         while first.part is None and queue and queue[0].part is None and len(batch) < SEGMENT_EVENTS_MAX:
-            if size + len(queue[0].data) + ARRAY_HEADER_SIZE > SEGMENT_DATA_MAX:
+            if size + len(queue[0].data) + ARRAY_HEADER_SIZE > self._peers.segment_data_max:
                 break
             batch.append(queue.popleft().data)
             size += len(batch[-1])

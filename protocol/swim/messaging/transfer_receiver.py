@@ -12,6 +12,7 @@ from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.messaging.delivery import OUTCOMES, DeliveryError
 from shoal.protocol.swim.messaging.transfer_sender import WINDOW_BYTES_MAX
+from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
@@ -56,9 +57,12 @@ class _Channel:
 class TransferReceiver:
     """Reassembles transfers, and delivers each at most once and in its lane's order."""
 
-    def __init__(self, context: Context, gossip: Gossiper, local: OwnRecord, deliver: Deliver) -> None:
+    def __init__(
+        self, context: Context, gossip: Gossiper, tunnels: Tunnels, local: OwnRecord, deliver: Deliver
+    ) -> None:
         self._context = context
         self._gossip = gossip
+        self._tunnels = tunnels
         self._local = local
         self._deliver = deliver
         self._channels: dict[tuple[MemberId, int], _Channel] = {}
@@ -98,12 +102,12 @@ class TransferReceiver:
         ack = FragmentAck(
             channel.start, fragment.lane, channel.floor, outcomes, fragment.number, blocks, fragment.nonce
         )
-        self._gossip.send(now, sender, (ack,), piggyback=False)
+        self._tunnels.send(now, sender, (ack,))
 
     def _reject(self, now: float, sender: MemberId, fragment: Fragment, error: DeliveryError, *claims: Claim) -> None:
         outcome, number = bytes((OUTCOMES.index(error),)), fragment.number
         ack = FragmentAck(fragment.sender_start, fragment.lane, number, outcome, number, 0, fragment.nonce)
-        self._gossip.send(now, sender, (ack,), claims, piggyback=False)
+        self._tunnels.send(now, sender, (ack,), claims)
 
     def _channel(self, sender: MemberId, fragment: Fragment) -> _Channel:
         """Return the state of a fragment's lane. It starts afresh if the sender has restarted."""

@@ -17,6 +17,7 @@ from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import Send
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.messaging.delivery import OUTCOMES, DeliveryError
+from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
@@ -45,6 +46,8 @@ WINDOW_BYTES_MAX = 192 << 10
 FLIGHTS_MIN = 4
 FLIGHTS_MAX = 16
 """The range of a channel's window, in datagrams."""
+TUNNEL_FRAGMENT_SIZE = 12 * BLOCK_SIZE
+"""The data of a fragment in a tunnel. Full windows in all lanes still fit in the send queue of a stream."""
 REORDERING_RTTS = 0.5
 """How much earlier than an acknowledged fragment another may have been sent and still be merely late."""
 PACE_DATAGRAMS = 64
@@ -58,6 +61,8 @@ RETRY_BACKOFF = 1.2
 """The backoff is gentle because at 30 % loss half of all round trips fail, and a query has only seconds."""
 RETRIES_PER_RECORD = 3
 """After this many timeouts in a row, send this node's record. A receiver ignores a process that it does not know."""
+DOUBT_TIMEOUTS = 2
+"""After this many timeouts in a row, check whether the path drops datagrams."""
 
 Done = Callable[[float, DeliveryError | None], None]
 """Called once with the time and the outcome of a transfer, unless it is canceled."""
@@ -121,9 +126,10 @@ def unreachable(context: Context, id: MemberId, start: int | None = None) -> Del
 class TransferSender:
     """Delivers bodies to other members, or reports why it could not. It keeps no state for an idle channel."""
 
-    def __init__(self, context: Context, gossip: Gossiper, local: OwnRecord) -> None:
+    def __init__(self, context: Context, gossip: Gossiper, tunnels: Tunnels, local: OwnRecord) -> None:
         self._context = context
         self._gossip = gossip
+        self._tunnels = tunnels
         self._local = local
         self._counters = context.counters.unicast
         self._channels: dict[tuple[MemberId, int], _Channel] = {}
@@ -230,11 +236,15 @@ class TransferSender:
         address = context.address(to)
         if address is None:
             return False
-        is_proven = proofs.is_proven(to, address)
-        transfer = _next_transfer(channel) if len(channel.flights) < (channel.window if is_proven else 1) else None
+        if self._tunnels.is_open(to):  # TCP controls congestion, and an echo through it would not prove the address
+            is_proven, window, room = True, FLIGHTS_MAX, TUNNEL_FRAGMENT_SIZE
+        else:
+            is_proven = proofs.is_proven(to, address)
+            window, room = channel.window if is_proven else 1, self._gossip.room(to, False) - FRAGMENT_OVERHEAD
+        transfer = _next_transfer(channel) if len(channel.flights) < window else None
         if transfer is None or transfer.deadline <= now:
             return False
-        block, count = _next_blocks(transfer, self._gossip.room(to, False) - FRAGMENT_OVERHEAD)
+        block, count = _next_blocks(transfer, room)
         if not count and channel.flights:
             return False
         nonce = 0
@@ -253,7 +263,9 @@ class TransferSender:
             transfer.body[block * BLOCK_SIZE : (block + count) * BLOCK_SIZE],
             nonce,
         )
-        context.emit(Send(to, address, Packet((fragment,))))
+        packet = Packet((fragment,))
+        if not self._tunnels.carry(now, to, packet):
+            context.emit(Send(to, address, packet))
         self._counters.fragments_sent += 1
         blocks = ((1 << count) - 1) << block
         transfer.in_flight |= blocks
@@ -266,6 +278,8 @@ class TransferSender:
     def _retry_s(self, channel: _Channel) -> float:
         rtt_s = self._context.times.rtt_s(channel.to)
         first_s = max(RETRY_MIN_S, self._context.settings.probe_timeout_s / 5 if rtt_s is None else RETRY_RTTS * rtt_s)
+        if self._tunnels.is_open(channel.to):  # TCP retransmits, so only a closed tunnel or a full receiver loses data
+            return max(first_s, RETRY_MAX_S)
         return min(first_s * RETRY_BACKOFF ** min(channel.timeouts, 32), max(first_s, RETRY_MAX_S))
 
     # --- acks and timeouts ----------------------------------------------------------------------
@@ -321,7 +335,9 @@ class TransferSender:
                 channel.window = max(channel.window // 2, FLIGHTS_MIN)
                 channel.timeouts += 1
                 if channel.timeouts % RETRIES_PER_RECORD == 0:
-                    self._gossip.send(now, channel.to, (), (Claim(self._local.record),), piggyback=False)
+                    self._tunnels.send(now, channel.to, (), (Claim(self._local.record),))
+                if channel.timeouts >= DOUBT_TIMEOUTS:
+                    self._tunnels.doubt(now, channel.to)
         self._schedule(channel)
 
 

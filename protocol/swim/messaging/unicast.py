@@ -13,6 +13,7 @@ from shoal.protocol.swim.messaging.delivery import AdmitMessage, DeliveryError, 
 from shoal.protocol.swim.messaging.queries import Queries
 from shoal.protocol.swim.messaging.transfer_receiver import TransferReceiver
 from shoal.protocol.swim.messaging.transfer_sender import Done, Transfer, TransferSender
+from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
@@ -34,12 +35,14 @@ TIMERS = (Timer.TRANSFER, Timer.TRANSFER_PACE, Timer.REASSEMBLY, Timer.QUERY, Ti
 class Unicast:
     """Sends and receives direct messages and queries. `Engine` documents the inputs."""
 
-    def __init__(self, context: Context, gossip: Gossiper, local: OwnRecord, admit: AdmitMessage) -> None:
+    def __init__(
+        self, context: Context, gossip: Gossiper, tunnels: Tunnels, local: OwnRecord, admit: AdmitMessage
+    ) -> None:
         self._context = context
         self._admit = admit
         self._counters = context.counters.unicast
-        self.sender = TransferSender(context, gossip, local)
-        self.receiver = TransferReceiver(context, gossip, local, self._deliver)
+        self.sender = TransferSender(context, gossip, tunnels, local)
+        self.receiver = TransferReceiver(context, gossip, tunnels, local, self._deliver)
         self.queries = Queries(context, self.sender, self._submit)
         self._last_id = (local.profile.start & U32_MAX) << 16
         """IDs depend on the start ID, so that a responder does not confuse the queries of two runs."""

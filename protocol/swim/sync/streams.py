@@ -219,7 +219,7 @@ class Streams:
             context.emit(StreamClose(stream))
             return
         if self._prober.handle_stream_opened(stream):
-            self._datagram_check.begin(now, peer)
+            self._datagram_check.handle_slow_probe(now, peer, has_events=self._prober.rider is not None)
             self._ask_probed(stream, peer)
             return
         if self._datagram_check.handle_stream_opened(now, stream):

@@ -12,7 +12,7 @@ from shoal.simulations.checkers.false_positives import FalsePositivePolicy
 from shoal.simulations.faults import Crash, Fire, Lose, PutFact, Restart
 from shoal.simulations.run import Run
 from shoal.simulations.scenario import Draft, Scenario
-from shoal.simulations.scenarios.environment import need, settle_in, share
+from shoal.simulations.scenarios.environment import PATH_OPTION, choose_path, need, settle_in, share
 
 LOSS = 0.3
 FLOOD = 5 * SENDER_SIZE_MAX // (4 * EVENT_PAYLOAD_SIZE_MAX)
@@ -38,6 +38,8 @@ def draw(draft: Draft) -> None:
     draft.at(INTACT_S, Lose(FLOOD_S - INTACT_S, (), share(draft, "loss", LOSS)))
     draft.at(FLOOD_S, Restart(absent, seed=quiet))
     draft.lasts_s = FLOOD_S
+    bystander = min(set(range(draft.nodes)) - {flooder, quiet, dying, absent})
+    choose_path(draft, flooder, bystander)
 
 
 def judge(run: Run) -> Iterator[str]:
@@ -72,5 +74,5 @@ SCENARIO = Scenario(
     false_positives=FalsePositivePolicy.UNHARMED,
     sizes=(5, 6),
     reached=("events_backpressure", "events_delivered", "events_lost", "failures", "lost"),
-    options={"loss": "the share of datagrams that are lost in the second part"},
+    options={"loss": "the share of datagrams that are lost in the second part", **PATH_OPTION},
 )

@@ -10,7 +10,7 @@ from shoal.simulations.checkers.false_positives import FalsePositivePolicy
 from shoal.simulations.faults import Ask, Crash, Disorder, Lose, Pause, Restart, SendMessage
 from shoal.simulations.run import Run
 from shoal.simulations.scenario import Draft, Scenario
-from shoal.simulations.scenarios.environment import need, settle_in, share
+from shoal.simulations.scenarios.environment import PATH_OPTION, choose_path, need, settle_in, share
 
 LOSS = 0.3
 TIMEOUT_S = 20.0
@@ -50,6 +50,7 @@ def draw(draft: Draft) -> None:
     draft.at(trouble_at + draft.between(0.1, 1.0), Restart(restarted, seed=asker))
     draft.at(trouble_at + 1.0, Ask(restarted, 100, SHORT_TIMEOUT_S))
     draft.at(trouble_at + 1.0, SendMessage(asker, dying, 100, SHORT_TIMEOUT_S))
+    choose_path(draft, asker, paused)
 
 
 def judge(run: Run) -> Iterator[str]:
@@ -80,5 +81,5 @@ SCENARIO = Scenario(
     false_positives=FalsePositivePolicy.NOBODY,
     sizes=(5, 12),
     reached=("messages_acked", "messages_failed", "query_responses", "queries_finished", "queries_timed_out", "lost"),
-    options={"loss": "the share of datagrams that are lost"},
+    options={"loss": "the share of datagrams that are lost", **PATH_OPTION},
 )

@@ -10,7 +10,7 @@ from shoal.simulations.checkers.false_positives import FalsePositivePolicy
 from shoal.simulations.faults import Crash, Cut, Fire, ForgeEvents, Lose, Pause, Restart, Start
 from shoal.simulations.run import Run
 from shoal.simulations.scenario import Draft, Scenario
-from shoal.simulations.scenarios.environment import need, positive, settle_in, share
+from shoal.simulations.scenarios.environment import PATH_OPTION, choose_path, need, positive, settle_in, share
 
 LOSS = 0.3
 CUT_AT_S, CUT_S = 15.0, 60.0
@@ -49,6 +49,7 @@ def draw(draft: Draft) -> None:
     draft.at(dies_at, Crash(dying))
     draft.at(healed_at + 2.0, Start(steady))
     draft.at(draft.lasts_s, Fire(steady))
+    choose_path(draft, steady, paused)
 
 
 def judge(run: Run) -> Iterator[str]:
@@ -79,5 +80,6 @@ SCENARIO = Scenario(
         "loss": "the share of datagrams that are lost",
         "loss_s": "how long they are lost, in seconds; by default, for the whole run",
         "cut_s": "the duration of the partition, in seconds",
+        **PATH_OPTION,
     },
 )

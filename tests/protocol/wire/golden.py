@@ -14,6 +14,7 @@ from shoal.protocol.wire.message import (
     Nack,
     NoSeat,
     Packet,
+    Padding,
     Ping,
     PingReq,
     RecordReq,
@@ -28,8 +29,10 @@ from shoal.protocol.wire.message import (
     SyncRoot,
     SyncSummaries,
     Topic,
+    TunnelPacket,
     TwinPing,
 )
+from shoal.protocol.wire.segment import LogHash
 from shoal.protocol.wire.statement import Process
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
 from tests.protocol.wire.sample import author
@@ -91,6 +94,7 @@ PACKETS = {
     "keys shown": (Packet((KeysShown((b"key1", b"key2"), 8),)), "919309c4086b6579316b65793208"),
     "no seat": (Packet((NoSeat(ID),)), "919207c410" + ID_HEX),
     "twin ping": (Packet((TwinPing(7, Process(5, 8), Address("10.0.0.1", 7946)),)), "919608070508c4040a000001cd1f0a"),
+    "padding": (Packet((Padding(3),)), "91920cc403000000"),
     "claim": (Packet((), (Claim(A.accuse(B.id)),)), "91c467" + A.accuse(B.id).raw.hex()),
     "claim with age": (Packet((), (Claim(A.accuse(B.id), 90),)), "9192c467" + A.accuse(B.id).raw.hex() + "5a"),
 }
@@ -140,6 +144,7 @@ STREAM: dict[str, tuple[StreamMessage, str]] = {
         + ID_HEX
         + "053cc2",
     ),
+    "tunnel packet": (TunnelPacket(Packet((LogHash(8),))), "9222c40491921c08"),
     "sync end": (SyncEnd(), "9118"),
     "keyring offer": (KeyringOffer((KEY_ADDED,)), "921991c4" + f"{len(KEY_ADDED.raw):02x}" + KEY_ADDED.raw.hex()),
 }
