@@ -28,7 +28,7 @@ __all__ = ["HandlerSpec", "handler_specs", "parse_spec", "read_tables"]
 HANDLERS_MAX = 128
 TIMEOUT_MAX_S = 86_400.0
 QUEUE_SIZE_MAX = 1_000_000
-FORMATS = ("json", "alertmanager")
+FORMATS = ("json", "slack", "alertmanager")
 ALERT_EVENTS = ("member-failed", "member-join", "member-leave", "member-reap")
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
@@ -87,7 +87,7 @@ def _read_table(table: Mapping[str, Any]) -> HandlerSpec:
     if "name" in table and not _NAME.fullmatch(name):
         raise ValueError("the name must be 1 to 64 letters, digits, '.', '_' or '-', and begin with a letter or digit")
     if format not in FORMATS:
-        raise ValueError(f"format: {quote_value(format)} is not {' or '.join(FORMATS)}")
+        raise ValueError(f"format: {quote_value(format)} is not one of {', '.join(FORMATS)}")
     events = table.get("events", ALERT_EVENTS if format == "alertmanager" else ())
     if events == []:
         raise ValueError('events is empty: name an event, or remove the key for "*"')

@@ -2,8 +2,8 @@
 
 A service that Consul reports as healthy must be healthy here too, and h11 rejects much that Go accepts: a space in a
 header name, a control character in a value, an empty Content-Length. Go also reads heads of up to 10 MiB, so this
-parser works line by line and keeps only the headers that a check needs. The rules follow `http.ReadResponse`
-of Go 1.15.
+parser works line by line and keeps only the headers that checks and webhooks need. The rules follow
+`http.ReadResponse` of Go 1.15.
 """
 
 import re
@@ -17,7 +17,7 @@ LINE_SIZE_MAX: Final = 64 << 10
 VALUES_MAX: Final = 16
 """Values kept of a repeated header."""
 
-_KEPT: Final = (b"location", b"content-length", b"transfer-encoding")
+_KEPT: Final = (b"location", b"content-length", b"transfer-encoding", b"retry-after", b"date")
 _BLANKS: Final = b" \t"
 _STATUS_LINE: Final = re.compile(rb"HTTP/([0-9]{1,7})\.([0-9]{1,7}) +(([0-9]{3})(?: .*)?)", re.DOTALL)
 _LENGTH: Final = re.compile(rb"0*([0-9]{1,19})")
@@ -70,7 +70,11 @@ class ResponseHead:
     @property
     def location(self) -> str:
         """The first Location header, or an empty string."""
-        return next(iter(self._values[b"location"]), b"").decode(errors="replace")
+        return self.first(b"location")
+
+    def first(self, name: bytes) -> str:
+        """Return the first value of a header that is kept, or an empty string. The name must be lowercase."""
+        return next(iter(self._values[name]), b"").decode(errors="replace")
 
     def framing(self) -> bytes:
         """Return the header line that delimits the body; empty if the body ends with the connection.

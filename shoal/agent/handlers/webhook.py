@@ -1,10 +1,12 @@
 """Webhooks: handlers that post to a URL.
 
-webhook_body     the JSON of an event, and its delivery ID
-webhook_sender   signs and sends one request
-webhook_queue    the queue on disk
-webhook_courier  the sink: delivers the queue in order, with retries
-webhook_alerts   the sink for Alertmanager
+webhook_body       the JSON of an event, and its delivery ID
+webhook_slack      an event as a Slack message
+webhook_sender     signs and sends one request
+webhook_rejection  interprets an error response
+webhook_queue      the queue on disk
+webhook_courier    the sink: delivers the queue in order, with retries
+webhook_alerts     the sink for Alertmanager
 """
 
 from shoal.agent.handlers.event import HandlerEvent, Origin
@@ -30,7 +32,7 @@ def check_webhook(spec: HandlerSpec) -> None:
 
 async def try_webhook(spec: HandlerSpec, event: HandlerEvent, origin: Origin) -> Trial:
     """Send one request, without a queue or retries."""
-    body = encode_test_alert(origin) if spec.format == "alertmanager" else encode_event(event, origin)
+    body = encode_test_alert(origin) if spec.format == "alertmanager" else encode_event(event, origin, spec.format)
     try:
         return Trial(True, await post(spec, delivery_id(spec.name, event, origin), body))
     except DeliveryFailed as error:

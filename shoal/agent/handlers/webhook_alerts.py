@@ -88,6 +88,9 @@ def encode_test_alert(origin: Origin) -> bytes:
 class AlertCourier(Courier):
     """The sink that keeps an Alertmanager informed of failed members. Its queue is keyed by member ID."""
 
+    retry_after_s_max = LIFETIME_S / 2
+    """A longer wait could let firing alerts expire."""
+
     def __init__(self, spec: HandlerSpec, facade: Facade) -> None:
         super().__init__(spec, facade)
         self._alone_at = trio.current_time()

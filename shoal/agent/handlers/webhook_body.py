@@ -7,6 +7,7 @@ from hashlib import blake2b
 import msgspec
 
 from shoal.agent.handlers.event import HandlerEvent, Origin
+from shoal.agent.handlers.webhook_slack import encode_slack
 from shoal.api.facade.event_fields import check_fields, service_fields
 from shoal.api.facade.members import MemberView
 from shoal.node.events.event import CheckChange, ServiceChange
@@ -21,8 +22,10 @@ def delivery_id(handler: str, event: HandlerEvent, origin: Origin) -> str:
     return "msg_" + blake2b(msgspec.json.encode((origin.id, handler, identity)), digest_size=16).hexdigest()
 
 
-def encode_event(event: HandlerEvent, origin: Origin) -> bytes:
-    """Return the envelope that Standard Webhooks recommends, plus the node that sends it."""
+def encode_event(event: HandlerEvent, origin: Origin, format: str = "json") -> bytes:
+    """Return a Slack message, or the envelope that Standard Webhooks recommends, plus the node that sends it."""
+    if format == "slack":
+        return encode_slack(event, origin)
     return msgspec.json.encode(
         {
             "type": event.kind,

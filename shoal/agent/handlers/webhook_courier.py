@@ -23,6 +23,9 @@ _log = logging.getLogger("shoal.handler")
 class Courier:
     """The sink of a webhook with one request for each event."""
 
+    retry_after_s_max = 600.0
+    """Bounds a Retry-After header, so that one wrong response cannot stall the queue for days."""
+
     def __init__(self, spec: HandlerSpec, facade: Facade) -> None:
         self.stats = Stats()
         self._spec = spec
@@ -38,7 +41,7 @@ class Courier:
     def offer(self, event: HandlerEvent) -> None:
         """Queue an event, or log and count it if the queue is full."""
         origin = Origin(self._facade.config.name, self._facade.members.local_id, {})
-        self._put(delivery_id(self._spec.name, event, origin), encode_event(event, origin))
+        self._put(delivery_id(self._spec.name, event, origin), encode_event(event, origin, self._spec.format))
 
     async def flush(self) -> None:
         """Wait until the offered events are on disk. Raises StoreError if they cannot be written."""
@@ -95,10 +98,12 @@ class Courier:
                 _log.error("handler %s dropped delivery %s because the receiver rejected it: %s", name, id, error)
                 stats.dropped += 1
                 return True
-            if self._backoff_s in (0, BACKOFF_S_MAX):
-                _log.warning("handler %s failed and will retry (%d queued): %s", name, stats.queued, error)
+            requested_s = min(error.retry_after_s, self.retry_after_s_max)
+            if self._backoff_s in (0, BACKOFF_S_MAX) or requested_s >= BACKOFF_S_MAX:
+                when = f" in {requested_s:.0f} s" if requested_s > self._backoff_s else ""
+                _log.warning("handler %s failed and will retry%s (%d queued): %s", name, when, stats.queued, error)
             self._backoff_s = min(max(2 * self._backoff_s, BACKOFF_S_MIN), BACKOFF_S_MAX)
-            await trio.sleep(self._backoff_s * random.uniform(0.5, 1))
+            await trio.sleep(max(requested_s, self._backoff_s * random.uniform(0.5, 1)))
             return False
         if self._backoff_s:
             _log.info("handler %s has resumed delivery", name)

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import trio
 
+from shoal.agent.handlers.webhook_rejection import BodyStart, describe, is_final, retry_after_s
 from shoal.node.config.handlers import HandlerSpec
 from shoal.node.runtime.decoding import EncodingError
 from shoal.node.services.checks.dial import DialError
@@ -20,6 +21,7 @@ from shoal.node.services.checks.http import Fetch
 from shoal.node.services.checks.response_head import HttpError
 from shoal.node.services.checks.result import reason_of
 from shoal.node.services.checks.url import BadUrl, Url
+from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.file import decode_token
 from shoal.node.storage.secret_file import read_secret
@@ -30,16 +32,16 @@ from shoal.protocol.error import InvalidRequest
 ALERTS_PATH = "/api/v2/alerts"
 SECRET_PREFIX = "whsec_"
 SECRET_SIZE_MIN = 24
-FINAL_STATUSES = (413, 422)
-"""Responses that reject the body itself. Others may be cured by fixing the receiver: many answer 400 to a wrong key."""
 
 
 class DeliveryFailed(Exception):
     """The receiver did not accept a request. `is_final` means that a retry cannot succeed."""
 
-    def __init__(self, reason: str, *, is_final: bool = False) -> None:
+    def __init__(self, reason: str, *, is_final: bool = False, retry_after_s: float = 0.0) -> None:
         super().__init__(reason)
         self.is_final = is_final
+        self.retry_after_s = retry_after_s
+        """How long the receiver asked the sender to wait."""
 
 
 def read_secrets(path: Path | None) -> tuple[bytes, ...]:
@@ -47,7 +49,7 @@ def read_secrets(path: Path | None) -> tuple[bytes, ...]:
     if path is None:
         return ()
     try:
-        if (raw := read_secret(path)) is None:
+        if (raw := read_secret(locate_secret(path))) is None:
             raise InvalidRequest(f"the webhook secret file {path} does not exist")
         lines = decode_token(raw).splitlines()
     except (StoreError, EncodingError) as error:
@@ -92,6 +94,7 @@ async def post(spec: HandlerSpec, id: str, body: bytes) -> str:
             secrets = await trio.to_thread.run_sync(read_secrets, spec.secret_file, abandon_on_cancel=True)
             request = CheckDefinition(headers=_headers(secrets, id, body), body=body.decode(), disable_redirects=True)
             fetch = Fetch(request, "POST", parse_url(spec))
+            fetch.body = BodyStart()
             await fetch.run()
     except InvalidRequest as error:
         reason = str(error)
@@ -100,7 +103,11 @@ async def post(spec: HandlerSpec, id: str, body: bytes) -> str:
     if fetch is None or (head := fetch.response) is None:
         raise DeliveryFailed(reason)
     if not 200 <= head.status < 300:
-        raise DeliveryFailed(f"HTTP {head.status}", is_final=head.status in FINAL_STATUSES)
+        raise DeliveryFailed(
+            describe(head.status, fetch.body.last(), fetch.url),
+            is_final=is_final(head.status, spec.format),
+            retry_after_s=retry_after_s(head),
+        )
     return f"HTTP {head.status}"
 
 

@@ -1,10 +1,13 @@
 """Webhook sinks against a receiver on loopback."""
 
 import json
+import time
 from base64 import b64decode
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from datetime import datetime
+from email.utils import formatdate
+from types import SimpleNamespace
 
 import h11
 import pytest
@@ -12,9 +15,11 @@ import trio
 
 from shoal.agent.handlers import webhook_alerts, webhook_courier, webhook_queue
 from shoal.agent.handlers.event import HandlerEvent, Origin
+from shoal.agent.handlers.sample import sample_event
 from shoal.agent.handlers.webhook import check_webhook, try_webhook, webhook_sink
 from shoal.agent.handlers.webhook_sender import sign
-from shoal.node.config.handlers import parse_spec
+from shoal.node.config.handlers import parse_spec, read_tables
+from shoal.node.config.selector import KINDS
 from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
@@ -30,6 +35,7 @@ class Receiver:
 
     def __init__(self):
         self.statuses = []
+        self.headers, self.text = b"", b""
         self._send, self._requests = trio.open_memory_channel(1000)
 
     async def serve(self, stream):
@@ -50,7 +56,8 @@ class Receiver:
                 body += event.data
         self._send.send_nowait((headers, body))
         status = self.statuses.pop(0) if self.statuses else 200
-        await stream.send_all(b"HTTP/1.1 %d X\r\nLocation: /other\r\nContent-Length: 0\r\n\r\n" % status)
+        head = b"HTTP/1.1 %d X\r\nLocation: /other\r\nContent-Length: %d\r\n" % (status, len(self.text))
+        await stream.send_all(head + self.headers + b"\r\n" + self.text)
 
     async def next(self):
         with trio.fail_after(10):
@@ -185,6 +192,85 @@ async def test_the_cursor_waits_for_the_journal():
     journal.is_full = False
     node.user_event(3, "c")
     assert sorted(cursor.number for cursor in node.store.load_cursors()) == [1, 1]
+
+
+# --- Rejections -----------------------------------------------------------------------------------
+
+DATE = "\r\nDate: Sun, 06 Nov 1994 08:49:00 GMT"
+
+
+@pytest.mark.parametrize(
+    ("value", "low_s", "high_s"),
+    [
+        ("120", 120, 120),
+        ("9" * 5_000, 600, 600),
+        ("Sun, 06 Nov 1994 08:49:37 GMT" + DATE, 37, 37),
+        ("Sunday, 06-Nov-94 08:49:37 GMT" + DATE, 37, 37),
+        ("Sun Nov  6 08:49:37 1994" + DATE, 37, 37),
+        ("in 300 s", 240, 300),
+        ("Fri, 31 Dec 9999 23:59:59 GMT", 600, 600),
+        *((value, 0.0001, 0.001) for value in ("0", "-5", "nan", "", "Sun, 06 Nov 1994 08:49:37 GMT")),
+    ],
+    ids=lambda value: str(value)[:20],
+)
+async def test_retry_after_delays_the_retry_within_bounds(receiver, tmp_path, monkeypatch, value, low_s, high_s):
+    delays = []
+
+    async def sleep(seconds):
+        delays.append(seconds)
+
+    value = formatdate(time.time() + 300, usegmt=True) if value == "in 300 s" else value
+    receiver.statuses, receiver.headers = [429], f"retry-AFTER: {value}\r\n".encode()
+    monkeypatch.setattr(webhook_courier, "trio", SimpleNamespace(**{**vars(trio), "sleep": sleep}))
+    async with running(webhook_sink(receiver.spec, MemoryNode(data_dir=tmp_path))) as sink:
+        sink.offer(user("a"))
+        assert (await receiver.next())[1] == (await receiver.next())[1]
+    [delay_s] = delays
+    assert low_s <= delay_s <= high_s
+
+
+@pytest.mark.parametrize(
+    ("format", "status", "is_final"),
+    [
+        *(("json", status, True) for status in (410, 414, 415, 431, 451)),
+        *(("json", status, False) for status in (401, 404, 408, 429)),
+        *(("slack", status, status < 429) for status in (400, 403, 404, 410, 429, 500)),
+    ],
+)
+async def test_only_permanent_rejections_are_dropped(receiver, tmp_path, caplog, format, status, is_final):
+    receiver.statuses, receiver.text = [status], b"channel_is_archived\n"
+    async with running(webhook_sink(replace(receiver.spec, format=format), MemoryNode(data_dir=tmp_path))) as sink:
+        sink.offer(user("a"))
+        sink.offer(user("b"))
+        await emptied(sink)
+    assert (sink.stats.dropped, sink.stats.succeeded) == ((1, 1) if is_final else (0, 2))
+    assert f"HTTP {status}: channel_is_archived" in caplog.text
+
+
+async def test_the_text_of_a_rejection_is_short_printable_and_masked(receiver):
+    url = receiver.spec.url.replace("//", "//bot:hunter2@") + "/in/0123456789abcdef?k=s3"
+    receiver.statuses = [404]
+    receiver.text = b"Cannot POST /in/0123456789abcdef?k=s3\r\n\x1b\xe2\x80\xae0123456789abcdef hunter2 \xff"
+    receiver.text += b"x" * 100_000
+    trial = await try_webhook(replace(receiver.spec, url=url), user("a"), Origin("n1", member_id(1), {}))
+    assert trial.summary.startswith("HTTP 404: Cannot POST ***?*** *** *** \ufffdxxx")
+    assert len(trial.summary) < 250
+
+
+# --- Slack ----------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("kind", [kind for kind in KINDS if kind != "query"])
+async def test_slack_messages_escape_the_text_of_users(receiver, tmp_path, kind):
+    [spec] = read_tables([{"name": "chat", "url": receiver.spec.url, "format": "slack"}], tmp_path)
+    text = "<!channel> & <http://a.invalid|b> @here\n\u202e"
+    async with running(webhook_sink(spec, MemoryNode(data_dir=tmp_path))) as sink:
+        sink.offer(sample_event(kind, text, text + "<" * 60_000, text, {}))
+        message = await receiver.next_json()
+    assert message["mrkdwn"] is False
+    assert "&lt;!channel&gt; &amp; &lt;http://a.invalid|b&gt;" in message["text"]
+    assert not [part for part in ("<", ">", "@here", "\n", "\u202e") if part in message["text"]]
+    assert len(message["text"]) < 3_000
 
 
 # --- Alertmanager ---------------------------------------------------------------------------------

@@ -1,0 +1,84 @@
+"""Interprets a response without a 2xx status: whether to retry, when, and what to tell the operator."""
+
+import re
+import time
+from datetime import UTC
+from email.utils import parsedate_to_datetime
+from urllib.parse import unquote
+
+from shoal.node.services.checks.response_head import ResponseHead
+from shoal.node.services.checks.result import Tail
+from shoal.node.services.checks.url import Url
+
+FINAL_STATUSES = (410, 413, 414, 415, 422, 431, 451)
+"""The endpoint is gone for good, or rejects the request itself.
+
+Other statuses may be cured by fixing the receiver: many respond with 400 to a wrong key, and with 404 during a deploy.
+"""
+SLACK_FINAL_STATUSES = (*FINAL_STATUSES, 400, 403, 404)
+"""Slack uses these for an invalid message, a revoked webhook and a deleted channel."""
+BODY_SIZE_MAX = 16_384
+"""Bytes kept of a response. It is far more than is shown, so that secrets are masked before the text is cut."""
+TEXT_LENGTH_MAX = 200
+TOKEN_LENGTH_MIN = 12
+"""Shorter parts of a URL are taken for ordinary words, and are masked only as part of the whole path or query."""
+
+
+class BodyStart(Tail):
+    """Keeps the start of a body instead of its end, because an error message begins with its cause."""
+
+    def __init__(self) -> None:
+        super().__init__(BODY_SIZE_MAX)
+
+    def add(self, data: bytes | bytearray) -> None:
+        """Add received bytes, and discard those beyond the limit."""
+        super().add(data[: BODY_SIZE_MAX - self.size])
+
+
+def is_final(status: int, format: str) -> bool:
+    """Return whether repeating a request cannot succeed."""
+    return status in (SLACK_FINAL_STATUSES if format == "slack" else FINAL_STATUSES)
+
+
+def retry_after_s(head: ResponseHead) -> float:
+    """Return the delay in a Retry-After header, or 0 if it is missing or invalid. The caller must bound it.
+
+    A date is compared with the response's own Date, if it has one, so the two clocks need not agree.
+    """
+    value = head.first(b"retry-after")
+    if re.fullmatch(r"[0-9]+(\.[0-9]+)?", value):
+        return float(value)
+    if (retry_at := _parse_date(value)) is None:
+        return 0.0
+    return max(0.0, retry_at - (_parse_date(head.first(b"date")) or time.time()))
+
+
+def _parse_date(text: str) -> float | None:
+    try:
+        date = parsedate_to_datetime(text)
+        return date.replace(tzinfo=date.tzinfo or UTC).timestamp()
+    except (ValueError, OverflowError):
+        return None
+
+
+def describe(status: int, body: str, url: Url) -> str:
+    """Return the status and the start of the body as one printable line.
+
+    Error pages often quote the request, so the secret parts of the URL are masked.
+    """
+    for secret in sorted(_secrets(url), key=len, reverse=True):
+        body = body.replace(secret, "***")
+    text = " ".join("".join(char if char.isprintable() else " " for char in body).split())
+    if len(text) > TEXT_LENGTH_MAX:
+        text = text[:TEXT_LENGTH_MAX] + "..."
+    return f"HTTP {status}: {text}" if text else f"HTTP {status}"
+
+
+def _secrets(url: Url) -> set[str]:
+    path, _, query = url.target.partition("?")
+    parts = {part for part in re.split("[/?&=]", url.target) if len(part) >= TOKEN_LENGTH_MIN}
+    parts |= {path, query, url.authorization.removeprefix("Basic ")}
+    if url.credentials is not None:
+        user, password = url.credentials
+        parts.add((password or user).decode(errors="replace"))
+    return (parts | set(map(unquote, parts))) - {"", "/"}
