@@ -16,6 +16,10 @@ RUN /tools/bin/pip wheel --no-cache-dir --no-deps -w /wheel . \
     && /tools/bin/pip --python /opt/shoal/bin/python3 install --no-cache-dir --no-deps /wheel/*.whl
 
 FROM ${BASE}
+# The base image has no bytecode for the standard library, and the node's user cannot write any. Without this step,
+# every start and every health check would compile it again.
+RUN python3 -m compileall -q -x '/(site-packages|test|tests|idlelib|lib2to3|tkinter|turtledemo)/' \
+    "$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
 COPY --from=build /opt/shoal /opt/shoal
 # compose.yaml mounts the cluster's key file under /keys.
 RUN ln -s /opt/shoal/bin/shoal /usr/local/bin/shoal \

@@ -9,8 +9,11 @@ from shoal.api.facade import Facade
 from shoal.api.serf.server import serve
 from shoal.api.serf.session import Shared
 from shoal.node.config.config import Config
+from shoal.node.runtime.decoding import EncodingError
 from shoal.node.runtime.sockets import bound_address, explain_listen_error, listen_tcp
+from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.error import StoreError
+from shoal.node.storage.file import decode_secret
 from shoal.node.storage.secret_file import read_secret
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
@@ -19,7 +22,7 @@ _log = logging.getLogger("shoal.rpc")
 
 
 def read_rpc_secret(config: Config, address: Address) -> bytes:
-    """Return the secret that clients must send, without its final newline. It is empty if none is configured.
+    """Return the secret that clients must send, as `decode_secret` reads it. It is empty if none is configured.
 
     Raises:
         InvalidRequest: the file is unusable, or the settings require a secret and there is none.
@@ -35,12 +38,16 @@ def read_rpc_secret(config: Config, address: Address) -> bytes:
             raise InvalidRequest("--rpc would bypass --acl: require a secret with --rpc-auth-file")
         return b""
     try:
-        content = read_secret(path, check_owner=True)
+        content = read_secret(locate_secret(path), check_owner=True)
     except StoreError as error:
         raise InvalidRequest(f"--rpc-auth-file: {error}") from None
     if content is None:
         raise InvalidRequest(f"--rpc-auth-file: {path} does not exist")
-    if not (secret := content.removesuffix(b"\n").removesuffix(b"\r")):
+    try:
+        secret = decode_secret(content)
+    except EncodingError as error:
+        raise InvalidRequest(f"--rpc-auth-file: {path} is {error}") from None
+    if not secret:
         raise InvalidRequest(f"--rpc-auth-file: {path} is empty: write the secret into it")
     return secret
 

@@ -147,6 +147,23 @@ def test_documented_debian_and_backup_commands_work(machine: Machine, package: P
     machine.output("dpkg", "--purge", "shoal")
 
 
+def test_service_reads_secrets_that_belong_to_root(machine: Machine) -> None:
+    """The agent refuses to start with a secret that it cannot read."""
+    machine.output("dpkg", "-i", "/mnt/shoal.deb")
+    machine.output("shoal", "keys", "new", "/etc/shoal/cluster.key")
+    setup = """
+        umask 077
+        for name in rpc webhook; do head -c 32 /dev/urandom | base64 >/etc/shoal/$name.secret; done
+        printf '%s\\n' 'rpc = "127.0.0.1:7373"' 'rpc_auth_file = "/etc/shoal/rpc.secret"' '[[handler]]' \\
+            'events = ["user"]' 'url = "http://127.0.0.1:4646"' 'secret_file = "/etc/shoal/webhook.secret"' \\
+            >>/etc/shoal/shoal.toml
+    """
+    machine.output("sh", "-ec", setup)
+    machine.output("systemctl", "start", "shoal")
+    machine.output("shoal", "health")
+    machine.output("dpkg", "--purge", "shoal")
+
+
 def test_upgrade_leaves_a_stopped_node_stopped(machine: Machine) -> None:
     """An upgrade does not start a node that an operator stopped, and completion is there for bash."""
     machine.output("dpkg", "-i", "/mnt/shoal.deb")

@@ -5,7 +5,10 @@ import shlex
 import shutil
 import signal
 import subprocess
+import sys
+import sysconfig
 import tomllib
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -127,6 +130,31 @@ def test_unit_reloads_with_the_shell_alone() -> None:
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as main:
         subprocess.run(shlex.split(line.replace("${MAINPID}", str(main.pid))), env={"PATH": "/nowhere"}, check=True)
     assert main.returncode == -signal.SIGHUP
+
+
+@pytest.mark.parametrize("page", ["coming-from.md", "webhooks.md"])
+def test_unit_passes_the_documented_secrets_if_they_exist(page: str) -> None:
+    names = set(re.findall(r"/etc/shoal/(\w+\.secret)", (ROOT / "docs" / page).read_text()))
+    assert names
+    for name in names:
+        assert {f"LoadCredential={name}:/etc/shoal/{name}", f"SetCredential={name}:\\n"} <= set(UNIT.splitlines())
+
+
+@pytest.mark.long
+@pytest.mark.end_to_end
+def test_image_has_bytecode_for_the_standard_library(tmp_path: Path) -> None:
+    """The Dockerfile's own command fills an empty bytecode cache with every standard module that the agent imports."""
+    (command,) = re.findall(
+        r"^RUN (.*compileall.*)", DOCKERFILE.rpartition("FROM ")[2].replace("\\\n", ""), re.MULTILINE
+    )
+    environ = {"PATH": str(Path(sys.executable).parent), "PYTHONPYCACHEPREFIX": str(tmp_path)}
+    subprocess.run(["/bin/sh", "-c", command], env=environ, check=True)
+    program = "import shoal.agent.rpc, shoal.agent.handlers.webhook, shoal.cli.agent"
+    log = run(sys.executable, "-B", "-v", "-c", program, env=environ).stderr
+    compiled = re.findall(r"^# code object from (/.*\.py)$", log, re.MULTILINE)
+    assert compiled
+    stdlib = sysconfig.get_path("stdlib")
+    assert [path for path in compiled if path.startswith(stdlib) and "site-packages" not in path] == []
 
 
 def test_kustomize_builds_the_base(closed_address: str) -> None:

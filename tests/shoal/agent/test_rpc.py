@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from shoal.agent.dry_run import check_on_this_machine, check_start
-from shoal.agent.rpc import start_rpc
+from shoal.agent.rpc import read_rpc_secret, start_rpc
 from shoal.api.serf import server
 from shoal.node.config.config import Config
 from shoal.protocol.error import InvalidRequest
@@ -40,6 +40,14 @@ async def test_the_agent_and_config_check_require_a_usable_secret(tmp_path, nurs
         await start_rpc(nursery, MemoryNode(), config, config.rpc)
     assert str(checked.value) == str(started.value)
     check_start(config.replace(rpc_auth_file=secret_file(tmp_path)))
+
+
+def test_the_secret_may_come_from_any_editor(tmp_path):
+    config = Config.lan(data_dir=tmp_path, rpc_auth_file=secret_file(tmp_path, b"\xef\xbb\xbfsesame\r\n\r\n"))
+    assert read_rpc_secret(config, config.http) == b"sesame"
+    secret_file(tmp_path, "sesame".encode("utf-16"))
+    with pytest.raises(InvalidRequest, match="UTF-16"):
+        read_rpc_secret(config, config.http)
 
 
 def test_config_check_finds_a_shared_port(tmp_path):

@@ -1,0 +1,60 @@
+"""Secrets that only root can read, as the systemd unit passes them."""
+
+import os
+from dataclasses import replace
+
+import pytest
+
+from shoal.agent.handlers.webhook import check_webhook
+from shoal.agent.handlers.webhook_sender import read_secrets
+from shoal.agent.rpc import read_rpc_secret
+from shoal.node.config.config import Config
+from shoal.node.config.handlers import parse_spec
+from shoal.node.storage.credential import locate_secret
+from shoal.node.storage.error import StoreError
+from shoal.protocol.error import InvalidRequest
+
+SECRET = "A" * 32
+
+
+@pytest.fixture
+def files(tmp_path, monkeypatch):
+    """Return a file that the service may not read, and its credential."""
+    original, copy = tmp_path / "etc" / "a.secret", tmp_path / "credentials" / "a.secret"
+    for path, text in ((original, "unreadable"), (copy, SECRET)):
+        path.parent.mkdir()
+        path.write_text(text)
+        path.chmod(0o600)
+    monkeypatch.setenv("CONFIGURATION_DIRECTORY", str(original.parent))
+    monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(copy.parent))
+    monkeypatch.setattr(os, "access", lambda path, mode: (path, mode) != (original, os.R_OK))  # root can read anything
+    return original, copy
+
+
+def test_the_rpc_and_webhooks_read_the_credential(files, tmp_path):
+    config = Config.lan(data_dir=tmp_path, rpc="127.0.0.1:0", rpc_auth_file=files[0])
+    assert read_rpc_secret(config, config.rpc) == SECRET.encode()
+    assert read_secrets(files[0]) == (bytes(24),)
+
+
+def test_a_readable_file_wins(files, monkeypatch):
+    monkeypatch.setattr(os, "access", lambda *_: True)
+    assert locate_secret(files[0]) == files[0]
+
+
+def test_a_placeholder_is_not_a_secret(files):
+    files[1].write_text("\n")
+    with pytest.raises(InvalidRequest, match="restart"):
+        check_webhook(replace(parse_spec("http://127.0.0.1:1"), secret_file=files[0]))
+
+
+def test_a_file_in_another_directory_is_not_confused_with_it(files, monkeypatch):
+    monkeypatch.setenv("CONFIGURATION_DIRECTORY", "/etc/shoal")
+    with pytest.raises(StoreError, match="/etc/shoal"):
+        locate_secret(files[0])
+
+
+def test_a_stale_credential_is_reported_once(files, caplog):
+    os.utime(files[1], (1, 1))
+    assert locate_secret(files[0]) == locate_secret(files[0]) == files[1]
+    assert [record.levelname for record in caplog.records] == ["WARNING"]
