@@ -15,6 +15,7 @@ from shoal.protocol.wire.message import (
     Message,
     Nack,
     NoSeat,
+    Padding,
     Ping,
     PingReq,
     RecordReq,
@@ -61,6 +62,7 @@ FIELDS: dict[type[Message], tuple[st.SearchStrategy[Any], ...]] = {
     RecordReq: (ids, incarnations),
     TwinPing: (numbers, st.builds(Process, incarnations, hashes), addresses),
     ShowKeys: (),
+    Padding: (st.integers(0, 32),),
     KeysShown: (key_ids, hashes),
 }
 """The values of each message in datagrams."""
