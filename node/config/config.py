@@ -70,8 +70,8 @@ class SkippedFile:
 
     path: Path
     error: str
-    is_unreadable: bool
-    """Whether it could not even be read as text."""
+    may_define: bool
+    """Whether it may be meant to define something: it cannot be read as text, or has a labeled service or check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,11 +91,11 @@ class Definitions:
         """Check that a reload to these definitions would not lose any because a file failed to load.
 
         Raises:
-            ConfigError: a skipped file had definitions until now, or is newly unreadable and so may have some.
+            ConfigError: a skipped file had definitions until now, or is newly skipped and may have some.
         """
         known = {file.path for file in earlier.skipped}
         for file in self.skipped:
-            if file.path in earlier.files or (file.is_unreadable and file.path not in known):
+            if file.path in earlier.files or (file.may_define and file.path not in known):
                 raise ConfigError(file.error)
 
 

@@ -36,6 +36,8 @@ _OWN_NAMES = {Kind.LISTENER: "bind", Kind.PATH: "file"}
 """TOML does not allow both `http` and `[http]`, so inside the table the value is called `bind` or `file`."""
 _SUFFIXES = (".toml", *CONSUL_SUFFIXES)
 _TAGS_HEADER = re.compile(r"""(?m)^[ \t]*+\[[ \t]*+["']?tags["']?[ \t]*+\]""")
+_LABELED_BLOCK = re.compile(r'(?<![^\r\n])(?:service|check)s?[ \t]++["\w]')
+_POLICY_RULE = re.compile(r'\b(?:policy|intentions)"?\s*+=')
 
 
 class UnreadableFile(ConfigError):
@@ -66,11 +68,11 @@ class ConfigFiles:
         try:
             self.read(file)
         except SerfFile as error:
-            self.definitions.skip(SkippedFile(file, str(error), is_unreadable=False), "a file")
+            self.definitions.skip(SkippedFile(file, str(error), may_define=False), "a file")
         except ConfigError as error:
             if file.suffix != ".hcl" or _has_definitions(file):
                 raise
-            skipped = SkippedFile(file, str(error), isinstance(error, UnreadableFile))
+            skipped = SkippedFile(file, str(error), isinstance(error, UnreadableFile) or _has_labeled_definition(file))
             self.definitions.skip(skipped, "an HCL file in which no service or check was found")
 
     def read(self, file: Path) -> None:
@@ -165,6 +167,12 @@ def _has_definitions(file: Path) -> bool:
         return True
     text = raw.replace(b"\0", b"").decode("ascii", errors="ignore")  # also recovers the ASCII in UTF-16 and UTF-32
     return any(find_typo(key, KEYS) for key in find_outer_keys(text))
+
+
+def _has_labeled_definition(file: Path) -> bool:
+    """Return whether a file has a block such as `service "web" {`, and is not one of Consul's ACL policies."""
+    text = read_config_text(file)
+    return bool(_LABELED_BLOCK.search(text)) and not _POLICY_RULE.search(text)
 
 
 def read_config_text(file: Path) -> str:

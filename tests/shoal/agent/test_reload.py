@@ -164,8 +164,10 @@ async def test_reload_keeps_the_status_of_unchanged_checks(tmp_path: Path) -> No
         ("web.hcl", None),
         ("new.hcl", None),
         ("new.json", None),
+        ("new.hcl", b'service "db" { port = 5432 }'),
+        ("new.hcl", b'# db\rcheck "db" {\r'),
     ],
-    ids=range(7),
+    ids=range(9),
 )
 async def test_file_that_fails_to_load_fails_the_reload(tmp_path, name, content):
     """None stands for a file that cannot be opened. One that was already skipped at startup is tolerated."""
@@ -181,3 +183,11 @@ async def test_file_that_fails_to_load_fails_the_reload(tmp_path, name, content)
         assert (list(me.node.services.services()), me.node.tags()) == (["web"], {})
         file.unlink()
         assert ("service web: removed" in await me.write("")) == (name == "web.hcl")
+
+
+async def test_reload_tolerates_new_files_of_other_programs(tmp_path):
+    (directory := tmp_path / "conf.d").mkdir()
+    async with reloading(tmp_path, "") as me:
+        (directory / "policy.hcl").write_text('service "web" { policy = "write" }')
+        (directory / "job.hcl").write_text('job "a" {\n  type = var.type\n  service "a" {}\n}')
+        assert await me.write("") == ()
