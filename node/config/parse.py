@@ -66,6 +66,8 @@ _HOST = re.compile(r"(\*\.)?[A-Za-z0-9]([A-Za-z0-9.-]{0,252})\Z")
 _DOMAIN = re.compile(r"[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*\Z")
 _DURATION = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)(ms|s|m|h|d)")
 _UNITS_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0}
+_INTERFACE_ALIAS = re.compile(r"[\w.-]+:([\w.-]+:\d+)")
+"""An interface such as eth0:1, with a port. An IPv6 address with only two colons has them side by side."""
 _PORTS = {
     "http": DEFAULT_HTTP_PORT,
     "consul_http": DEFAULT_CONSUL_PORT,
@@ -196,7 +198,10 @@ def _read_matching(setting: Setting, text: str) -> str:
 
 def _read_bind(setting: Setting, text: str) -> Address:
     default_port = 0 if setting.key == "advertise" else DEFAULT_GOSSIP_PORT
-    host, port = split_host_port(text, default_port)
+    if alias := _INTERFACE_ALIAS.fullmatch(text):
+        host, port = text.rpartition(":")[0], split_host_port(alias[1])[1]
+    else:
+        host, port = split_host_port(text, default_port)
     try:
         return _read_address(setting, text, default_port)
     except ValueError:

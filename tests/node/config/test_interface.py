@@ -35,3 +35,11 @@ def test_choice_of_address(monkeypatch, name, host):
             Config.local(bind=name)
     else:
         assert Config.local(bind=name).bind == Address(host, 7946)
+
+
+def test_interface_alias_with_a_port(monkeypatch):
+    entries = {"eth0:1": [SimpleNamespace(family=socket.AF_INET, address="10.0.0.1")]}
+    monkeypatch.setattr(psutil, "net_if_addrs", lambda: entries)
+    assert Config.local(bind="eth0:1:7000").bind == Address("10.0.0.1", 7000)
+    with pytest.raises(InvalidRequest, match="eth0:2"):
+        Config.local(bind="eth0:2:7000")
