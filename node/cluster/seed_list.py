@@ -4,12 +4,12 @@ They read files and query DNS servers, so only the node's own configuration may 
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Container
+from collections.abc import Awaitable, Callable, Container, Iterable, Iterator
 from pathlib import Path
 
 import trio
 
-from shoal.node.config.seed_source import SrvName
+from shoal.node.config.seed_source import SrvName, parse_source
 from shoal.node.config.text import unquote
 from shoal.node.runtime.decoding import EncodingError, decode_text
 from shoal.node.transport.resolver import RESOLVED_MAX, NoSuchName
@@ -61,6 +61,17 @@ async def resolve_source(
     if errors:
         _log.warning("skipped %d of the seeds in %s: %s", len(errors), label, errors[0])
     return addresses[:RESOLVED_MAX]
+
+
+def find_unusable_files(seeds: Iterable[str]) -> Iterator[str]:
+    """Yield the problem with each seed file that cannot be read. A missing one may simply not be written yet."""
+    for source in map(parse_source, seeds):
+        if isinstance(source, Path):
+            try:
+                _read_file(source)
+            except InvalidRequest as error:
+                if not isinstance(error, NoSuchName):
+                    yield f"join: {error}"
 
 
 def _read_file(path: Path) -> list[str]:

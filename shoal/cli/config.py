@@ -141,8 +141,10 @@ def _load(flags: Mapping[str, Any], *, check_machine: bool = False) -> Loaded:
     warnings = list(loaded.config.definitions.warnings)
     if check_machine:
         from shoal.agent.missing_programs import find_missing_programs
+        from shoal.node.cluster.seed_list import find_unusable_files
 
         warnings += find_missing_programs(loaded.config)
+        warnings += find_unusable_files(loaded.config.join)
     for warning in warnings:
         print_text(f"shoal: warning: {escape(warning)}", err=True)
     return loaded

@@ -242,3 +242,13 @@ def test_check_warns_about_missing_programs(run, tmp_path, monkeypatch):
     assert re.findall(r"warning: .*?: '(.*?)'", result.stderr) == [
         *("/gone-path", "gone-command", "./gone-exec", "gone-script", "./plain.sh", "./gone-table", "./gone-check")
     ]
+
+
+def test_check_warns_about_a_seed_file_in_utf16(run, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "wide").write_text("10.0.0.1", encoding="utf-16")
+    (tmp_path / "fine").write_text("10.0.0.1", encoding="utf-8-sig")
+    seeds = [f"--join={seed}" for seed in ("file:wide", "file:fine", "file:later", "10.0.0.2")]
+    result = run("config", "check", "--data-dir", "data", *seeds)
+    assert (result.exit_code, result.stderr.count("warning")) == (0, 1)
+    assert "wide is UTF-16" in result.stderr
