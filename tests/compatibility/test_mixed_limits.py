@@ -2,9 +2,9 @@
 
 import pytest
 
+from shoal.client import Client
 from shoal.simulations.processes.agent_process import COMMAND
 from shoal.simulations.processes.cluster import Cluster
-from tests.compatibility.test_mixed_cluster import consul
 from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
@@ -13,6 +13,10 @@ TOKEN = "x" * 300
 LABELS = [
     f"traefik.http.routers.web-{number:03}.rule=Host(`app-{number:03}.apps.example.com`)" for number in range(200)
 ]
+
+
+def consul(agent):
+    return Client(agent.listening["consul_http"], agent.token)
 
 
 def register(agent, name, labels):

@@ -29,8 +29,8 @@ def test_one_record_exempts_only_declared_equivocators() -> None:
     harness = CheckerHarness()
     node = harness.nodes[4]
     harness.world.equivocators.add(node.index)
-    profile = node.engine.local.profile
-    other = node.engine.local._compose(replace(profile, tags={"a": "b"}), node.engine.local.incarnation, has_left=False)
+    local = node.engine.local
+    other, _ = local._compose(replace(local.profile, tags={"a": "b"}), local.incarnation, has_left=False)
     harness.receive(node, harness.nodes[0], Claim(other))
     assert harness.complainers() == set()
 
