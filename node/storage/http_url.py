@@ -1,6 +1,8 @@
-"""The file in which a running agent records its HTTP address, so that commands on the same machine can find it.
+"""The files in which a running agent describes its HTTP listener to commands on the same machine.
 
-It has two lines: the URL and the agent's process ID. The ID exposes a file that a killed agent left behind.
+`http.url` has two lines: the URL and the agent's process ID. The ID exposes a file that a killed agent left behind.
+Older clients reject any further line, so the TLS certificate has its own file, `http.crt`: the same two lines, followed
+by the certificate as PEM.
 """
 
 import os
@@ -10,11 +12,15 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from shoal.node.process.regular_file import open_file
+from shoal.node.storage.file import draft_of, write_file
 from shoal.node.storage.file_access import can_others_write
 from shoal.protocol.address import Address
 
 HTTP_URL_FILE_NAME = "http.url"
+CERTIFICATE_FILE_NAME = "http.crt"
 SIZE_MAX = 256
+CERTIFICATE_SIZE_MAX = 262_144
+"""By default, OpenSSL rejects a peer's certificates if they exceed 100 KiB."""
 
 
 def local_url(address: Address | None, *, is_tls: bool) -> str | None:
@@ -38,22 +44,62 @@ def publish_url(data_dir: Path, url: str | None) -> Iterator[None]:
     try:
         yield
     finally:
-        with suppress(OSError):
-            path.unlink()
+        for name in (HTTP_URL_FILE_NAME, CERTIFICATE_FILE_NAME):
+            with suppress(OSError):
+                (data_dir / name).unlink()
 
 
-def read_url(data_dir: Path) -> str | None:
+def publish_certificate(data_dir: Path, url: str, certificate: str) -> None:
+    """Atomically record the certificate that is served at a URL. `publish_url` removes it when its block ends.
+
+    Raises:
+        OSError: it cannot be written. The previous certificate is removed, if possible.
+    """
+    path = data_dir / CERTIFICATE_FILE_NAME
+    draft = draft_of(path)
+    try:
+        draft.unlink(missing_ok=True)
+        write_file(draft, f"{url}\n{os.getpid()}\n{certificate}".encode(), sync=False)
+        draft.replace(path)
+    except OSError:
+        path.unlink(missing_ok=True)
+        raise
+
+
+def read_certificate(data_dir: Path, *, trusts_owner: bool = False) -> tuple[str, str] | None:
+    """Return the URL and the certificate of the agent that is running in a directory, or None. See `read_url`."""
+    try:
+        url, pid, certificate = _read(data_dir / CERTIFICATE_FILE_NAME, CERTIFICATE_SIZE_MAX, trusts_owner).split(
+            "\n", 2
+        )
+        _check_running(pid)
+    except (OSError, ValueError, OverflowError):
+        return None
+    return (url, certificate) if url == read_url(data_dir, trusts_owner=trusts_owner) else None
+
+
+def read_url(data_dir: Path, *, trusts_owner: bool = False) -> str | None:
     """Return the URL of the agent that is running in a directory, or None.
 
-    A directory that other users can write to is ignored, because the admin token will be sent to this URL.
+    A directory that other users can write to is ignored, because the admin token will be sent to this URL. With
+    `trusts_owner`, it may belong to another user, provided that only that user can write to it.
     """
     try:
-        if can_others_write(data_dir.stat()):
-            return None
-        with open_file(data_dir / HTTP_URL_FILE_NAME) as file:
-            url, pid = file.read(SIZE_MAX).decode().split()
-        with suppress(PermissionError):  # it is running as another user
-            os.kill(int(pid), 0)
+        url, pid = _read(data_dir / HTTP_URL_FILE_NAME, SIZE_MAX, trusts_owner).split()
+        _check_running(pid)
     except (OSError, ValueError, OverflowError):
         return None
     return url
+
+
+def _read(path: Path, size_max: int, trusts_owner: bool) -> str:
+    status = path.parent.stat()
+    if status.st_mode & 0o022 if trusts_owner else can_others_write(status):
+        raise PermissionError(f"other users can write to {path.parent}")
+    with open_file(path) as file:
+        return file.read(size_max).decode()
+
+
+def _check_running(pid: str) -> None:
+    with suppress(PermissionError):  # it is running as another user
+        os.kill(int(pid), 0)

@@ -18,7 +18,7 @@ import trio
 
 from shoal.agent.offering import offer_metrics
 from shoal.agent.reload import PrepareTls
-from shoal.agent.tls import certificate_expiry, open_tls
+from shoal.agent.tls import certificate_expiry, leaf_certificate, open_tls
 from shoal.api.facade import Facade
 from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
 from shoal.api.http.request import Request
@@ -110,8 +110,9 @@ async def open_listeners(
     config: Config,
     shutdown: trio.Event,
     connections_max: int = WAITING_CONNECTIONS_MAX,
+    on_certificate: Callable[[str | None], None] = lambda _: None,
 ) -> Listening:
-    """Open the configured HTTP listeners.
+    """Open the configured HTTP listeners. `on_certificate` receives their certificate, now and after each reload.
 
     Raises:
         InvalidRequest: a port is in use, an address is exposed without protection, or the TLS files are unusable.
@@ -122,6 +123,7 @@ async def open_listeners(
         context = open_tls(config)
         tls = None if context is None else TlsSlot(context)
         facade.certificate_expires_at = certificate_expiry(config)
+        on_certificate(leaf_certificate(config))
 
         async def listen(address: Address | None, app: App) -> Address | None:
             if address is None:
@@ -149,11 +151,12 @@ async def open_listeners(
     await offer_metrics(facade, config, facade.http, consul_http)
 
     def prepare_tls(fresh: Config) -> Callable[[], None]:
-        renewed, expires_at = open_tls(fresh), certificate_expiry(fresh)
+        renewed, certificate, expires_at = open_tls(fresh), leaf_certificate(fresh), certificate_expiry(fresh)
 
         def apply() -> None:
             if tls is not None and renewed is not None:
                 tls.context, facade.certificate_expires_at = renewed, expires_at
+                on_certificate(certificate)
 
         return apply
 

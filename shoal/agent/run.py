@@ -27,7 +27,7 @@ from shoal.node.process.systemd import Notifier
 from shoal.node.startup import StartFailed, bring_up
 from shoal.node.storage.data_files import KEY_FILE_NAME
 from shoal.node.storage.error import StoreError
-from shoal.node.storage.http_url import local_url, publish_url
+from shoal.node.storage.http_url import local_url, publish_certificate, publish_url
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
 
@@ -84,6 +84,8 @@ class _Agent:
         self._shutdown = trio.Event()
         self._is_restarting = False
         self._load_apps: Callable[[], Awaitable[None]] | None = None
+        self._url: str | None = None
+        self._certificate: str | None = None
 
     async def run(self) -> None:
         node = self._node
@@ -100,8 +102,9 @@ class _Agent:
                     urls = await self._start_listeners(nursery)
                 except InvalidRequest as error:
                     raise StartFailed(str(error)) from None
-                url = local_url(self._facade.http, is_tls=bool(self._config.http_tls_cert))
-                stack.enter_context(publish_url(node.config.data_dir, url))
+                self._url = local_url(self._facade.http, is_tls=bool(self._config.http_tls_cert))
+                self._record_certificate(self._certificate)  # first, so that a command that finds the URL finds both
+                stack.enter_context(publish_url(node.config.data_dir, self._url))
                 self._announce(urls)
                 handlers.is_listening.set()
                 replay_hangup()
@@ -132,7 +135,9 @@ class _Agent:
         if self._config.serves_http:
             from shoal.agent.http import open_listeners
 
-            listening = await open_listeners(nursery, self._facade, self._config, self._shutdown)
+            listening = await open_listeners(
+                nursery, self._facade, self._config, self._shutdown, on_certificate=self._record_certificate
+            )
             self._reloader.prepare_tls = listening.prepare_tls
             self._load_apps = listening.load_apps
             scheme = "https" if self._config.http_tls_cert else "http"
@@ -147,6 +152,15 @@ class _Agent:
 
             urls["dns"] = str(await start_dns(nursery, self._facade, self._config, self._config.dns))
         return urls
+
+    def _record_certificate(self, certificate: str | None) -> None:
+        """Tell local commands which certificate to expect. Nothing is written until all listeners are up."""
+        self._certificate = certificate
+        if self._url is not None and certificate is not None:
+            try:
+                publish_certificate(self._node.config.data_dir, self._url, certificate)
+            except OSError as error:
+                _log.warning("cannot record the TLS certificate, so local commands may need --ca-file: %s", error)
 
     def _announce(self, urls: dict[str, str]) -> None:
         """Log the bound addresses, for people and for programs that asked for port 0."""

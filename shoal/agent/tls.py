@@ -1,5 +1,6 @@
 """Loads the TLS files of the HTTP listeners, before the node starts and again on SIGHUP."""
 
+import re
 import ssl
 
 from shoal.api.http.server import ListenFailed, load_tls
@@ -8,6 +9,8 @@ from shoal.node.config.parse import ConfigError
 from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, check_private_key, read_certificates
 
 VERSIONS = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
+
+_CERTIFICATE = re.compile(r"^-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL | re.MULTILINE)
 
 
 def open_tls(config: Config) -> ssl.SSLContext | None:
@@ -40,6 +43,21 @@ def open_tls(config: Config) -> ssl.SSLContext | None:
         )
     except ListenFailed as error:
         raise ConfigError(str(error)) from None
+
+
+def leaf_certificate(config: Config) -> str | None:
+    """Return the server's own certificate as PEM, without the chain or key in the same file. None if TLS is off.
+
+    Raises:
+        ConfigError: the file cannot be used.
+    """
+    if config.http_tls_cert is None:
+        return None
+    try:
+        found = _CERTIFICATE.search(read_certificates(config.http_tls_cert))
+    except BadPem as error:
+        raise ConfigError(f"http_tls_cert: {error}") from None
+    return f"{found[0]}\n" if found else None
 
 
 def certificate_expiry(config: Config) -> float | None:

@@ -15,7 +15,7 @@ from shoal.cli.parameter import PathParam, VariableOption
 from shoal.cli.root import Failure
 from shoal.client.error import ClientError
 from shoal.client.exchange import DEFAULT_URL, HttpClient, Params
-from shoal.client.local_agent import find_local_agent
+from shoal.client.local_agent import find_certificate, find_local_agent
 from shoal.client.response import expect
 from shoal.client.token_file import find_token
 from shoal.node.config.text import unquote
@@ -120,6 +120,7 @@ def connect(ctx: click.Context) -> HttpClient:
         )
     except ClientError as error:
         raise click.BadParameter(str(error), param_hint="--http") from None
+    client.find_certificate = functools.partial(find_certificate, client.url, data_dir)
     client.token, client.token_origin = _choose_token(ctx, client.url, data_dir)
     return client
 
@@ -149,7 +150,7 @@ _OPTIONS = (
     click.option("--data-dir", metavar="DIR", envvar="SHOAL_DATA_DIR", type=PathParam(), show_envvar=True,
                  help="The agent's data directory, which contains admin.token."),
     click.option("--ca-file", metavar="FILE", envvar="SHOAL_CA_FILE", type=PathParam(), show_envvar=True,
-                 help="CA certificate (PEM) for verifying an https:// agent."),
+                 help="CA certificate (PEM) for verifying an https:// agent. The local agent needs none."),
     click.option("--client-cert", metavar="FILE", envvar="SHOAL_CLIENT_CERT", type=PathParam(), show_envvar=True,
                  help="Client certificate (PEM), if the agent requires one."),
     click.option("--client-key", metavar="FILE", envvar="SHOAL_CLIENT_KEY", type=PathParam(), show_envvar=True,

@@ -3,7 +3,7 @@
 import contextlib
 import http.client
 import socket
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 from urllib.parse import quote, urlencode, urlsplit
@@ -47,6 +47,8 @@ class HttpClient:
         self.token_origin = "given with --token"
         """Where the token came from. Error messages put this after "the token"."""
         self.timeout_s = timeout_s or REQUEST_TIMEOUT_S
+        self.find_certificate: Callable[[], str | None] | None = None
+        """Returns the certificate of a local agent at this URL. Without a CA file, only that one is accepted."""
         self._ca_file = ca_file
         self._client_cert = client_cert
         self._client_key = client_key
@@ -116,7 +118,7 @@ class HttpClient:
 
     def _connection(self, deadline: Deadline) -> http.client.HTTPConnection:
         if self._tls:
-            connection: http.client.HTTPConnection = http.client.HTTPSConnection(
+            connection: http.client.HTTPConnection = self._connect_pinned(deadline) or http.client.HTTPSConnection(
                 self._host, self._port, timeout=deadline.limit_s, context=self._trust()
             )
         else:
@@ -127,6 +129,34 @@ class HttpClient:
 
         connection.response_class = respond  # type: ignore[assignment]
         return connection
+
+    def _connect_pinned(self, deadline: Deadline) -> http.client.HTTPConnection | None:
+        """Connect to a local agent and verify its recorded certificate. Return None if there is none to use."""
+        from ssl import SSLCertVerificationError
+
+        from shoal.client.tls import check_pin, explain_pin, pin
+
+        if self._ca_file is not None or self.find_certificate is None:
+            return None
+        certificate = self.find_certificate()
+        while certificate is not None:
+            context = pin(certificate, self._client_cert, self._client_key)
+            connection = http.client.HTTPSConnection(
+                self._host, self._port, timeout=deadline.remaining_s(), context=context
+            )
+            with contextlib.ExitStack() as undo:
+                undo.callback(connection.close)
+                try:
+                    connection.connect()
+                    check_pin(connection.sock, certificate)
+                except SSLCertVerificationError as error:
+                    tried, certificate = certificate, self.find_certificate()
+                    if certificate in (tried, None):
+                        raise UnreachableError(explain_pin(self.url, error)) from None
+                    continue  # the agent reloaded its certificate after the file was read
+                undo.pop_all()
+                return connection
+        return None
 
     def _trust(self) -> "SSLContext":
         from shoal.client.tls import trust  # loads OpenSSL, which plain HTTP does not need
@@ -174,12 +204,15 @@ class HttpClient:
 
     def _explain(self, error: Exception, *, spoke_http: bool) -> str:
         """Diagnose a failed exchange, such as one with a TLS port or a gossip port."""
-        from ssl import SSLError
+        from ssl import SSLCertVerificationError, SSLError
 
         from shoal.client.tls import explain_handshake, speaks_tls
 
         if isinstance(error, SSLError):
-            return explain_handshake(self.url, error, has_certificate=self._client_cert is not None)
+            reason = explain_handshake(self.url, error, has_certificate=self._client_cert is not None)
+            if isinstance(error, SSLCertVerificationError) and self.find_certificate and self.find_certificate():
+                return f"{reason} (the local agent needs neither --ca-file nor SHOAL_CA_FILE)"
+            return reason
         if isinstance(error, OSError) and not isinstance(error, ConnectionError):
             return f"{self.url} cannot be reached: {error.strerror or error}"
         if not self._tls and not spoke_http and speaks_tls(self._host, self._port):

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Generator, Iterable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Self, TypeVar, cast, overload
 
@@ -11,7 +12,7 @@ from shoal.client.error import ClientError, StreamBrokenError
 from shoal.client.event_feed import EventFeed
 from shoal.client.exchange import HttpClient, Params, segment
 from shoal.client.inbox import MESSAGES_PATH, InboxReader
-from shoal.client.local_agent import find_local_agent
+from shoal.client.local_agent import find_certificate, find_local_agent
 from shoal.client.stream import QUERIES_PATH, Query, Stream, payload_fields
 from shoal.client.token_file import find_token
 from shoal.client.typed import (
@@ -71,6 +72,7 @@ class Client(HttpClient):
 
         These are SHOAL_HTTP_ADDR, SHOAL_TOKEN, SHOAL_TOKEN_FILE, SHOAL_DATA_DIR, SHOAL_CA_FILE, SHOAL_CLIENT_CERT and
         SHOAL_CLIENT_KEY. If none of them provides a token, the admin token of an agent on this machine is used.
+        Without SHOAL_CA_FILE, such an agent is verified against the certificate in its data directory.
 
         Raises:
             ClientError: if the URL, a path or the token file is unusable.
@@ -93,6 +95,7 @@ class Client(HttpClient):
             client_cert=path("SHOAL_CLIENT_CERT"),
             client_key=path("SHOAL_CLIENT_KEY"),
         )
+        client.find_certificate = partial(find_certificate, client.url, data_dir)
         client.token_origin = "in SHOAL_TOKEN"
         if not client.token:
             found = find_token(client.url, path("SHOAL_TOKEN_FILE"), data_dir)

@@ -6,6 +6,7 @@ from socket import create_connection
 
 from shoal.client.error import ClientError
 from shoal.node.runtime.sockets import tls_context
+from shoal.node.storage.http_url import CERTIFICATE_FILE_NAME
 from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, check_private_key, read_certificates
 
 PEEK_TIMEOUT_S = 2.0
@@ -13,7 +14,7 @@ PEEK_TIMEOUT_S = 2.0
 
 _UNKNOWN_ISSUER = frozenset({2, 18, 19, 20, 21, 27})
 """X509_V_ERR_*: no issuer found, self-signed, or not trusted."""
-_NOT_YET, _EXPIRED, _WRONG_NAME = 9, 10, frozenset({62, 64})
+_NOT_YET, _EXPIRED, _UNTRUSTED, _WRONG_NAME = 9, 10, 27, frozenset({62, 64})
 _ASKS_FOR_CERTIFICATE = "requires a client certificate: pass one with --client-cert FILE or SHOAL_CLIENT_CERT"
 _REFUSALS = {
     "CERTIFICATE_REQUIRED": _ASKS_FOR_CERTIFICATE,
@@ -34,6 +35,47 @@ def trust(ca_file: Path | None, client_cert: Path | None = None, client_key: Pat
         context = tls_context(authorities=None if ca_file is None else _read_authorities(ca_file))
     except (ssl.SSLError, ValueError):
         raise ClientError(f"--ca-file: a certificate in {ca_file} is malformed") from None
+    return _add_client_certificate(context, client_cert, client_key)
+
+
+def pin(certificate: str, client_cert: Path | None, client_key: Path | None) -> ssl.SSLContext:
+    """Return a context whose only trust anchor is a server's own certificate, whatever its issuer and names.
+
+    OpenSSL still checks the validity period. Call `check_pin` after the handshake, in place of the host name check.
+    """
+    try:
+        context = tls_context(authorities=ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(certificate)))
+    except (ssl.SSLError, ValueError):
+        raise ClientError(
+            f"{CERTIFICATE_FILE_NAME} in the agent's data directory is damaged: send the agent SIGHUP to rewrite it, "
+            "or pass --ca-file FILE"
+        ) from None
+    context.check_hostname = False
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    return _add_client_certificate(context, client_cert, client_key)
+
+
+def check_pin(connection: ssl.SSLSocket, certificate: str) -> None:
+    """Reject a certificate that was merely signed by the pinned one, which is possible if that is also a CA."""
+    if connection.getpeercert(binary_form=True) != ssl.PEM_cert_to_DER_cert(certificate):
+        error = ssl.SSLCertVerificationError("the certificate is not the pinned one")
+        error.verify_code = _UNTRUSTED
+        raise error
+
+
+def explain_pin(url: str, error: ssl.SSLCertVerificationError) -> str:
+    """Return why a server failed verification against the local agent's certificate."""
+    if error.verify_code not in _UNKNOWN_ISSUER:
+        return explain_handshake(url, error)
+    return (
+        f"the certificate of {url} is not the one in {CERTIFICATE_FILE_NAME} in the agent's data directory: "
+        "check which program is listening there, or pass --ca-file FILE"
+    )
+
+
+def _add_client_certificate(
+    context: ssl.SSLContext, client_cert: Path | None, client_key: Path | None
+) -> ssl.SSLContext:
     if client_cert is not None:
         _load_certificate(context, client_cert, client_key or client_cert)
     elif client_key is not None:

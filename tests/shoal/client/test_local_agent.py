@@ -1,12 +1,16 @@
 """Finding the local agent through its data directory."""
 
+import os
 import socket
+import ssl
 
 import pytest
 
-from shoal.client import local_agent, token_file
-from shoal.client.local_agent import find_local_agent
-from shoal.node.storage.http_url import HTTP_URL_FILE_NAME, publish_url
+from shoal.client import Client, ClientError, local_agent, token_file
+from shoal.client.local_agent import find_certificate, find_local_agent
+from shoal.node.storage.http_url import HTTP_URL_FILE_NAME, publish_certificate, publish_url
+from tests.shoal.cli.fake_agent import serve
+from tests.support.certificate import Authority
 
 URL = "http://127.0.0.2:1"
 
@@ -45,3 +49,71 @@ def test_a_directory_that_others_can_write_to_is_ignored(default, tmp_path):
     tmp_path.chmod(0o777)
     with publish_url(tmp_path, URL):
         assert find_local_agent(tmp_path) == (local_agent.DEFAULT_URL, tmp_path)
+
+
+def test_only_the_service_directory_may_belong_to_another_user(default, tmp_path, monkeypatch):
+    other = tmp_path / "other"
+    other.mkdir(0o700)
+    if os.geteuid() == 0:
+        for directory in (tmp_path, other):
+            os.chown(directory, 12345, -1)
+    else:
+        monkeypatch.setattr(os, "geteuid", lambda: 0)
+    with publish_url(tmp_path, URL), publish_url(other, URL):
+        for directory in (tmp_path, other):
+            publish_certificate(directory, URL, "pem")
+        assert (find_local_agent(None), find_certificate(URL, None)) == ((URL, tmp_path), "pem")
+        assert (find_local_agent(other), find_certificate(URL, other)) == ((local_agent.DEFAULT_URL, other), None)
+
+
+def test_a_certificate_applies_only_to_the_running_agents_address(default, tmp_path):
+    url = "https://127.0.0.1:1"
+    publish_certificate(tmp_path, url, "pem")
+    assert find_certificate(url, None) is None
+    with publish_url(tmp_path, url):
+        assert find_certificate(url, None) == find_certificate("https://localhost:1", None) == "pem"
+        assert find_certificate("https://127.0.0.1:2", None) is None
+        tmp_path.chmod(0o777)
+        assert find_certificate(url, None) is None
+        tmp_path.chmod(0o700)
+        (tmp_path / "http.crt").write_text(f"{url}\n{2**31 - 1}\npem")  # left by a killed agent
+        assert find_certificate(url, None) is None
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.fixture(scope="module")
+def secure(tmp_path_factory):
+    """Yield a fake agent with a certificate from a private CA, and that CA."""
+    authority = Authority.make(tmp_path_factory.mktemp("tls") / "ca")
+    authority.issue("sibling")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*authority.issue("served"))
+    with serve(context) as agent:
+        agent.answer("GET /ping", {"ok": True})
+        yield agent, authority
+
+
+@pytest.mark.parametrize("recorded", ["sibling.pem", "ca.pem", "served.csr"])
+def test_only_the_recorded_certificate_is_accepted(secure, tmp_path, recorded):
+    agent, authority = secure
+    with publish_url(tmp_path, agent.url):
+        publish_certificate(tmp_path, agent.url, (authority.folder / recorded).read_text())
+        with pytest.raises(ClientError, match=r"http\.crt"):
+            Client.from_environ({"SHOAL_DATA_DIR": str(tmp_path)}).get("/ping")
+
+
+def test_a_reload_during_the_handshake_is_retried(secure):
+    agent, authority = secure
+    client = Client(agent.url)
+    client.find_certificate = iter(
+        (authority.folder / f"{name}.pem").read_text() for name in ("sibling", "served")
+    ).__next__
+    assert client.get("/ping") == {"ok": True}
+
+
+def test_a_dual_stack_tls_listener_is_not_mistaken_for_another_agent(default, secure, tmp_path, monkeypatch):
+    agent, _ = secure
+    monkeypatch.setattr(local_agent, "DEFAULT_URL", agent.url.replace("https", "http"))
+    url = agent.url.replace("127.0.0.1", "[::1]")
+    with publish_url(tmp_path, url):
+        assert find_local_agent(None) == (url, tmp_path)
