@@ -110,28 +110,37 @@ def make_admin_token(data_dir: Path, entropy: Callable[[int], bytes]) -> str:
     return token
 
 
-def set_aside(path: Path) -> bool:
+def set_aside(path: Path, *, keeps_earlier: bool = False) -> bool:
     """Rename a secret file so that the next start ignores it. Return False if it does not exist.
 
-    `put_back` undoes this. A rename needs no free space, so it also works on a full disk.
+    `put_back` undoes this. A rename needs no free space, so it also works on a full disk. With `keeps_earlier`, a file
+    that was set aside before is not replaced: this one gets a numbered name, which `put_back` does not look for.
     """
+    aside, number = _aside(path), 1
+    while keeps_earlier and os.path.lexists(aside):
+        number += 1
+        aside = Path(f"{_aside(path)}.{number}")
     with store_errors(path, "removed"):
         try:
-            path.rename(_aside(path))
+            path.rename(aside)
             sync_path(path.parent)
         except FileNotFoundError:
             return False
         except OSError:
             if not path.exists():
-                put_back(path)
+                _rename_back(aside, path)
             raise
     return True
 
 
 def put_back(path: Path) -> None:
     """Undo `set_aside`; errors are ignored."""
+    _rename_back(_aside(path), path)
+
+
+def _rename_back(aside: Path, path: Path) -> None:
     with suppress(OSError):
-        _aside(path).rename(path)
+        aside.rename(path)
         sync_path(path.parent)
 
 

@@ -331,8 +331,11 @@ async def open_state(data_dir: Path, key_file: Path | None = None) -> State:
     store = Store.begin(data_dir)
     data_dir = store.path.parent
     try:
-        if store.load_own().reserve and not (data_dir / IDENTITY_FILE_NAME).exists():
+        has_identity = (data_dir / IDENTITY_FILE_NAME).exists()
+        if store.load_own().reserve and not has_identity:
             _log.warning("%s is missing: this node is starting as a new member", data_dir / IDENTITY_FILE_NAME)
+        if not has_identity and store.load_keyring() is None:  # a node that only lost its database may have had peers
+            await store.save_meta({"lone": True})
         identity = open_identity(data_dir, unix_ms(), os.urandom)
         tokens = await open_tokens(data_dir, store, os.urandom)
         keyring, changed = await _open_keyring(store, given, key_file)
@@ -355,7 +358,10 @@ def read_stored_keyring(store: Store) -> tuple[Keyring | None, bool]:
 
 def check_cluster(store: Store, stored: Keyring, given: Keyring, key_file: Path | None) -> None:
     """Raise InvalidRequest if a key file belongs to another cluster, unless the node has always been alone."""
-    if stored.cluster_id != given.cluster_id and (not store.load_own().is_lone or store.load_revocations()):
+    if stored.cluster_id == given.cluster_id:
+        return
+    # The oldest release stores contacts without clearing the flag.
+    if not store.load_own().is_lone or store.load_revocations() or store.load_contacts():
         raise InvalidRequest(
             f"{store.path.parent} belongs to cluster {format_ulid(stored.cluster_id)}, but {key_file} is the key file "
             f"of cluster {format_ulid(given.cluster_id)}: use the matching key file or a different --data-dir"
@@ -379,7 +385,7 @@ async def _open_keyring(store: Store, given: Keyring | None, key_file: Path | No
         return given, True
     check_cluster(store, stored, given, key_file)
     if stored.cluster_id != given.cluster_id:
-        await _drop_cluster(store, given, key_file)
+        await _drop_cluster(store, stored, given, key_file)
         return given, True
     is_changed = stored.merge(given)
     if given.primary not in stored.key_ids:
@@ -388,17 +394,18 @@ async def _open_keyring(store: Store, given: Keyring | None, key_file: Path | No
     return stored, is_changed or is_older
 
 
-async def _drop_cluster(store: Store, given: Keyring, given_file: Path | None) -> None:
-    """Abandon the single-node cluster that this node created, in favor of that of a key file.
+async def _drop_cluster(store: Store, stored: Keyring, given: Keyring, given_file: Path | None) -> None:
+    """Switch a node that has never had a peer to the cluster of a key file.
 
     The old key file is set aside, unless the given one has replaced it. A crash could otherwise leave it next to the
     new keyring.
     """
-    await store.save_meta({"lone": False, "left": False})
+    await store.save_meta({"left": False})
     former = store.path.parent / KEY_FILE_NAME
     if given_file is None or file_number(given_file) != file_number(former):
-        set_aside(former)
+        set_aside(former, keeps_earlier=True)
     _log.warning(
-        "no other node joined the cluster that this node created when it first started: switching to cluster %s",
+        "this node never had a peer in cluster %s: switching to cluster %s",
+        format_ulid(stored.cluster_id),
         format_ulid(given.cluster_id),
     )

@@ -49,7 +49,7 @@ class OwnState:
     tag_changes: Mapping[str, str | None] = field(default_factory=dict)
     """Tags set at runtime, with None for deleted ones. They override the configuration."""
     is_lone: bool = False
-    """Whether the node created its own cluster and has never had a contact."""
+    """Whether the node is known never to have had a contact."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,7 @@
 """An agent that cannot start: one plain sentence on stderr, and the exit code."""
 
 import os
+import signal
 import socket
 import sqlite3
 from pathlib import Path
@@ -10,6 +11,7 @@ import pytest
 from shoal.node.storage.database import DATABASE_NAME
 from shoal.node.storage.key_file import write_key_file
 from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
@@ -106,12 +108,23 @@ def test_damaged_key_file_is_reported(agent: AgentProcess, tmp_path: Path) -> No
     assert "damaged or was edited" in line
 
 
-def test_key_file_of_another_cluster_is_refused(agent: AgentProcess, tmp_path: Path) -> None:
+def test_key_file_of_another_cluster_is_refused_once_the_node_has_joined(agent: AgentProcess, tmp_path: Path) -> None:
     own, other = tmp_path / "own.key", tmp_path / "other.key"
     write_key_file(own)
     write_key_file(other)
-    agent.start("--key-file", str(own))
-    agent.kill()
+    seed = AgentProcess("seed", tmp_path, ("--profile", "local", "--key-file", str(own)))
+    try:
+        seed.start()
+        agent.start("--key-file", str(other), join=[seed.gossip])
+        wait_until("it is rejected", lambda: "does not have this node's cluster key" in agent.messages())
+        agent.kill()
+        agent.start("--key-file", str(own), join=[seed.gossip])
+        wait_until("it joins", lambda: agent.statuses().get("seed") == "alive")
+        agent.send_signal(signal.SIGTERM)
+        agent.wait_end()
+    finally:
+        agent.kill()
+        seed.kill()
     code, line = _refusal(agent, "--key-file", str(other))
     assert code == 1
     assert "belongs to cluster" in line

@@ -145,7 +145,7 @@ async def test_stale_key_file_is_named_in_the_log(
 
 
 async def test_key_file_brings_its_keys_and_cluster(tmp_path: Path) -> None:
-    """A key file is used at the first start, merged at later ones, and rejected if it is of another cluster."""
+    """A key file is used at the first start, merged at later ones, and rejected if the node has peers elsewhere."""
     key_file, other = tmp_path / "cluster.key", tmp_path / "other.key"
     write_key_file(key_file)
     write_key_file(other)
@@ -153,6 +153,7 @@ async def test_key_file_brings_its_keys_and_cluster(tmp_path: Path) -> None:
     assert state.keyring.cluster_id == parse_key_file(key_file.read_text()).cluster_id
     added = add_key(state.keyring, bytes(range(32)), 1_900_000_000_000)
     state.put_keyring(state.keyring)
+    state.put(PersistContact(_contact(1)))
     await state.aclose()
 
     again = await _opened(tmp_path / "d", key_file=key_file)
@@ -189,7 +190,8 @@ async def test_unjoined_cluster_is_abandoned_for_a_key_file(tmp_path: Path, capl
     assert (moved.keyring.cluster_id, moved.left) == (wanted, False)
     assert parse_key_file(own_key.read_text()).cluster_id == wanted
     assert (tmp_path / "d" / "cluster.key.gone").read_text() == former
-    assert "no other node joined the cluster" in caplog.text
+    assert "switching to cluster" in caplog.text
+    moved.put(PersistContact(_contact(1)))
     await moved.aclose()
     with pytest.raises(InvalidRequest, match="belongs to cluster"):
         await _opened(tmp_path / "d", key_file=other)
@@ -209,11 +211,42 @@ async def test_key_file_copied_over_cluster_key_is_kept_even_if_the_start_fails(
     await state.aclose()
 
 
-async def test_joined_cluster_is_never_abandoned(tmp_path: Path) -> None:
-    """A node that has met a member stays in the cluster that it made, even if that member has left since."""
-    key_file = tmp_path / "cluster.key"
-    write_key_file(key_file)
+async def test_wrong_key_files_are_replaced_until_the_node_has_a_peer(tmp_path: Path) -> None:
+    directory, exported, held = tmp_path / "d", [], []
+    for name in ("wrong", "wrong again", "right"):
+        write_key_file(tmp_path / name)
+        state = await _opened(directory, key_file=tmp_path / name)
+        assert state.keyring.cluster_id == parse_key_file((tmp_path / name).read_text()).cluster_id
+        exported.append((directory / KEY_FILE_NAME).read_text())
+        held.append((state.identity.id, [token.id for token in state.tokens.list()]))
+        await state.save_tags({name: "set"}, [])
+        await state.aclose()
+    assert held == [held[0]] * 3
+    assert len(state.tag_changes) == 3
+    assert [(directory / f"cluster.key.{end}").read_text() for end in ("gone", "gone.2")] == exported[:2]
+
+
+@pytest.mark.parametrize("history", ["lost database", "contact stored by the oldest release"])
+async def test_node_that_may_have_had_peers_keeps_its_cluster(tmp_path: Path, history: str) -> None:
+    write_key_file(key_file := tmp_path / "other.key")
     state = await _opened(tmp_path / "d")
+    await state.store.save_contacts([(_contact(1), 0.0)])
+    await state.store.save_meta({"lone": True})
+    await state.aclose()
+    if history == "lost database":
+        state.store.path.unlink()
+        await (await _opened(tmp_path / "d")).aclose()
+    with pytest.raises(InvalidRequest, match="belongs to cluster"):
+        await _opened(tmp_path / "d", key_file=key_file)
+
+
+@pytest.mark.parametrize("has_key_file", [False, True])
+async def test_joined_cluster_is_never_abandoned(tmp_path: Path, has_key_file: bool) -> None:
+    """A node that has met a member stays in its cluster, even if that member has left since."""
+    key_file, own = tmp_path / "cluster.key", tmp_path / "own.key"
+    write_key_file(key_file)
+    write_key_file(own)
+    state = await _opened(tmp_path / "d", key_file=own if has_key_file else None)
     state.put(PersistContact(_contact(1)))
     assert await state.write()
     state.put(ForgetContact(_contact(1).id))
