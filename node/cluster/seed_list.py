@@ -1,6 +1,7 @@
-"""Resolves the seeds `file:PATH` and `srv+NAME`. Each acts like a single DNS name with many addresses.
+"""Resolves the seeds `file:PATH`, `srv+NAME` and `exec:COMMAND`. Each acts like a single DNS name with many addresses.
 
-They read files and query DNS servers, so only the node's own configuration may name them, never a join request.
+They read files, query DNS servers and run programs, so only the node's own configuration may name them, never a join
+request or a stored seed.
 """
 
 import logging
@@ -9,7 +10,8 @@ from pathlib import Path
 
 import trio
 
-from shoal.node.config.seed_source import SrvName, parse_source
+from shoal.node.cluster.seed_command import run_seed_command
+from shoal.node.config.seed_source import SeedCommand, SeedSource, parse_source
 from shoal.node.config.text import unquote
 from shoal.node.runtime.decoding import EncodingError, decode_text
 from shoal.node.transport.resolver import RESOLVED_MAX, NoSuchName
@@ -17,12 +19,13 @@ from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 
 FILE_BYTES_MAX = 256 * 1_024
+"""Also limits the output of a command."""
 
 _log = logging.getLogger("shoal.join")
 
 
 async def resolve_source(
-    source: Path | SrvName, resolve: Callable[[str], Awaitable[list[Address]]], own: Container[Address]
+    source: SeedSource, resolve: Callable[[str], Awaitable[list[Address]]], own: Container[Address]
 ) -> list[Address]:
     """Read a source and resolve its entries. An entry that fails is logged and skipped.
 
@@ -36,6 +39,9 @@ async def resolve_source(
     """
     if isinstance(source, Path):
         label, entries = str(source), await trio.to_thread.run_sync(_read_file, source, abandon_on_cancel=True)
+    elif isinstance(source, SeedCommand):
+        label = f"the output of {source}"
+        entries = _split_entries(await run_seed_command(source, FILE_BYTES_MAX), label)
     else:
         from shoal.node.transport.srv import lookup_srv  # dnspython takes 60 ms and 4 MiB to import
 
@@ -86,9 +92,13 @@ def _read_file(path: Path) -> list[str]:
         raise kind(f"cannot read {path}: {error.strerror}") from None
     if len(content) > FILE_BYTES_MAX:
         raise InvalidRequest(f"{path} is larger than {FILE_BYTES_MAX // 1_024} KiB")
+    return _split_entries(content, str(path))
+
+
+def _split_entries(content: bytes, label: str) -> list[str]:
     try:
         lines = decode_text(content, errors="replace").splitlines()  # a comment may be in any encoding
     except EncodingError as error:
-        raise InvalidRequest(f"{path} is {error}") from None
+        raise InvalidRequest(f"{label} is {error}") from None
     words = (word for line in lines for word in line.partition("#")[0].replace(",", " ").split())
     return list(filter(None, map(unquote, words)))  # also drops the byte order marks of concatenated files

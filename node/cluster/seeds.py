@@ -22,6 +22,7 @@ import trio
 
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.dialer import CLEAR_REFUSALS_MAX, RETRY_FIRST_S, Dialer
+from shoal.node.config.seed_source import mask_seed
 from shoal.node.process.periodic import until_due_s
 from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.address import Address
@@ -110,7 +111,7 @@ class Seeds:
         shown = reasons[:REASONS_SHOWN_MAX]
         if len(reasons) > len(shown):
             shown.append(f"and {len(reasons) - len(shown)} more rejections")
-        silent = [seed for seed in self.seeds if seed not in self._refused]
+        silent = [mask_seed(seed) for seed in self.seeds if seed not in self._refused]
         if silent:
             shown.append(f"no response from {', '.join(silent)}")
         return f"not joined yet: {'; '.join(shown)}"
@@ -118,7 +119,8 @@ class Seeds:
     @property
     def alone_note(self) -> str:
         """A note for the operator if this is the first member and nobody has joined, otherwise empty."""
-        return f"found only this node at {', '.join(self.seeds)}" if self.is_first and not self.joined else ""
+        shown = ", ".join(map(mask_seed, self.seeds))
+        return f"found only this node at {shown}" if self.is_first and not self.joined else ""
 
     def replace(self, seeds: Sequence[str]) -> None:
         """Replace the seeds; the new ones are tried at once."""
@@ -217,7 +219,7 @@ class Seeds:
             unknown = self._dialer.not_tried_for(WATCH_INTERVAL_S, unknown)
             if not unknown:
                 return True
-        attempt = await self._dialer.try_name(seed, unknown)
+        attempt = await self._dialer.try_name(mask_seed(seed), unknown)
         if seed not in self.seeds:  # the seeds were replaced meanwhile
             return True
         if not has_member and not self._record_result(seed, attempt):
@@ -250,7 +252,7 @@ class Seeds:
 
     def _set_state(self, seed: str, state: SeedState) -> None:
         if state is SeedState.ONLY_SELF and self._states.get(seed) is not state:
-            _log.info("found only this node at %s: waiting for others to join", seed)
+            _log.info("found only this node at %s: waiting for others to join", mask_seed(seed))
         self._states[seed] = state
         if self.is_first:
             self.on_first()
@@ -273,4 +275,4 @@ class Seeds:
 
 
 def _warn(seed: str, reason: str) -> None:
-    _log.warning("not joined through %s yet: %s", seed, reason)
+    _log.warning("not joined through %s yet: %s", mask_seed(seed), reason)

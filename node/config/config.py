@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, Self, TypedDict, Unpa
 
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, DEFAULT_HTTP_PORT, Kind, Setting, show_value
+from shoal.node.config.seed_source import mask_seed
 from shoal.node.config.suggestion import describe_unknown
 from shoal.node.config.text import unquote
 from shoal.node.deprecation import warn_deprecated
@@ -216,7 +217,8 @@ class Config:
     join: Annotated[tuple[str, ...], Setting(Kind.SEEDS,
         "Gossip address of a member to join through, or a DNS name for several. Unreachable addresses are retried, "
         f"and names are resolved on each attempt. The default port is {DEFAULT_GOSSIP_PORT}, regardless of --bind. "
-        "srv+NAME reads the addresses from SRV records, and file:PATH from a file. Repeatable.")] = ()
+        "srv+NAME reads the addresses from SRV records, file:PATH from a file, and exec:COMMAND from the output of a "
+        "shell command. Repeatable.")] = ()
     data_dir: Annotated[Path, Setting(Kind.PATH,
         "Directory for the node's identity, keys and state. Each node needs its own.",
         "$XDG_DATA_HOME/shoal, else ~/.local/share/shoal")]
@@ -395,6 +397,11 @@ class Config:
     def has_handlers(self) -> bool:
         """Whether there is any event handler."""
         return bool(self.event_handlers or self.handlers)
+
+    @property
+    def masked_join(self) -> tuple[str, ...]:
+        """The seeds as they may be shown to clients, without the arguments of commands."""
+        return tuple(map(mask_seed, self.join))
 
     def record_tags(self) -> dict[str, str]:
         """Return the tags to gossip: the user's, plus `region` and `dc`."""

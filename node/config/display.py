@@ -6,6 +6,7 @@ from dataclasses import fields
 from typing import Any
 
 from shoal.node.config.schema import MANY, OFF, Kind
+from shoal.node.config.seed_source import mask_seed
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 
@@ -26,6 +27,8 @@ def value_as_json(kind: Kind, value: object) -> Any:
             from shoal.node.config.handler_spec import mask_spec
 
             return list(map(mask_spec, value))
+        case tuple() if kind is Kind.SEEDS:
+            return list(map(mask_seed, value))
         case tuple() if kind in MANY:
             return list(value)
     return str(value)

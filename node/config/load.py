@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 from shoal.node.config.config import ALIASES, BY_KEY, RENAMED, SETTINGS, Config, Definitions, merge_aliases
 from shoal.node.config.parse import ConfigError, read_text, reported_at
 from shoal.node.config.schema import MANY, Kind
+from shoal.node.config.seed_source import split_seeds
 from shoal.node.config.suggestion import describe_unknown
 from shoal.node.config.text import (
     BLANKS,
@@ -181,6 +182,7 @@ def _read_environ(environ: Mapping[str, str]) -> dict[str, Any]:
             if setting.kind is not Kind.TEXT:
                 with reported_at(variable):
                     reject_comment(text)
-            parts = tuple(split_list(text)) if setting.kind in MANY else (text,)
+            split = split_seeds if setting.kind is Kind.SEEDS else split_list
+            parts = tuple(split(text)) if setting.kind in MANY else (text,)
             read[setting.key] = read_text(setting, parts, variable, is_variable=True)
     return read

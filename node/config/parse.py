@@ -23,7 +23,7 @@ from shoal.node.config.schema import (
     Setting,
     show_value,
 )
-from shoal.node.config.seed_source import parse_source
+from shoal.node.config.seed_source import parse_source, split_seeds
 from shoal.node.config.text import (
     FOUND_LENGTH_MAX,
     check_one_address,
@@ -226,9 +226,15 @@ def _read_address(setting: Setting, text: str, default_port: int) -> Address:
         raise ValueError(f"{quote_value(text)} is not {setting.kind.value}") from None
 
 
-def _read_many(texts: list[str], read: Callable[[str], str], noun: str, count_max: int) -> tuple[str, ...]:
-    """Parse a list and drop duplicates. No valid item contains a comma, so commas always separate items."""
-    values = tuple(dict.fromkeys(read(item) for text in texts for item in split_list(text) or [text]))
+def _read_many(
+    texts: list[str],
+    read: Callable[[str], str],
+    noun: str,
+    count_max: int,
+    split: Callable[[str], list[str]] = split_list,
+) -> tuple[str, ...]:
+    """Parse a list and drop duplicates. Each text may itself be a list, with commas."""
+    values = tuple(dict.fromkeys(read(item) for text in texts for item in split(text) or [text]))
     if len(values) > count_max:
         raise ValueError(f"too many {noun}: {len(values)} (the limit is {count_max})")
     return values
@@ -373,7 +379,7 @@ _READERS: dict[Kind, tuple[Callable[[object], bool], Callable[[Setting, Any], An
     Kind.FLAG: (lambda value: isinstance(value, bool), lambda _, value: value),
     Kind.BIND: (_is_text, _read_bind),
     Kind.LISTENER: (_is_text, _read_listener),
-    Kind.SEEDS: (_is_texts, lambda _, texts: _read_many(texts, _read_seed, "seeds", SEEDS_MAX)),
+    Kind.SEEDS: (_is_texts, lambda _, texts: _read_many(texts, _read_seed, "seeds", SEEDS_MAX, split_seeds)),
     Kind.HOSTS: (_is_texts, lambda _, texts: _read_many(texts, _read_host, "host names", HOSTS_MAX)),
     Kind.KEY: (_is_text, lambda _, text: _read_key(text)),
     Kind.KEYS: (_is_texts, lambda _, texts: _read_many(texts, _read_key, "public keys", ISSUERS_MAX)),

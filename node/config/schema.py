@@ -32,7 +32,7 @@ class Kind(Enum):
     FLAG = "true or false"
     BIND = "an IP address with a port, such as 127.0.0.1:7946 or [::1]:7946, or a network interface name"
     LISTENER = "an IP address with a port, such as 127.0.0.1:4646, or off"
-    SEEDS = "host:port, an IP address, a DNS name, srv+NAME or file:PATH (repeatable)"
+    SEEDS = "host:port, an IP address, a DNS name, srv+NAME, file:PATH or exec:COMMAND (repeatable)"
     HOSTS = "one or more host names"
     KEY = "a public key (32 bytes in base64, 44 characters)"
     KEYS = "one or more public keys (each 32 bytes in base64, 44 characters)"

@@ -1,13 +1,19 @@
-"""The syntax of seeds that stand for a list of other seeds: `file:PATH` and `srv+NAME[@SERVER]`."""
+"""The syntax of seeds that stand for a list of other seeds: `file:PATH`, `srv+NAME[@SERVER]` and `exec:COMMAND`."""
 
+import os
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
-from shoal.node.config.text import quote_value, read_path
+from shoal.node.config.text import BLANKS, quote_value, read_path, split_items, unquote
 from shoal.protocol.address import Address, parse_address
 
 DNS_PORT = 53
+COMMAND_LENGTH_MAX = 8_192
+_COMMAND = re.compile(rf"exec:(?!\d*+[{BLANKS}]*?(?:[,\n]|\Z))")
+"""The start of a command. `exec:7946` and `exec:` name the host `exec`, also in a list."""
+_PROGRAM = re.compile(r"[\w./~-]+(?=\s|\Z)")
+"""A first word that is only a program's name, unlike `TOKEN=secret`."""
 _DNS_NAME = re.compile(r"(?=.{1,254}\Z)(?:[\w-]{1,63}\.)*[\w-]{1,63}\.?", re.ASCII)
 
 
@@ -20,12 +26,52 @@ class SrvName:
     """The DNS server to query, or None for those in resolv.conf."""
 
 
-def parse_source(seed: str) -> Path | SrvName | None:
-    """Return the file or SRV name in a seed, or None for an ordinary seed. `file:7946` is a host and a port.
+@dataclass(frozen=True, slots=True)
+class SeedCommand:
+    """A shell command that prints seeds."""
+
+    script: str = field(repr=False)
+
+    def __str__(self) -> str:
+        """Return the seed with only the program's name, because the arguments may contain credentials."""
+        if (program := _PROGRAM.match(self.script)) is None:
+            return "exec:***"
+        return f"exec:{self.script}" if program[0] == self.script else f"exec:{program[0]} ***"
+
+
+SeedSource = Path | SrvName | SeedCommand
+
+
+def split_seeds(text: str) -> list[str]:
+    """Like `split_list`, but an unquoted command extends to the end of the text, with its commas and quotes."""
+    return split_items(unquote(text), _COMMAND)
+
+
+def mask_seed(seed: str) -> str:
+    """Return a seed as it may be shown in the log and in responses."""
+    return str(SeedCommand(seed.removeprefix("exec:").strip())) if _COMMAND.match(seed) else seed
+
+
+def _read_command(script: str) -> SeedCommand:
+    if len(script) > COMMAND_LENGTH_MAX:
+        raise ValueError(f"the command after exec: is longer than {COMMAND_LENGTH_MAX} characters: move it to a script")
+    try:
+        encoded = os.fsencode(script)
+    except UnicodeError:
+        raise ValueError("the command after exec: contains a character that the system cannot encode") from None
+    if b"\0" in encoded:
+        raise ValueError("the command after exec: contains a NUL character")
+    return SeedCommand(script)
+
+
+def parse_source(seed: str) -> SeedSource | None:
+    """Return the file, SRV name or command in a seed, or None for an ordinary seed, such as the host `file:7946`.
 
     Raises:
-        ValueError: the path, the name or the server is invalid.
+        ValueError: the path, the name, the server or the command is invalid.
     """
+    if _COMMAND.match(seed):
+        return _read_command(seed.removeprefix("exec:").strip())
     if seed.startswith("file:") and not (path := seed.removeprefix("file:")).isdecimal():
         return read_path(path)
     if not seed.startswith("srv+"):

@@ -51,9 +51,18 @@ def reject_comment(text: str) -> None:
         raise ValueError(f"{quote_value(text)} includes a comment: move it to its own line, or quote the value")
 
 
-def split_items(text: str) -> list[str]:
-    """Split a text at commas and line breaks outside quotes. Items are unquoted, and empty ones are dropped."""
-    return [item for found in _ITEM.findall(text) if (item := unquote(found))]
+def split_items(text: str, last: re.Pattern[str] | None = None) -> list[str]:
+    """Split a text at commas and line breaks outside quotes. Items are unquoted, and empty ones are dropped.
+
+    An unquoted item that starts with a match of `last` extends to the end of the text.
+    """
+    items = []
+    for found in _ITEM.finditer(text):
+        if last is not None and last.match(text, found.end() - len(found[0].lstrip(BLANKS))):
+            return [*items, text[found.start() :].strip(BLANKS)]
+        if item := unquote(found[0]):
+            items.append(item)
+    return items
 
 
 def split_list(text: str) -> list[str]:
