@@ -47,6 +47,8 @@ class Answer:
     authority: tuple[Record, ...] = ()
     limit: int = 0
     """How many of `records` a response may have; 0 for all."""
+    outside_target: bytes = b""
+    """The name outside the domains that `aliases` leads to, if a recursor could complete the answer."""
 
 
 def encode_name(labels: Labels) -> bytes:

@@ -6,7 +6,7 @@ an answer is a job of the scheduler, because the work grows with the cluster.
 
 from collections import OrderedDict
 from dataclasses import dataclass
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from dns.rcode import Rcode
 from dns.rdataclass import RdataClass
@@ -14,11 +14,15 @@ from dns.rdatatype import RdataType
 
 from shoal.api.dns.query import OPCODE, Query
 from shoal.api.dns.records import Answer, decode_name
-from shoal.api.dns.response import AA, TCP_SIZE_MAX, pack_response, udp_size
+from shoal.api.dns.response import AA, RA, RD, TCP_SIZE_MAX, pack_response, udp_size
+from shoal.api.dns.reverse import REVERSE_ZONES
 from shoal.api.dns.zone import Options, Sources, Zone
 from shoal.api.facade import Facade
 from shoal.api.facade.metrics import DnsStats
 from shoal.node.runtime.scheduler import Steps, run_job
+
+if TYPE_CHECKING:
+    from shoal.api.dns.forwarder import Forwarder
 
 CACHE_SIZE_MAX: Final = 8 * 1024 * 1024
 """Approximate bytes of memory. The least recently used answers are evicted first."""
@@ -28,6 +32,9 @@ RECORD_OVERHEAD: Final = 300
 _CLASSES: Final = frozenset({RdataClass.IN, RdataClass.ANY})
 _TRANSFERS: Final = frozenset({RdataType.AXFR, RdataType.IXFR})
 _RCODE_NAMES: Final = {rcode: rcode.name for rcode in Rcode}
+_AUTHORITATIVE: Final = frozenset({Rcode.NOERROR, Rcode.NXDOMAIN})
+_OUTSIDE: Final = Answer(Rcode.REFUSED)
+"""The local answer for a name outside the domains."""
 
 
 @dataclass(slots=True)
@@ -48,31 +55,72 @@ class Responder:
         self._truncate = options.truncate
         self._zone = Zone(facade, options)
         self._cache: OrderedDict[tuple[bytes, int], _Entry] = OrderedDict()
+        self._forwarder: Forwarder | None = None
+        if options.recursors:
+            from shoal.api.dns import forwarder  # an agent without recursors does not load dnspython's clients
 
-    def respond_now(self, query: Query, *, is_tcp: bool) -> bytes | None:
+            self._forwarder = forwarder.Forwarder(options)
+
+    def respond_now(self, query: Query, *, is_tcp: bool, client: str = "") -> bytes | None:
         """Return the response if it is an error or is cached; otherwise call `respond`."""
+        answer = self._answer_now(query)
+        if answer is None or (self._forwarder is not None and self._needs_recursor(query, answer, client)):
+            return None
+        return self._pack(query, answer, is_tcp, client)
+
+    async def respond(self, query: Query, *, is_tcp: bool, client: str = "") -> bytes:
+        """Return the response, reading the catalog or querying a recursor if necessary.
+
+        Args:
+            client: The sender's IP address. Without it, outside names are refused.
+        """
+        known = self._answer_now(query)
+        answer: Answer = await run_job(self._build, query) if known is None else known
+        if self._forwarder is None or not self._needs_recursor(query, answer, client):
+            return self._pack(query, answer, is_tcp, client)
+        forwarded = await self._forwarder.respond(query, answer, TCP_SIZE_MAX if is_tcp else udp_size(query))
+        if forwarded is None:
+            return self._pack(query, Answer(Rcode.SERVFAIL), is_tcp, client)
+        response, rcode, is_cut = forwarded
+        self._count(rcode, is_cut)
+        return response
+
+    def _answer_now(self, query: Query) -> Answer | None:
         if error := _check(query):
-            return self._pack(query, Answer(error), is_tcp, 0)
+            return Answer(error)
         is_readable = self._catalog.sync.is_readable
         if is_readable and (answer := self._cached(query)) is not None:
-            return self._pack(query, answer, is_tcp, AA)
+            return answer
         if not self._zone.domain_of(decode_name(query.name)):
-            return self._pack(query, Answer(Rcode.REFUSED), is_tcp, 0)
-        return None if is_readable else self._pack(query, Answer(Rcode.SERVFAIL), is_tcp, 0)
+            return _OUTSIDE
+        return None if is_readable else Answer(Rcode.SERVFAIL)
 
-    async def respond(self, query: Query, *, is_tcp: bool) -> bytes:
-        """Return the response, reading the catalog if necessary."""
-        response = self.respond_now(query, is_tcp=is_tcp)
-        return response or self._pack(query, await run_job(self._build, query), is_tcp, AA)
+    def _may_recurse(self, client: str) -> bool:
+        return self._forwarder is not None and bool(client) and self._forwarder.allows(client)
 
-    def _pack(self, query: Query, answer: Answer, is_tcp: bool, flags: int) -> bytes:
+    def _needs_recursor(self, query: Query, answer: Answer, client: str) -> bool:
+        """Any client gets its CNAMEs completed, because the catalog chooses those names and the client does not."""
+        if not query.flags & RD:
+            return False
+        if answer.outside_target:
+            return True
+        is_outside = answer is _OUTSIDE or (
+            answer.rcode is Rcode.NXDOMAIN and self._zone.domain_of(decode_name(query.name)) in REVERSE_ZONES
+        )
+        return is_outside and self._may_recurse(client)
+
+    def _pack(self, query: Query, answer: Answer, is_tcp: bool, client: str) -> bytes:
         size_max = TCP_SIZE_MAX if is_tcp else udp_size(query)
-        if answer.rcode is Rcode.SERVFAIL:
-            flags &= ~AA
+        flags = AA if answer.rcode in _AUTHORITATIVE else 0
+        if self._may_recurse(client):
+            flags |= RA
         response, is_cut = pack_response(query, answer, size_max, flags=flags, truncate=self._truncate)
-        self.stats.responses[_RCODE_NAMES[answer.rcode]] += 1
-        self.stats.truncated += is_cut
+        self._count(answer.rcode, is_cut)
         return response
+
+    def _count(self, rcode: Rcode, is_cut: bool) -> None:
+        self.stats.responses[_RCODE_NAMES[rcode]] += 1
+        self.stats.truncated += is_cut
 
     def _cached(self, query: Query) -> Answer | None:
         key = (query.name, query.type)

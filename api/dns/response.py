@@ -9,7 +9,9 @@ from shoal.api.dns.records import Answer, Record, pointer
 
 AA: Final = 0x0400
 TC: Final = 0x0200
-COPIED_FLAGS: Final = OPCODE | 0x0100 | 0x0010
+RD: Final = 0x0100
+RA: Final = 0x0080
+COPIED_FLAGS: Final = OPCODE | RD | 0x0010
 """The opcode, RD and CD."""
 DNSSEC_OK: Final = 0x8000
 

@@ -114,7 +114,7 @@ class Server:
                 return
             if (query := parse_query(packet)) is None:
                 self._stats.dropped += 1
-            elif (response := self._responder.respond_now(query, is_tcp=False)) is not None:
+            elif (response := self._responder.respond_now(query, is_tcp=False, client=client[0])) is not None:
                 self._send(response, control, client)
             elif self._pending < PENDING_MAX:
                 self._pending += 1
@@ -125,7 +125,7 @@ class Server:
     async def _respond_later(self, query: Query, control: Control, client: Any) -> None:
         try:
             await yield_if_busy()
-            self._send(await self._responder.respond(query, is_tcp=False), control, client)
+            self._send(await self._responder.respond(query, is_tcp=False, client=client[0]), control, client)
         except Exception:  # a bug in one answer must not stop the node
             _log.exception("cannot respond to a DNS query")
         finally:
@@ -149,25 +149,29 @@ class Server:
         if self._connections >= CONNECTIONS_MAX:
             self._stats.dropped += 1
             return
+        try:
+            client = stream.socket.getpeername()[0]
+        except OSError:  # the client has already reset the connection
+            return
         self._connections += 1
         try:
             with suppress(trio.BrokenResourceError, EOFError), trio.CancelScope() as timeout:
                 while True:
                     timeout.deadline = trio.current_time() + IDLE_S
-                    await self._exchange(stream)
+                    await self._exchange(stream, client)
         except Exception:  # as for UDP
             _log.exception("cannot respond to a DNS query")
         finally:
             self._connections -= 1
 
-    async def _exchange(self, stream: trio.SocketStream) -> None:
+    async def _exchange(self, stream: trio.SocketStream, client: str) -> None:
         """Respond to one query. Each message is preceded by its size, in two bytes."""
         packet = await _receive(stream, int.from_bytes(await _receive(stream, 2)))
         await yield_now()
         if (query := parse_query(packet)) is None:
             self._stats.dropped += 1
             raise EOFError
-        response = await self._responder.respond(query, is_tcp=True)
+        response = await self._responder.respond(query, is_tcp=True, client=client)
         await stream.send_all(len(response).to_bytes(2) + response)
 
 

@@ -25,6 +25,7 @@ from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, Offer, TopicWatch, own_service
 from shoal.api.facade.service_health import Instance, read_instances
 from shoal.node.runtime.scheduler import Steps
+from shoal.protocol.address import Address
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.dns import AGENT_SERVICE, GOSSIP_TAG, METRICS_ID
 from shoal.protocol.catalog.registration import OWN_SERVICE
@@ -49,6 +50,8 @@ class Options:
     only_passing: bool
     a_record_limit: int
     truncate: bool
+    recursors: tuple[Address, ...] = ()
+    recursion_networks: tuple[str, ...] = ()
 
     def service_ttl(self, service: str) -> int:
         """Return the TTL for a service's exact name, or else for its longest prefix."""
@@ -119,7 +122,9 @@ class Zone:
             name, target = found.alias, encode_name(found.alias)
             aliases.append(Record(encode_record(lookup.owner, CNAME, found.ttl, target)))
             end += len(aliases[-1].wire)
-            if type in (CNAME, ANY) or len(aliases) == ALIASES_MAX or name in visited or not self.domain_of(name):
+            if type not in (CNAME, ANY) and not self.domain_of(name):
+                return Answer(aliases=tuple(aliases), outside_target=target)
+            if type in (CNAME, ANY) or len(aliases) == ALIASES_MAX or name in visited:
                 return Answer(aliases=tuple(aliases))
             visited.add(name)
             lookup = replace(lookup, domain=self.domain_of(name), owner=pointer(end - len(target)))

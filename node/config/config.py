@@ -119,6 +119,8 @@ class Given(TypedDict, total=False):
     dns_only_passing: bool
     dns_a_record_limit: int
     dns_truncate: bool
+    dns_recursors: list[str] | tuple[str, ...]
+    dns_recursion_networks: list[str] | tuple[str, ...]
     join: list[str] | tuple[str, ...]
     data_dir: str | Path
     key_file: str | Path | None
@@ -214,6 +216,13 @@ class Config:
     dns_truncate: Annotated[bool, Setting(Kind.FLAG,
         "Set the TC flag on a DNS response that omits records for lack of space, so that clients retry over TCP.",
         )] = True
+    dns_recursors: Annotated[tuple[str, ...], Setting(Kind.SERVERS,
+        "DNS server to forward outside names to, and to complete CNAMEs that lead to one. The default port is 53. "
+        "Repeatable; servers are tried in order.", flag_name="dns_recursor")] = ()
+    """As IP:PORT."""
+    dns_recursion_networks: Annotated[tuple[str, ...], Setting(Kind.NETWORKS,
+        "Network whose clients may look up outside names through --dns-recursor. Loopback clients always may. "
+        "Repeatable.", flag_name="dns_recursion_network")] = ()
     join: Annotated[tuple[str, ...], Setting(Kind.SEEDS,
         "Gossip address of a member to join through, or a DNS name for several. Unreachable addresses are retried, "
         f"and names are resolved on each attempt. The default port is {DEFAULT_GOSSIP_PORT}, regardless of --bind. "

@@ -94,6 +94,8 @@ _METAVARS = {
     Kind.DOMAINS: "DOMAIN",
     Kind.TTL: "TIME",
     Kind.TTLS: "SERVICE=TIME",
+    Kind.SERVERS: "ADDR",
+    Kind.NETWORKS: "CIDR",
     Kind.PLACE: "NAME",
     Kind.HANDLERS: "SPEC",
 }

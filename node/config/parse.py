@@ -7,6 +7,7 @@ Error messages say what was found and what is allowed.
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -23,7 +24,7 @@ from shoal.node.config.schema import (
     Setting,
     show_value,
 )
-from shoal.node.config.seed_source import parse_source, split_seeds
+from shoal.node.config.seed_source import DNS_PORT, parse_source, split_seeds
 from shoal.node.config.text import (
     FOUND_LENGTH_MAX,
     check_one_address,
@@ -47,6 +48,8 @@ DOMAINS_MAX = 8
 DOMAIN_LENGTH_MAX = 128
 """Leaves enough of a DNS name's 253 characters for `HEX.addr.DATACENTER`."""
 TTLS_MAX = 256
+SERVERS_MAX = 8
+NETWORKS_MAX = 64
 OWN_TAGS = {"region": "--region", "dc": "--datacenter"}
 """The reserved tags, and the flags that set them."""
 USER_TAGS_MAX = TAG_COUNT_MAX - len(OWN_TAGS)
@@ -336,6 +339,27 @@ def _read_service_ttl(text: str) -> str:
     return text.strip()
 
 
+def _read_servers(setting: Setting, texts: list[str]) -> tuple[str, ...]:
+    def read(text: str) -> str:
+        server = _read_address(setting, text, DNS_PORT)
+        ip = ip_address(server.host)
+        if not server.port or ip.is_unspecified or ip.is_multicast:
+            raise ValueError(f"{quote_value(text)} is not a server's address: use a unicast address and a fixed port")
+        return str(server)
+
+    return _read_many(texts, read, "servers", SERVERS_MAX)
+
+
+def _read_network(text: str) -> str:
+    try:
+        network = ip_network(text.strip(), strict=False)
+    except ValueError:
+        raise ValueError(f"{quote_value(text)} is not {Kind.NETWORKS.value}") from None
+    if network.network_address != ip_address(text.strip().partition("/")[0]):  # a typo here could admit strangers
+        raise ValueError(f"{quote_value(text)} has host bits set: write {network}, or omit the prefix length")
+    return str(network)
+
+
 def _read_count(setting: Setting, value: int | str) -> int:
     count = value if isinstance(value, int) else int(value) if value.isdecimal() and len(value) <= 5 else -1
     if not 0 <= count <= 65_535:
@@ -395,6 +419,8 @@ _READERS: dict[Kind, tuple[Callable[[object], bool], Callable[[Setting, Any], An
     Kind.DOMAINS: (_is_texts, _read_domains),
     Kind.TTL: (_is_time, lambda _, value: _read_ttl(value)),
     Kind.TTLS: (_is_texts, lambda _, texts: _read_many(texts, _read_service_ttl, "TTLs", TTLS_MAX)),
+    Kind.SERVERS: (_is_texts, _read_servers),
+    Kind.NETWORKS: (_is_texts, lambda _, texts: _read_many(texts, _read_network, "networks", NETWORKS_MAX)),
     Kind.COUNT: (_is_whole, _read_count),
     Kind.HANDLERS: (_is_texts, _read_handlers),
 }

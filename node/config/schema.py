@@ -48,11 +48,15 @@ class Kind(Enum):
     DOMAINS = "one or more domain names, such as consul"
     TTL = "a whole number of seconds, such as 0s, 30s or 5m"
     TTLS = "SERVICE=TIME (repeatable)"
+    SERVERS = "an IP address with an optional port, such as 10.0.0.2 or [fd00::2]:53"
+    NETWORKS = "an IP address or a network, such as 10.0.0.0/8"
     COUNT = "a whole number from 0 to 65535"
     HANDLERS = "[FILTER=]SCRIPT (repeatable)"
 
 
-MANY = frozenset({Kind.SEEDS, Kind.HOSTS, Kind.KEYS, Kind.TAGS, Kind.HANDLERS, Kind.DOMAINS, Kind.TTLS})
+MANY = frozenset(
+    {Kind.SEEDS, Kind.HOSTS, Kind.KEYS, Kind.TAGS, Kind.HANDLERS, Kind.DOMAINS, Kind.TTLS, Kind.SERVERS, Kind.NETWORKS}
+)
 """Kinds whose flag is repeatable, and whose environment variable is a list: of lines for handlers, else with commas."""
 
 GROUPS = {

@@ -56,7 +56,7 @@ def split_items(text: str, last: re.Pattern[str] | None = None) -> list[str]:
 
     An unquoted item that starts with a match of `last` extends to the end of the text.
     """
-    items = []
+    items: list[str] = []
     for found in _ITEM.finditer(text):
         if last is not None and last.match(text, found.end() - len(found[0].lstrip(BLANKS))):
             return [*items, text[found.start() :].strip(BLANKS)]

@@ -11,7 +11,8 @@ from shoal.api.facade import Facade
 from shoal.node.config.config import Config
 from shoal.node.config.parse import split_service_ttl
 from shoal.node.runtime.sockets import bound_address, explain_listen_error
-from shoal.protocol.address import Address
+from shoal.node.transport.resolver import ip_versions, is_own_host, is_wildcard
+from shoal.protocol.address import Address, parse_address
 from shoal.protocol.error import InvalidRequest
 
 
@@ -24,6 +25,17 @@ def check_dns_exposure(config: Config, address: Address) -> None:
         )
 
 
+def check_recursors(config: Config, address: Address) -> None:
+    """Raise InvalidRequest if a recursor is the listener itself."""
+    for server in map(parse_address, config.dns_recursors):
+        is_covered = is_wildcard(address) and ip_address(server.host).version in ip_versions(address)
+        if server.port == address.port and (server.host == address.host or (is_covered and is_own_host(server.host))):
+            raise InvalidRequest(
+                f"--dns-recursor {server} is this agent's own DNS listener, so queries would loop: "
+                "use the address of a resolver for outside names"
+            )
+
+
 def read_options(config: Config) -> Options:
     """Return the listener's settings."""
     return Options(
@@ -34,6 +46,8 @@ def read_options(config: Config) -> Options:
         only_passing=config.dns_only_passing,
         a_record_limit=config.dns_a_record_limit,
         truncate=config.dns_truncate,
+        recursors=tuple(map(parse_address, config.dns_recursors)),
+        recursion_networks=config.dns_recursion_networks,
     )
 
 
@@ -41,9 +55,10 @@ async def start_dns(nursery: trio.Nursery, facade: Facade, config: Config, addre
     """Open the listener, and return the address that it is bound to.
 
     Raises:
-        InvalidRequest: as `check_dns_exposure`, or the address cannot be bound.
+        InvalidRequest: as `check_dns_exposure` and `check_recursors`, or the address cannot be bound.
     """
     check_dns_exposure(config, address)
+    check_recursors(config, address)
     try:
         udp, listening = open_sockets(address)
     except OSError as error:

@@ -50,9 +50,10 @@ def check_start(config: Config) -> None:
     if config.rpc is not None:
         read_rpc_secret(config, config.rpc)
     if config.dns is not None:
-        from shoal.agent.dns import check_dns_exposure
+        from shoal.agent.dns import check_dns_exposure, check_recursors
 
         check_dns_exposure(config, config.dns)
+        check_recursors(config, config.dns)
     for address in (config.http, config.consul_http):
         if address is not None:
             try:

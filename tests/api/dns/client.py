@@ -14,6 +14,7 @@ from tests.api.memory_node import MemoryNode
 class Client:
     def __init__(self, **settings):
         self.node = MemoryNode(**settings)
+        self.address = "127.0.0.1"
         self.responder = Responder(self.node, read_options(self.node.config))
 
     def add(self, id, address="", *, name="web", node="n2", status=None, port=80, **fields):
@@ -22,7 +23,7 @@ class Client:
 
     async def send(self, packet, is_tcp=False):
         query = parse_query(packet)
-        return None if query is None else await self.responder.respond(query, is_tcp=is_tcp)
+        return None if query is None else await self.responder.respond(query, is_tcp=is_tcp, client=self.address)
 
     async def ask(self, name, type="A", *, is_tcp=False, **options):
         query = dns.message.make_query(name, type, **options)

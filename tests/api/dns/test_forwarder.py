@@ -1,0 +1,214 @@
+"""Forwarding to recursors, which are mock servers on loopback."""
+
+from functools import partial
+
+import dns.asyncquery
+import dns.flags
+import dns.message
+import dns.rrset
+import pytest
+import trio
+from dns.rcode import Rcode
+
+from shoal.agent.dns import check_recursors, read_options, start_dns
+from shoal.agent.dry_run import check_start
+from shoal.api.dns import recursors, server
+from shoal.api.dns.responder import Responder
+from shoal.node.config.config import Config
+from shoal.node.config.parse import ConfigError
+from shoal.node.runtime.sockets import bound_address
+from shoal.protocol.address import Address
+from shoal.protocol.error import InvalidRequest
+from tests.api.dns.client import Client, texts
+from tests.api.memory_node import MemoryNode
+from tests.support.polling import until
+
+ANY_PORT = Address("127.0.0.1", 0)
+
+
+class Upstream:
+    """Answers every question with `records`, over UDP and TCP."""
+
+    def __init__(self, nursery):
+        self.queries, self.extra, self.records = [], [], ["192.0.2.1"]
+        self.rcode, self.is_silent, self.sends_noise = Rcode.NOERROR, False, False
+        udp, listening = server.open_sockets(ANY_PORT)
+        self.address = str(bound_address(listening, ANY_PORT))
+        nursery.start_soon(self._serve_udp, trio.socket.from_stdlib_socket(udp))
+        listener = trio.SocketListener(trio.socket.from_stdlib_socket(listening))
+        nursery.start_soon(trio.serve_listeners, self._serve_tcp, [listener])
+
+    def _respond(self, packet):
+        self.queries.append(query := dns.message.from_wire(packet))
+        response, [question] = dns.message.make_response(query), query.question
+        response.set_rcode(self.rcode)
+        if not self.rcode:
+            response.answer = [dns.rrset.from_text(question.name, 60, "IN", question.rdtype, *self.records)]
+            response.answer += self.extra
+        return response
+
+    async def _serve_udp(self, udp):
+        with udp:
+            while True:
+                packet, peer = await udp.recvfrom(512)
+                wire = self._respond(packet).to_wire(max_size=512, prefer_truncation=True)
+                if self.sends_noise:
+                    await udp.sendto(wire[:5], peer)
+                    await udp.sendto(bytes([wire[0] ^ 1]) + wire[1:-1] + b"\x63", peer)
+                if not self.is_silent:
+                    await udp.sendto(wire, peer)
+
+    async def _serve_tcp(self, stream):
+        packet = await server._receive(stream, int.from_bytes(await server._receive(stream, 2)))
+        await stream.send_all(self._respond(packet).to_wire(max_size=65_535, prepend_length=True))
+
+
+@pytest.fixture
+async def upstream(nursery):
+    return Upstream(nursery)
+
+
+@pytest.fixture
+async def client(upstream):
+    return Client(dns_recursors=[upstream.address])
+
+
+async def test_listener_forwards_over_udp_and_tcp(nursery, upstream):
+    node = MemoryNode(dns="127.0.0.1:0", dns_recursors=[upstream.address])
+    address = await start_dns(nursery, node, node.config, node.config.dns)
+    upstream.sends_noise = True
+    for ask in (dns.asyncquery.udp, dns.asyncquery.tcp):
+        query = dns.message.make_query("Db.Example.test", "A", want_dnssec=True)
+        response = await ask(query, address.host, port=address.port, timeout=10)
+        assert texts(response.answer) == ["192.0.2.1"]
+        assert response.question[0].name.to_text() == "Db.Example.test."
+        assert response.flags & (dns.flags.RA | dns.flags.AA) == dns.flags.RA
+        assert upstream.queries[-1].ednsflags & dns.flags.DO
+    assert node.dns_stats.responses["NOERROR"] == 2
+
+
+async def test_outside_cname_is_completed_each_time(client, upstream):
+    client.add("a", "db.example.test")
+    upstream.extra = [dns.rrset.from_text("other.service.consul.", 60, "IN", "A", "192.0.2.66")]
+    for address in ("192.0.2.1", "192.0.2.2"):
+        upstream.records = [address]
+        assert texts((await client.ask("web.service.consul")).answer) == ["db.example.test.", address]
+    assert upstream.queries[0].question[0].name.to_text() == "db.example.test."
+    assert await client.lookup("web.service.consul", "CNAME") == ["db.example.test."]
+    upstream.rcode = Rcode.NXDOMAIN
+    assert await client.lookup("web.service.consul") == ["db.example.test."]
+    upstream.rcode = Rcode.REFUSED
+    assert await client.lookup("web.service.consul") == "SERVFAIL"
+
+
+async def test_only_outside_names_are_forwarded(client, upstream):
+    assert await client.lookup("none.service.consul") == "NXDOMAIN"
+    assert await client.lookup("1.0.0.127.in-addr.arpa", "PTR") == ["n1.node.dc1.consul."]
+    assert await client.lookup("example.test", "AXFR") == "NOTIMP"
+    assert (await client.ask("example.test", "TXT", rdclass="CH")).rcode() == Rcode.REFUSED
+    assert (await client.ask("example.test", flags=0)).rcode() == Rcode.REFUSED
+    assert not upstream.queries
+    upstream.records = ["host.example.test."]
+    assert await client.lookup("9.2.0.192.in-addr.arpa", "PTR") == upstream.records
+    upstream.rcode = Rcode.NXDOMAIN
+    assert (await client.ask("none.test")).rcode() == Rcode.NXDOMAIN
+
+
+@pytest.mark.parametrize(
+    ("address", "networks", "is_allowed"),
+    [
+        ("::1", [], True), ("::ffff:127.0.0.1", [], True), ("10.1.2.3", [], False), ("fe80::1%lo", [], False),
+        ("::ffff:10.1.2.3", ["fd00::/8", "10.1.0.0/16"], True), ("10.2.0.1", ["10.1.0.0/16"], False),
+    ],
+)  # fmt: skip
+async def test_other_hosts_need_a_listed_network(upstream, address, networks, is_allowed):
+    client = Client(dns_recursors=[upstream.address], dns_recursion_networks=networks, dns_allow_open=True)
+    client.address = address
+    response = await client.ask("example.test")
+    assert response.rcode() == (Rcode.NOERROR if is_allowed else Rcode.REFUSED)
+    assert bool(response.flags & dns.flags.RA) == bool(upstream.queries) == is_allowed
+    client.add("a", "db.example.test")
+    assert "192.0.2.1" in await client.lookup("web.service.consul")
+
+
+@pytest.mark.parametrize("truncate", [True, False])
+async def test_large_answer_is_fetched_over_tcp_and_cut_to_size(upstream, truncate):
+    client = Client(dns_recursors=[upstream.address], dns_truncate=truncate)
+    upstream.records = [f"192.0.2.{number}" for number in range(100)]
+    assert len((await client.ask("example.test", is_tcp=True)).answer) == 100
+    response = await client.ask("example.test")
+    assert client.size <= 512
+    assert response.answer
+    assert bool(response.flags & dns.flags.TC) == truncate
+
+
+async def test_failing_servers_are_skipped_and_a_silent_one_is_demoted(nursery, upstream, mock_clock):
+    mock_clock.rate = 0.1
+    silent, refusing = Upstream(nursery), Upstream(nursery)
+    silent.is_silent, refusing.rcode = True, Rcode.REFUSED
+    client = Client(dns_recursors=[silent.address, refusing.address, upstream.address])
+
+    async def expire():
+        await until(lambda: silent.queries, 10)
+        mock_clock.jump(recursors.ATTEMPT_S)
+
+    nursery.start_soon(expire)
+    assert await client.lookup("a.test") == await client.lookup("b.test") == ["192.0.2.1"]
+    assert (len(silent.queries), len(refusing.queries)) == (1, 2)
+
+
+async def test_failure_is_cached_briefly(client, upstream, mock_clock):
+    upstream.rcode = Rcode.SERVFAIL
+    assert await client.lookup("a.test") == "SERVFAIL"
+    upstream.rcode = Rcode.NOERROR
+    assert await client.lookup("a.test") == "SERVFAIL"
+    mock_clock.jump(recursors.FAILURE_TTL_S)
+    assert await client.lookup("a.test") == ["192.0.2.1"]
+
+
+async def test_waiting_queries_are_limited_and_local_names_still_resolve(client, upstream, monkeypatch, mock_clock):
+    monkeypatch.setattr(recursors, "WAITING_MAX", 2)
+    mock_clock.rate, upstream.is_silent = 0.1, True
+    async with trio.open_nursery() as nursery:
+        for name in ("a.test", "b.test"):
+            nursery.start_soon(client.ask, name)
+        await until(lambda: len(upstream.queries) == 2, 10)
+        assert await client.lookup("c.test") == "SERVFAIL"
+        assert await client.lookup("n1.node.consul") == ["127.0.0.1"]
+        assert len(upstream.queries) == 2
+        nursery.cancel_scope.cancel()
+    upstream.is_silent = False
+    assert await client.lookup("a.test") == ["192.0.2.1"]
+
+
+async def test_loop_between_two_agents_ends(nursery, mock_clock):
+    mock_clock.rate = 10
+    pairs = [server.open_sockets(ANY_PORT) for _ in range(2)]
+    addresses = [bound_address(listening, ANY_PORT) for _, listening in pairs]
+    nodes = [MemoryNode(dns_recursors=[str(other)]) for other in reversed(addresses)]
+    for node, pair in zip(nodes, pairs, strict=True):
+        await nursery.start(server.Server(Responder(node, read_options(node.config)), *pair).serve)
+    ask = partial(dns.asyncquery.udp, where="127.0.0.1", port=addresses[0].port, timeout=300)
+    assert (await ask(dns.message.make_query("loop.test", "A"))).rcode() == Rcode.SERVFAIL
+    await trio.sleep(2 * recursors.LOOKUP_S)
+    assert sum(sum(node.dns_stats.responses.values()) for node in nodes) <= 5  # the client's, and two attempts each
+
+
+@pytest.mark.parametrize("listener", ["127.0.0.1:53", "0.0.0.0:53", "[::]:53"])
+def test_own_listener_is_not_a_recursor(tmp_path, listener):
+    config = Config.lan(data_dir=tmp_path, dns=listener, dns_allow_open=True, dns_recursors=["localhost"])
+    with pytest.raises(InvalidRequest, match="loop"):
+        check_start(config)
+    check_recursors(config.replace(dns_recursors=["127.0.0.1:54"]), config.dns)
+
+
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [
+        *(("dns_recursors", one) for one in ("dns.test", "127.0.0.1:0", "0.0.0.0", "224.0.0.251", "")),
+        *(("dns_recursion_networks", one) for one in ("all", "10.0.0.1/8", "10.0.0.0/33")),
+    ],
+)
+def test_invalid_settings(tmp_path, key, value):
+    with pytest.raises(ConfigError):
+        Config.lan(data_dir=tmp_path, **{key: [value]})
