@@ -110,9 +110,9 @@ def _server(config: Config) -> dict[str, Any]:
         "ProtocolVersion": 0,
         "RejoinAfterLeave": config.rejoin_after_leave,
         "RetryInterval": "30s",
-        "RetryJoin": list(config.join),
+        "RetryJoin": list(config.masked_join),
         "RetryMaxAttempts": 0,
-        "StartJoin": list(config.join),
+        "StartJoin": list(config.masked_join),
     }
 
 
