@@ -100,7 +100,7 @@ def _of_route(app: str, method: str, rule: str, ids: dict[str, str]) -> Iterator
 
 def start(cluster: Cluster) -> None:
     """Start three agents one after the other: members are listed in the order of their ids, which begin with a time."""
-    cluster.make("n1").start()
+    cluster.make("n1", "--offer-metrics").start()
     for name in ("n2", "n3"):
         cluster.make(name).start(join=[cluster.seed.gossip])
     cluster.wait_all_alive()
@@ -180,7 +180,7 @@ def record(cluster: Cluster, closed: str) -> Iterator[str]:
 def _is_settled(agent: AgentProcess) -> bool:
     instances = sum(service["instances"] for service in agent.get("/v1/cluster/services")["services"])
     probed = sum(member["rtt_s"] is not None for member in agent.get("/v1/cluster/members")["members"])
-    return instances == 2 * len(SERVICES) + 1 and probed == 2
+    return instances == 2 * len(SERVICES) + 2 and probed == 2
 
 
 def main() -> None:

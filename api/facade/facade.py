@@ -102,6 +102,12 @@ class Facade:
         return self._node.is_leaving
 
     @property
+    def away_reason(self) -> str:
+        """Why this node is out of its cluster: it left, perhaps in an earlier run, or was revoked. Otherwise empty."""
+        node = self._node
+        return node.away_reason or (node.alone_note if node.is_waiting and node.knows_anybody else "")
+
+    @property
     def awareness(self) -> int:
         """Lifeguard's local health score; 0 is healthy."""
         return self._node.engine.context.awareness.score

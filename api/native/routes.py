@@ -20,6 +20,7 @@ from shoal.api.native.registration import RegistrationRoutes
 from shoal.api.native.revocation import RevocationRoutes
 from shoal.api.native.service import ServiceListRoutes
 from shoal.api.native.sign_in import SignInRoutes
+from shoal.api.native.targets import TargetRoutes
 from shoal.api.native.token import TokenRoutes
 
 
@@ -84,6 +85,7 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         ("/v1/cluster/services/<path:name>", GET_HEAD, services.instances),
         ("/v1/cluster/nodes", GET_HEAD, services.nodes),
         ("/v1/cluster/nodes/<path:node>", GET_HEAD, services.node),
+        ("/v1/cluster/targets", GET_HEAD, TargetRoutes(facade, access).targets),
         ("/v1/cluster/registrations", GET_HEAD, registrations.list),
         ("/v1/cluster/registrations", PUT, registrations.register),
         ("/v1/cluster/registrations/<path:service_id>", DELETE, registrations.deregister),

@@ -5,6 +5,7 @@ from ipaddress import ip_address
 from typing import Final
 
 from shoal.api.facade import Facade
+from shoal.api.facade.targets import is_loopback
 from shoal.node.config.config import Config
 from shoal.node.storage.error import StoreError
 from shoal.protocol.address import Address
@@ -12,22 +13,26 @@ from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
 
-_META: Final = (("metrics_path", "/metrics"),)
+_PATH: Final = ("metrics_path", "/metrics")
+_OWN_META: Final = ((_PATH,), (_PATH, ("scheme", "http")), (_PATH, ("scheme", "https")))
+"""Tells the agent's registration, which may be stored without a scheme, from a user's with the same ID."""
 
 _log = logging.getLogger("shoal.service")
 
 
 async def offer_metrics(facade: Facade, config: Config, http: Address | None, consul_http: Address | None) -> None:
-    """Register the service `shoal` with a listener's port and dialect, or remove it if `offer_metrics` is off.
+    """Register the service `shoal` with a listener's port, dialect and scheme, or remove it if `offer_metrics` is off.
 
+    A loopback listener is offered only in a cluster that gossips on loopback.
     A failure is logged and does not stop the agent.
     """
     held, wanted = facade.services.service(METRICS_ID), None
     if config.offer_metrics:
-        wanted = _offer(http, "nomad") or _offer(consul_http, "consul")
+        scheme = "http" if config.http_tls_cert is None else "https"
+        wanted = _offer(facade.members.local().address.host, scheme, {"nomad": http, "consul": consul_http})
     try:
         if wanted is None:
-            if held is not None and held.meta == _META:
+            if held is not None and held.meta in _OWN_META:
                 await facade.services.deregister_service(METRICS_ID)
         elif wanted != held:
             await facade.services.register_service(wanted)
@@ -35,9 +40,17 @@ async def offer_metrics(facade: Facade, config: Config, http: Address | None, co
         _log.warning("cannot register the metrics service: %s", error)
 
 
-def _offer(listener: Address | None, dialect: str) -> Service | None:
-    """Return the service for a listener, if any. A wildcard listener is advertised at the member's address."""
-    if listener is None:
-        return None
-    address = "" if ip_address(listener.host).is_unspecified else listener.host
-    return Service(METRICS_ID, AGENT_SERVICE, (dialect,), address, listener.port, _META)
+def _offer(member_host: str, scheme: str, listeners: dict[str, Address | None]) -> Service | None:
+    """Return the service for the first listener that the other members' hosts can reach, given each by its dialect.
+
+    A wildcard listener is advertised at the member's address.
+    """
+    for dialect, listener in listeners.items():
+        if listener is not None and (is_loopback(member_host) or not is_loopback(listener.host)):
+            address = "" if ip_address(listener.host).is_unspecified else listener.host
+            return Service(METRICS_ID, AGENT_SERVICE, (dialect,), address, listener.port, (_PATH, ("scheme", scheme)))
+    _log.warning(
+        "offer_metrics has no effect, because HTTP listens only on loopback: "
+        "to let Prometheus discover this node, set http to an address that other hosts can reach, and enable acl"
+    )
+    return None

@@ -6,6 +6,7 @@ from quart_trio import QuartTrio
 
 from shoal.api.facade.tokens import Scope
 from shoal.api.ui.bundle import load_bundle
+from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
 from shoal.protocol.catalog.service import Service
 from tests.api.http_client import make_app, make_consul_app
 from tests.api.memory_node import MemoryNode, member_id, place, remote_service
@@ -89,9 +90,10 @@ def scope_of(name: str, rule: str) -> Scope | None:
 
 
 async def make_view(**config: object) -> MemoryNode:
-    """Return a node with a service that n2 has too, and with coordinates."""
+    """Return a node with a service that n2 has too, and with coordinates. n2 offers its metrics."""
     view = MemoryNode(**config)
     await view.services.register_service(Service("web", "web", ("v1",)), [], replace_checks=False, token_id="")
     view.add_remote("n2", remote_service("web", tags=("v1", "v2")))
+    view.add_remote("n2", remote_service(METRICS_ID, AGENT_SERVICE))
     view.set_coordinate(2, place(0.001))
     return view

@@ -63,6 +63,7 @@ ROUTES: dict[str, dict[str, Scope | None]] = {
     "/v1/cluster/services/<path:name>": {"GET": Scope.SERVICE_READ},
     "/v1/cluster/nodes": {"GET": Scope.SERVICE_READ},
     "/v1/cluster/nodes/<path:node>": {"GET": Scope.SERVICE_READ},
+    "/v1/cluster/targets": {"GET": Scope.NODE_READ},
     "/v1/cluster/registrations": {"GET": Scope.SERVICE_READ, "PUT": Scope.SERVICE_WRITE},
     "/v1/cluster/registrations/<path:service_id>": {"DELETE": Scope.SERVICE_WRITE},
     "/v1/cluster/maintenance/<path:service_id>": {"PUT": Scope.SERVICE_WRITE},

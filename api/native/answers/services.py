@@ -137,3 +137,12 @@ class InstancesAnswer(TypedDict):
     instances: Sequence[InstanceAnswer]
     partial: NotRequired[bool]
     """Present and true while the node serves its local view, because it has not synced or is cut off."""
+
+
+class TargetGroupAnswer(TypedDict):
+    """One agent or service instance, in the format of Prometheus's HTTP service discovery."""
+
+    targets: Sequence[str]
+    """A single host:port."""
+    labels: Mapping[str, str]
+    """The `__meta_shoal_*` labels, and `__scheme__` and `__metrics_path__` if they are known."""

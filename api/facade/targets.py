@@ -1,0 +1,100 @@
+"""Scrape targets: the addresses at which a monitoring system reaches the agents, or the instances of a service.
+
+A loopback address means something different on every host, so it is a target only for a client on the same host.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from ipaddress import ip_address
+from typing import NamedTuple
+
+from shoal.api.facade.catalog import CatalogNode
+from shoal.api.facade.facade import Facade
+from shoal.api.facade.service_health import Instance, read_instances
+from shoal.node.catalog_sync import SyncState
+from shoal.node.isolation import Connectivity
+from shoal.node.runtime.scheduler import Steps, gather
+from shoal.protocol.address import format_host_port, pack_host
+from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
+
+
+class Target(NamedTuple):
+    """An instance with its host:port."""
+
+    address: str
+    instance: Instance
+
+
+@dataclass(frozen=True, slots=True)
+class AgentTargets:
+    """The agents that a client can scrape, and the names of the members that it cannot."""
+
+    targets: list[Target]
+    omitted: list[str]
+
+
+def is_loopback(host: str) -> bool:
+    """Return whether an IP address or a host name always refers to the host that uses it."""
+    if packed := pack_host(host):
+        return ip_address(packed).is_loopback
+    return host.lower().removesuffix(".").rpartition(".")[2] == "localhost"
+
+
+def incomplete_reason(facade: Facade) -> str:
+    """Say why this node may lack targets that it listed before. Return an empty string if it has them all.
+
+    Isolation alone is no reason: the node keeps the members that it lost as failed, until it reaps them.
+    """
+    sync = facade.catalog.sync
+    if facade.away_reason:
+        return facade.away_reason
+    if sync.state is not SyncState.SYNCED:
+        return sync.unreadable_reason or "this node has not synced its catalog with the cluster yet"
+    if sync.isolation.state is Connectivity.RECOVERING or (sync.cut_off_reason and facade.catalog.missing()):
+        return sync.cut_off_reason
+    return ""
+
+
+def agent_targets(facade: Facade, client: str) -> Steps[AgentTargets]:
+    """Return the agents that offer their metrics to a client's IP address, in name order, including failed ones."""
+    catalog = facade.catalog
+    offers = (
+        (node, [one for one in services if one.value.id == METRICS_ID and not node.is_external])
+        for node, services in catalog.instances(AGENT_SERVICE)
+    )
+    targets = yield from _locate(facade, (yield from read_instances(offers, lambda _: ())), client)
+    listed = {target.instance.node.member_id for target in targets}
+    omitted = yield from gather(catalog.nodes(), lambda node: not node.is_external and node.member_id not in listed)
+    # A scrape of a failed member would succeed if another one has taken over its address.
+    in_use = {target.address for target in targets if not target.instance.node.is_failed}
+    targets = yield from gather(targets, lambda one: not (one.instance.node.is_failed and one.address in in_use))
+    return AgentTargets(targets, [node.name for node in omitted])
+
+
+def service_targets(facade: Facade, name: str, tags: frozenset[str], client: str) -> Steps[list[Target]]:
+    """Return the instances of a service that have all the tags, whatever their health."""
+    instances = yield from read_instances(facade.catalog.instances(name), facade.catalog.checks_of)
+    instances = (yield from gather(instances, lambda one: one.service.value.name == name)) or instances
+    instances = yield from gather(instances, lambda one: tags.issubset(one.service.value.tags))
+    return (yield from _locate(facade, instances, client))
+
+
+def _locate(facade: Facade, instances: Iterable[Instance], client: str) -> Steps[list[Target]]:
+    """Skip the instances that have no port, or a loopback address on another host than the client's."""
+    local = facade.members.local()
+
+    def is_clients_host(node: CatalogNode) -> bool:
+        if not is_loopback(client):
+            return bool(packed := pack_host(client)) and packed == pack_host(node.address.host)
+        return node.address.host == local.address.host or all(map(is_loopback, (node.address.host, local.address.host)))
+
+    targets = []
+    for instance in instances:
+        service = instance.service.value
+        host = service.address.strip("[]")
+        if not host or ((packed := pack_host(host)) and ip_address(packed).is_unspecified):
+            host = instance.node.address.host
+        if service.port and (not is_loopback(host) or is_clients_host(instance.node)):
+            targets.append(Target(format_host_port(host, service.port), instance))
+        yield
+    return targets
