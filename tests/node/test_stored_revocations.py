@@ -70,7 +70,7 @@ async def test_revocation_of_a_node_whose_clock_is_ahead_is_rejected_or_applied(
             assert other.membership.revocations.is_revoked(SOMEBODY)
 
 
-async def test_concurrent_name_and_tag_changes_must_fit_the_record_together(
+async def test_concurrent_name_and_tag_changes_that_overflow_the_record_both_apply(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     saves = (Store.save_tag_changes, Store.save_own_display_name)
@@ -108,9 +108,9 @@ async def test_concurrent_name_and_tag_changes_must_fit_the_record_together(
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(rename)
                 nursery.start_soon(tag)
-        assert len(refused) == 1  # the second one does not fit beside the first
+        assert refused == []  # the tags that do not fit beside the name travel in a fact
     async with open_node(config(tmp_path)) as me:
-        assert me.local.record.name == "a"
+        assert (me.local.record.name, me.local.record.display_name, me.tags()) == ("a", "n" * 120, tags)
 
 
 def _fits(me: Node, tags: dict[str, str]) -> bool:

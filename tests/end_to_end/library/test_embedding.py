@@ -124,7 +124,7 @@ async def test_node_with_another_key_logs_it_and_keeps_running(tmp_path: Path) -
 async def test_reserved_and_oversize_tags_change_nothing(tmp_path: Path) -> None:
     async with open_node(_config(tmp_path, "a", tags={"role": "db"})) as node:
         before = node.local.record
-        for wrong in ({"region": "x"}, {"dc": "x"}, {"k": "v" * 256}, {f"k{n}": "v" * 200 for n in range(5)}):
+        for wrong in ({"region": "x"}, {"dc": "x"}, {"k": "v" * 2_049}, {f"k{n}": "v" * 200 for n in range(20)}):
             with pytest.raises(InvalidRequest):
                 await node.set_tags(wrong)
         with pytest.raises(InvalidRequest):

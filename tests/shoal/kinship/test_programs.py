@@ -137,7 +137,7 @@ def test_settings_that_kinship_rejects_keep_working() -> None:
         assert kinship.Config.lan(bind=bind, advertise="127.0.0.1", resolve_timeout=None).key_ids == []
     for settings in ({"bind": ""}, {"bind": "0.0.0.0"}, {"bind": "::"}, {"insecure_plaintext": "no"}):
         with pytest.raises(kinship.ConfigError) as raised:
-            kinship.Config.lan(**settings)
+            kinship.blocking.Cluster(kinship.Config.lan(**settings)).start()
         assert raised.value.field == "keys"
 
 
