@@ -85,12 +85,17 @@ async def test_invitations_to_the_same_resolved_address_are_serialized(
     assert len(node.inviter._queues) == 0
 
 
-async def test_queued_invitation_times_out_with_its_own_reason(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_queued_invitation_times_out_with_its_own_reason(
+    mock_clock: trio.testing.MockClock, node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The clock stands still while the invitations start, so that their deadlines are the same."""
     doors = Doors(node, monkeypatch)
     monkeypatch.setattr(invitation_module, "INVITE_LONGEST_S", 0.1)
     with trio.fail_after(10):
         async with trio.open_nursery() as nursery:
             found = await invite_all(node, nursery, "127.0.0.1:9", "127.0.0.1:9", "127.0.0.1:9")
+            await trio.testing.wait_all_tasks_blocked(0.05)
+            mock_clock.rate = 1
     assert sorted(invitation.reason for invitation in found) == [
         "127.0.0.1:9 did not respond within 0.1 s",
         "127.0.0.1:9: timed out after 0.1 s behind other invitations to this address; try again",

@@ -82,11 +82,18 @@ def test_damaged_file_in_the_data_directory(name, starts, config):
     assert not starts()
 
 
-def test_key_file_of_another_cluster(starts, tmp_path):
+def test_key_file_of_another_cluster(starts, config, tmp_path):
+    async def meet_a_peer():
+        own = config.replace(key_file=tmp_path / "a")
+        async with open_node(own) as node, open_node(own.replace(name="n2", data_dir=tmp_path / "n2")) as peer:
+            await node.join([str(peer.address)])
+
     for name in "ab":
         write_key_file(tmp_path / name)
     assert starts()
+    assert starts(f"--key-file={tmp_path / 'b'}")
     assert starts(f"--key-file={tmp_path / 'a'}")
+    trio.run(meet_a_peer)
     assert not starts(f"--key-file={tmp_path / 'b'}")
 
 
