@@ -13,7 +13,7 @@ from shoal.node.config.parse import ConfigError
 from shoal.node.config.seed_source import SeedCommand, mask_seed, parse_source
 from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.error import InvalidRequest
-from tests.node.cluster.test_seed_list import addresses, config
+from tests.node.cluster.seed_sources import addresses, config
 from tests.support.polling import until
 
 COMMAND = """exec:list --filters Name=tag:a,Values="b, c"  --query 'x[].y' | tr , '\\n'"""

@@ -8,28 +8,13 @@ import trio
 
 from shoal import Config, open_node
 from shoal.api.facade import Facade
-from shoal.node.cluster.seed_list import FILE_BYTES_MAX, resolve_source
+from shoal.node.cluster.seed_list import FILE_BYTES_MAX
 from shoal.node.config.seed_source import SrvName, parse_source
-from shoal.node.storage.key_file import write_key_file
 from shoal.node.transport.resolver import NoSuchName
-from shoal.protocol.address import Address, parse_address
+from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
+from tests.node.cluster.seed_sources import OWN, addresses, config
 from tests.support.polling import until
-
-OWN = Address("127.0.0.1", 1)
-
-
-async def resolve(text):
-    if text.startswith("gone"):
-        raise NoSuchName(text)
-    try:
-        return [parse_address(text.replace("named.test.", "127.0.0.9"), 7946)]
-    except ValueError as error:
-        raise InvalidRequest(str(error)) from None
-
-
-async def addresses(source):
-    return [str(address) for address in await resolve_source(source, resolve, [OWN])]
 
 
 class DnsServer:
@@ -102,13 +87,6 @@ def test_invalid_source_is_a_configuration_error(seed):
 
 def test_host_named_file_is_still_a_host():
     assert parse_source("file:7946") is None
-
-
-def config(tmp_path, name, **settings):
-    key_file = tmp_path / "key"
-    if not key_file.exists():
-        write_key_file(key_file)
-    return Config.local(name=name, data_dir=tmp_path / name, bind="127.0.0.1:0", key_file=key_file, **settings)
 
 
 @pytest.mark.parametrize("kind", ["file", "srv"])
