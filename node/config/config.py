@@ -122,6 +122,7 @@ class Given(TypedDict, total=False):
     dns_recursors: list[str] | tuple[str, ...]
     dns_recursion_networks: list[str] | tuple[str, ...]
     join: list[str] | tuple[str, ...]
+    discover: str | None
     data_dir: str | Path
     key_file: str | Path | None
     license: str | Path | None
@@ -134,6 +135,7 @@ class Given(TypedDict, total=False):
     datacenter: str
     display_name: str
     acl: bool
+    cluster_tokens: bool
     join_requires_token: bool
     http_allow_open: bool
     http_allowed_hosts: list[str] | tuple[str, ...]
@@ -228,6 +230,9 @@ class Config:
         f"and names are resolved on each attempt. The default port is {DEFAULT_GOSSIP_PORT}, regardless of --bind. "
         "srv+NAME reads the addresses from SRV records, file:PATH from a file, and exec:COMMAND from the output of a "
         "shell command. Repeatable.")] = ()
+    discover: Annotated[str | None, Setting(Kind.NAME,
+        "Find seeds by mDNS: join the nodes on the local network that use the same name. The cluster key is still "
+        "required. Needs the `discover` extra.")] = None
     data_dir: Annotated[Path, Setting(Kind.PATH,
         "Directory for the node's identity, keys and state. Each node needs its own.",
         "$XDG_DATA_HOME/shoal, else ~/.local/share/shoal")]
@@ -259,6 +264,9 @@ class Config:
         "Human-readable name, up to 128 characters.")] = ""
     acl: Annotated[bool, Setting(Kind.FLAG,
         "Require a token with the appropriate scope for most HTTP requests. See `shoal token`.")] = False
+    cluster_tokens: Annotated[bool, Setting(Kind.FLAG,
+        "Accept API tokens that are signed with the operator key, and so are valid on every node. See `shoal token "
+        "create --cluster`.")] = False
     join_requires_token: Annotated[bool, Setting(Kind.FLAG,
         "With --acl, require a token with the agent:write scope for /v1/agent/join, which Nomad leaves open.")] = False
     http_allow_open: Annotated[bool, Setting(Kind.FLAG,

@@ -61,11 +61,11 @@ MANY = frozenset(
 
 GROUPS = {
     "Identity": ("name", "display_name", "region", "datacenter", "tags", "data_dir"),
-    "Network": ("bind", "advertise", "join", "protocol"),
+    "Network": ("bind", "advertise", "join", "discover", "protocol"),
     "HTTP": ("http", "consul_http", "offer_metrics", "metrics"),
     "Serf's RPC": ("rpc",),
     "DNS": ("dns",),
-    "Security": ("key", "license", "revocation", "acl", "enable_script_checks"),
+    "Security": ("key", "license", "revocation", "acl", "cluster_tokens", "enable_script_checks"),
     "Leaving and rejoining": ("leave", "rejoin", "stay_out", "reap"),
     "Failure detection": (
         "profile", "lha", "buddy", "stream_fallback", "coordinates", "final_probe", "corroborate", "piggyback_probe",
