@@ -10,8 +10,9 @@ from shoal.simulations.checkers import ALL_CHECKERS, Checker
 from shoal.simulations.checkers.false_positives import FalsePositives
 from tests.protocol.swim.bench import ME, started
 from tests.support import ROOT
+from tools.pages.token_table import draw_tokens
 
-PAGES = (ROOT / "ARCHITECTURE.md", ROOT / "docs/simulations.md")
+PAGES = (ROOT / "ARCHITECTURE.md", ROOT / "SECURITY.md", ROOT / "docs/simulations.md")
 BLOCK = re.compile(r"(?<=<!-- drawn: )(\w+)( -->\n).*?(?=<!-- end -->)", re.DOTALL)
 
 
@@ -32,7 +33,7 @@ def draw_laws() -> str:
     return "".join(["| Name | Invariant |\n|---|---|\n", *(f"| {name} | {law} |\n" for name, law in laws)])
 
 
-DRAWINGS: dict[str, Callable[[], str]] = {"reactions": draw_reactions, "laws": draw_laws}
+DRAWINGS: dict[str, Callable[[], str]] = {"reactions": draw_reactions, "laws": draw_laws, "tokens": draw_tokens}
 
 
 def redraw(page: str) -> str:
