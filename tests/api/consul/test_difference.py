@@ -1,4 +1,4 @@
-"""The table of differences in docs/services.md is accurate, and covers every client request that has no route."""
+"""The table of differences in docs/services-reference.md is accurate, and covers every request that has no route."""
 
 import re
 
@@ -11,7 +11,7 @@ from tests.api.memory_node import MemoryNode
 from tests.clients.client_process import CLIENTS
 from tests.support import ROOT
 
-PAGE = (ROOT / "docs" / "services.md").read_text()
+PAGE = (ROOT / "docs" / "services-reference.md").read_text()
 ROWS = re.findall(r"^\| `(GET|PUT) (/v1/[^`]+)` \| (\d{3}) \| (.+) \|$", PAGE, re.MULTILINE)
 EMPTY = [path for _, path, _, why in ROWS if "`[]`" in why]
 
