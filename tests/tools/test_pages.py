@@ -10,6 +10,8 @@ import click
 import pytest
 
 from shoal.cli.root import COMMANDS, shoal
+from shoal.node.storage.schema import MIGRATIONS
+from shoal.protocol.version import PROTOCOL
 from tests.support import ROOT
 from tools.pages import drawings
 from tools.pages.diagram import DIAGRAMS
@@ -60,6 +62,14 @@ def test_diagrams_are_current(name: str) -> None:
 def test_generated_tables_match_the_code(page):
     """The generated tables are up to date: `python -m tools.pages.drawings` has nothing to change."""
     assert drawings.redraw(page.read_text()) == page.read_text()
+
+
+def test_newest_release_in_the_upgrade_guide_has_the_current_formats():
+    table = (
+        (ROOT / "docs/upgrade.md").read_text().partition("| Release | Commit | Wire protocol | Database schema |")[2]
+    )
+    protocol, schema = table.splitlines()[2].split("|")[3:5]
+    assert (int(protocol), int(schema)) == (PROTOCOL.highest, len(MIGRATIONS))
 
 
 def test_site_is_built_without_a_warning(tmp_path: Path) -> None:
