@@ -13,6 +13,7 @@ from shoal.benchmarks.progress import Progress
 from shoal.benchmarks.report.pages import CHART_FILE, PAGES, write_pages
 from shoal.benchmarks.report.parts import PARTS, PartFailed
 from shoal.benchmarks.report.results import RESULTS_FILE, Results, read_results, write_results
+from shoal.benchmarks.report.tables import missed_targets
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.machine import ROOT, this_machine
 from shoal.simulations.processes.child import signals_interrupt
@@ -34,7 +35,7 @@ def command(only: tuple[str, ...], render: bool, is_tiny: bool) -> int:
     on an otherwise idle Linux machine, after `make peers clients`.
 
     Each part is saved to docs/performance.json as soon as it finishes. If a part fails, the others still run and the
-    exit code is 1; repeat the failed part with --only.
+    exit code is 1; repeat the failed part with --only. Missed targets are printed, but do not change the exit code.
     """
     if render and only:
         raise click.UsageError("--render measures nothing, so it cannot be combined with --only")
@@ -51,6 +52,8 @@ def command(only: tuple[str, ...], render: bool, is_tiny: bool) -> int:
         write_pages(root, results)
     except (InvalidRequest, OSError) as error:
         raise click.ClickException(str(error)) from None
+    for miss in missed_targets(results):
+        click.echo(f"Missed in {miss}")
     click.echo(f"Updated {', '.join((*PAGES, CHART_FILE))} in {root}.")
     if failed:
         raise click.ClickException(f"failed parts keep their previous results; run again with {_only(failed)}")

@@ -1,4 +1,4 @@
-"""The saved results as Markdown tables, each reading checked against its target."""
+"""The saved results as Markdown tables for users, and the list of missed targets for developers."""
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -9,7 +9,7 @@ from textwrap import fill
 from shoal.benchmarks import startup
 from shoal.benchmarks.compare.row import FAULTS, ROWS, Row
 from shoal.benchmarks.dns import measure as dns
-from shoal.benchmarks.report.parts import NODE_COUNT, PRODUCTS
+from shoal.benchmarks.report.parts import NODE_COUNT, PARTS, PRODUCTS
 from shoal.benchmarks.report.results import PartResult, Reading, Results
 from shoal.simulations.report.wording import figure
 
@@ -130,7 +130,6 @@ class Table:
             self.misses.append(
                 f"{label}: the target is {_with_unit(f'{target:,.3g}' if target < 100 else f'{target:,g}', unit)}."
             )
-            text = f"**{text}**"
         if with_range and reading.low is not None and reading.high is not None:
             text += f" ({figure(reading.low)} to {figure(reading.high)})"
         return text
@@ -158,12 +157,12 @@ def _markdown(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 def _comparison(part: PartResult, rows: Rows, compared: Mapping[str, Row] = COMPARED) -> Table:
     products = {name: title for name, title in PRODUCTS.items() if name in part.groups()}
-    table = Table(part, ["", *products.values(), "Target"])
+    table = Table(part, ["", *products.values()])
     for key, label, unit in rows:
         if not any(f"{name}: {key}" in part.readings for name in products):
             continue
         cells = {name: table.cell(f"{name}: {key}", label, unit, with_range=True) for name in products}
-        row, ours, miss_count = compared[key], part.readings.get(f"shoal: {key}"), len(table.misses)
+        row, ours = compared[key], part.readings.get(f"shoal: {key}")
         if ours and not row.is_within_limit(ours.median):
             table.misses.append(f"{label}: the target is {_with_unit(f'{row.limit:g}', unit)}.")
         for peer, target in row.at_most.items():
@@ -171,41 +170,24 @@ def _comparison(part: PartResult, rows: Rows, compared: Mapping[str, Row] = COMP
             if ours and theirs and ours.median > target * theirs.median > 0:
                 ratio = figure(ours.median / theirs.median)
                 table.misses.append(f"{label}: {ratio} times {PRODUCTS[peer]}'s; the target ratio is {target:g}.")
-        if len(table.misses) > miss_count:
-            cells["shoal"] = re.sub(r"^[^*(]*[^*( ]", r"**\g<0>**", cells["shoal"])
-        table.rows.append([label, *cells.values(), _describe_targets(row, unit)])
+        table.rows.append([label, *cells.values()])
     return table
 
 
-def _describe_targets(row: Row, unit: str) -> str:
-    """List Shoal's targets for one row of a comparison."""
-    limit = TARGETS.get(f"shoal: {row.our_key}", row.limit)
-    absolute = [] if limit is None else [_with_unit(f"{limit:g}", unit)]
-    ratios = [f"{ratio:g} times {PRODUCTS[peer]}'s" for peer, ratio in row.at_most.items() if peer in PRODUCTS]
-    return ", ".join(absolute + ratios)
-
-
 def _watch(part: PartResult) -> Table:
-    table = Table(part, ["", "Default", "`--no-watch-connections`", "Ratio", "Target"])
+    table = Table(part, ["", "Default", "`--no-watch-connections`", "Ratio"])
     for key, label, unit in (("cpu", "Idle CPU", "ms/s"), ("bytes", "Bytes sent", "B/s")):
         cells = [table.cell(f"shoal: {prefix}_{key}", label, unit) for prefix in ("watch", "no_watch")]
         ratio = table.cell(f"shoal: watch_{key}_ratio", f"{label} with watch connections", "times")
-        table.rows.append([label, *cells, ratio, _describe_targets(COMPARED[f"watch_{key}_ratio"], "times")])
+        table.rows.append([label, *cells, ratio])
     return table
 
 
 def _startup(part: PartResult) -> Table:
-    """Make the comparison with the release, or list this tree's figures alone if the release was not measured."""
-    has_release = startup.RELEASE in part.groups()
-    table = Table(part, ["", "Shoal", *([f"Release {startup.RELEASE}", "Target"] if has_release else [])])
+    """List this tree's figures. Those of the older release only set the targets."""
+    table = Table(part, ["", "Shoal"])
     for key, label, unit in startup.ROWS:
-        cells = [table.cell(f"shoal: {key}", label, unit, with_range=True)]
-        if has_release:
-            cells.append(table.cell(f"{startup.RELEASE}: {key}", label, unit, with_range=True))
-            ratio, extra = startup.TARGETS.get(key, (None, 0))
-            relative = f"{extra} {unit} more" if extra else f"{ratio} times the release's"
-            cells.append("" if ratio is None else relative if ratio else "0")
-        table.rows.append([label, *cells])
+        table.rows.append([label, table.cell(f"shoal: {key}", label, unit, with_range=True)])
     return table
 
 
@@ -216,21 +198,6 @@ def _by_group(part: PartResult, columns: dict[str, str], rows: Rows) -> Table:
         cells = [table.cell(f"{group}: {key}", f"{label} ({title.lower()})", unit) for group, title in columns.items()]
         if set(cells) != {ABSENT}:
             table.rows.append([label, *cells])
-    return table
-
-
-def _scale(part: PartResult) -> Table:
-    table = _by_group(part, {size: f"{size} nodes" for size in part.groups()}, SCALE)
-    targets = {
-        label: ", ".join(
-            f"{limit:g} {unit} ({size.split()[-1]})"
-            for size in part.groups()
-            if (limit := TARGETS.get(f"{size}: {key}"))
-        )
-        for key, label, unit in SCALE
-    }
-    table.head = [*table.head, "Target"]
-    table.rows = [[*cells, targets[cells[0]]] for cells in table.rows]
     return table
 
 
@@ -246,17 +213,17 @@ def _routes(part: PartResult) -> Table:
 
 
 def _dns(part: PartResult) -> Table:
-    table = Table(part, ["", "Shoal", "Consul", "Target"])
+    table = Table(part, ["", "Shoal", "Consul"])
     rows = [
-        (f"{kind} {count}", f"CPU per {kind} query, {count} instances", "µs", f"{ratio:g} times Consul's")
-        for count, ratio in dns.TARGETS.items()
+        (f"{kind} {count}", f"CPU per {kind} query, {count} instances", "µs")
+        for count in dns.TARGETS
         for kind in dns.KINDS
     ]
-    rows.append(("flood rate", "Queries answered during the flood", "/s", ""))
-    rows.append(("flood suspicions", "False suspicions during the DNS flood", "", "0"))
-    for key, label, unit, target in rows:
+    rows.append(("flood rate", "Queries answered during the flood", "/s"))
+    rows.append(("flood suspicions", "False suspicions during the DNS flood", ""))
+    for key, label, unit in rows:
         cells = [table.cell(f"{name}: {key}", label, unit, with_range=True) for name in ("shoal", "consul")]
-        table.rows.append([label, *cells, target])
+        table.rows.append([label, *cells])
     return table
 
 
@@ -289,10 +256,10 @@ def _memory(results: Results) -> str:
 
 
 def _environment(results: Results) -> str:
-    """Name the machine and the commit: once if all parts share them, and otherwise for each part."""
+    """Name the machine: once if all parts share it, and otherwise for each part."""
     places: dict[str, list[str]] = {}
     for name, part in results.items():
-        places.setdefault(f"at commit {part.commit} on {part.machine}", []).append(f"`{name}`")
+        places.setdefault(f"on {part.machine}", []).append(f"`{name}`")
     tools = dict.fromkeys(" ".join(tool).strip() for part in results.values() for tool in part.tools.items())
     if len(places) == 1:
         lines = [f"All tables were measured {next(iter(places))}."]
@@ -305,8 +272,7 @@ def _bullets(lines: Iterable[str]) -> str:
     return "".join(f"{fill(line, LINE_WIDTH, initial_indent='* ', subsequent_indent='  ')}\n" for line in lines)
 
 
-def render_blocks(results: Results) -> dict[str, str]:
-    """Return the text of every generated block, by the name in its marker."""
+def _tables(results: Results) -> dict[str, Table]:
     makers: dict[str, Callable[[PartResult], Table]] = {
         "events": partial(_comparison, rows=EVENTS),
         "faults": partial(_comparison, rows=FAULT_ROWS),
@@ -316,21 +282,25 @@ def render_blocks(results: Results) -> dict[str, str]:
         "watch": _watch,
         "startup": _startup,
         "messaging": partial(_comparison, rows=MESSAGING),
-        "scale": _scale,
+        "scale": lambda part: _by_group(part, {size: f"{size} nodes" for size in part.groups()}, SCALE),
         "routes": _routes,
         "load": lambda part: _by_group(part, {key: LOADS[key] for key in part.groups()}, LOAD),
         "dns": _dns,
         "micro": _micro,
     }
-    tables = {name: make(results[name]) for name, make in makers.items() if name in results}
-    misses = [miss for table in tables.values() for miss in table.misses]
+    return {name: make(results[name]) for name, make in makers.items() if name in results}
+
+
+def render_blocks(results: Results) -> dict[str, str]:
+    """Return the text of every generated block, by the name in its marker."""
     return (
-        {name: NOT_MEASURED.format(name) for name in makers}
-        | {name: table.render(name) for name, table in tables.items()}
-        | {
-            "headlines": _headlines(results),
-            "memory": _memory(results),
-            "environment": _environment(results),
-            "misses": _bullets(misses or ["Every target in the tables above is met."]),
-        }
+        {name: NOT_MEASURED.format(name) for name in PARTS}
+        | {"rack160": ""}  # no prose refers to this table, so it can be left out
+        | {name: table.render(name) for name, table in _tables(results).items()}
+        | {"headlines": _headlines(results), "memory": _memory(results), "environment": _environment(results)}
     )
+
+
+def missed_targets(results: Results) -> list[str]:
+    """Return one line per missed target, beginning with the name of its part."""
+    return [f"{name}: {miss}" for name, table in _tables(results).items() for miss in table.misses]

@@ -10,7 +10,7 @@ from shoal.benchmarks.report import command, parts
 from shoal.benchmarks.report.chart import describe_chart
 from shoal.benchmarks.report.pages import BLOCK, CHART_FILE, PAGES, render_page
 from shoal.benchmarks.report.results import RESULTS_FILE, PartResult, Reading, read_results
-from shoal.benchmarks.report.tables import render_blocks
+from shoal.benchmarks.report.tables import missed_targets, render_blocks
 from shoal.simulations.machine import ROOT
 
 PING = "a ping, answered by a sealed ack"
@@ -40,9 +40,10 @@ def test_pages_show_the_saved_results():
 def test_ratio_above_its_target_is_listed_as_missed(cpu, is_missed):
     results = read_results(ROOT)
     results["idle"].readings.update({"shoal: cpu": Reading(cpu), "serf: cpu": Reading(9), "kinship: cpu": Reading(1)})
-    blocks = render_blocks(results)
-    assert (f"**{cpu:.2f} ms/s**" in blocks["idle"]) == is_missed
-    assert (f"{cpu:.2f} times kinship" in blocks["misses"]) == is_missed
+    assert (
+        any(miss.startswith(f"idle: Idle CPU: {cpu:.2f} times kinship") for miss in missed_targets(results))
+        == is_missed
+    )
 
 
 @pytest.mark.parametrize(
@@ -55,12 +56,9 @@ def test_ratio_above_its_target_is_listed_as_missed(cpu, is_missed):
     ],
 )
 def test_absolute_target_of_the_events_stage_applies_to_shoal_only(key, value, is_missed):
-    results = read_results(ROOT)
     readings = {f"shoal: {key}": Reading(value), f"serf: {key}": Reading(30)}
-    results["messaging"] = PartResult("command", "machine", "commit", {}, readings)
-    blocks = render_blocks(results)
-    assert blocks["messaging"].count("**") == 2 * is_missed
-    assert ("Burst" in blocks["misses"]) == is_missed
+    misses = missed_targets({"messaging": PartResult("command", "machine", "commit", {}, readings)})
+    assert ["Burst" in miss for miss in misses] == [True] * is_missed
 
 
 @pytest.mark.parametrize(
@@ -84,10 +82,8 @@ def test_absolute_target_of_the_events_stage_applies_to_shoal_only(key, value, i
     ],
 )
 def test_detection_and_watch_targets(part, ours, theirs, is_missed):
-    results = read_results(ROOT)
     readings = {key: Reading(value) for key, value in (ours | theirs).items()}
-    results[part] = PartResult("command", "machine", "commit", {}, readings)
-    assert render_blocks(results)[part].count("**") == 2 * is_missed
+    assert len(missed_targets({part: PartResult("command", "machine", "commit", {}, readings)})) == is_missed
 
 
 def test_headlines_show_a_dead_host_and_rack_once_measured():
@@ -118,11 +114,13 @@ def test_failed_part_keeps_its_results_while_the_others_are_saved(checkout, monk
     monkeypatch.setattr(parts, "_run", run)
     before = read_results(checkout)
     assert main(["report", "--only", "scale", "--only", "micro"]) == 1
-    assert "--only scale" in capsys.readouterr().err
+    printed = capsys.readouterr()
+    assert "--only scale" in printed.err
+    assert "Missed in micro: Receive a ping" in printed.out
     after = read_results(checkout)
     assert after.pop("micro").readings == {f"receive: {PING}": Reading(77.7, 70, 80, 45)}
     assert after == {name: part for name, part in before.items() if name != "micro"}
-    assert "**77.7 µs**" in (checkout / PAGES[0]).read_text()
+    assert "| 77.7 µs |" in (checkout / PAGES[0]).read_text()
 
 
 def test_damaged_results_are_reported_and_left_alone(checkout, capsys):
