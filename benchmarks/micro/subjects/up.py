@@ -1,6 +1,7 @@
 """The startup time, startup CPU and memory per node of `shoal up`.
 
 The nodes are forked from one preloaded process. PSS divides each shared page among the processes that share it.
+The target is 20 MiB of PSS per node.
 """
 
 import signal
