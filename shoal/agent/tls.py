@@ -6,6 +6,8 @@ import ssl
 from shoal.api.http.server import ListenFailed, load_tls
 from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError
+from shoal.node.storage.credential import locate_secret
+from shoal.node.storage.error import StoreError
 from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, check_private_key, read_certificates
 
 VERSIONS = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
@@ -26,11 +28,12 @@ def open_tls(config: Config) -> ssl.SSLContext | None:
     try:
         read_certificates(certificate)
         setting = "http_tls_key"
+        key = locate_secret(key)
         check_private_key(key)
         setting = "http_tls_client_ca"
         if (authorities := config.http_tls_client_ca) is not None:
             read_certificates(authorities, BUNDLE_SIZE_MAX)
-    except BadPem as error:
+    except (BadPem, StoreError) as error:
         raise ConfigError(f"{setting}: {error}") from None
     try:
         client_ca = None if authorities is None else str(authorities)

@@ -8,11 +8,13 @@ import pytest
 from shoal.agent.handlers.webhook import check_webhook
 from shoal.agent.handlers.webhook_sender import read_secrets
 from shoal.agent.rpc import read_rpc_secret
+from shoal.agent.tls import open_tls
 from shoal.node.config.config import Config
 from shoal.node.config.handlers import parse_spec
 from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest
+from tests.support.certificate import make_certificate
 
 SECRET = "A" * 32
 
@@ -35,6 +37,16 @@ def test_the_rpc_and_webhooks_read_the_credential(files, tmp_path):
     config = Config.lan(data_dir=tmp_path, rpc="127.0.0.1:0", rpc_auth_file=files[0])
     assert read_rpc_secret(config, config.rpc) == SECRET.encode()
     assert read_secrets(files[0]) == (bytes(24),)
+
+
+def test_tls_reads_the_credential(files, tmp_path):
+    certificate, key = make_certificate(tmp_path)
+    config = Config.lan(data_dir=tmp_path, http_tls_cert=certificate, http_tls_key=files[0])
+    files[1].write_text("\n")
+    with pytest.raises(InvalidRequest, match=r"http_tls_key: .*LoadCredential=a\.secret"):
+        open_tls(config)
+    key.replace(files[1])
+    assert open_tls(config) is not None
 
 
 def test_a_readable_file_wins(files, monkeypatch):
