@@ -8,27 +8,47 @@ import os
 import shutil
 import stat
 import subprocess
-from collections.abc import Iterator
-from contextlib import contextmanager
+import uuid
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from tests.support.polling import wait_until
-from tests.support.programs import running
+from tests.support.programs import run, running
 
 SYSTEMD = "/lib/systemd/systemd"
 LAYER = "run/layer"
 """Where the machine has what it wrote."""
 SHARED = "mnt"
 """Where the machine finds the folder that it shares with the test."""
-BOOT = f"""
+CGROUP = """
 set -e
 mount --make-rprivate /
+mount -t cgroup -o none,name=systemd cgroup "$1/cgroup"
+"""
+ENTER = f"""{CGROUP}
+mkdir "$1/cgroup/$2"
+echo $$ >"$1/cgroup/$2/cgroup.procs"
+exec unshare --cgroup sh -c "$3" sh "$1"
+"""
+"""Machines that shared a cgroup would stop each other's services."""
+CLEAN_UP = f"""{CGROUP}
+test ! -e "$1/cgroup/$2" || find "$1/cgroup/$2" -depth -type d -delete
+"""
+MASKED = "timers.target systemd-sysctl.service systemd-modules-load.service systemd-timesyncd.service"
+"""Units that would look for updates, or change the kernel that the machine shares with its host."""
+BOOT = f"""
+set -e
 mount -t tmpfs tmpfs "$1/layer"
 mkdir "$1/layer/upper" "$1/layer/work" "$1/layer/root"
 mount -t overlay overlay -o "lowerdir=/,upperdir=$1/layer/upper,workdir=$1/layer/work" "$1/layer/root"
 mount --bind "$1/shared" "$1/layer/root/{SHARED}"
+while read -r target source; do
+    mkdir -p "$1/layer/root$target"
+    mount --bind -o ro "$source" "$1/layer/root$target"
+done <"$1/mounts"
 cd "$1/layer/root"
 mount -t proc proc proc
 mount -t sysfs -o ro sysfs sys
@@ -44,6 +64,8 @@ mount -t devpts -o newinstance,ptmxmode=0666 devpts dev/pts
 ln -s pts/ptmx dev/ptmx
 mount --bind "$1/layer/upper" {LAYER}
 rm -f usr/sbin/policy-rc.d
+mkdir -p run/systemd/system
+for unit in {MASKED}; do ln -s /dev/null run/systemd/system/$unit; done
 for device in null zero full random urandom tty; do touch dev/$device; mount --bind /dev/$device dev/$device; done
 ip link set lo up
 ip link add eth0 type veth peer name cable
@@ -59,7 +81,7 @@ rmdir tmp/former
 mount --make-rshared /
 exec env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin {SYSTEMD} --unit=basic.target
 """
-NAMESPACES = ("--mount", "--pid", "--net", "--uts", "--ipc", "--cgroup")
+NAMESPACES = ("--mount", "--pid", "--net", "--uts", "--ipc")
 COMMAND_TIMEOUT_S = 120.0
 BOOT_TIMEOUT_S = 30.0
 
@@ -108,16 +130,19 @@ def _digest(path: Path) -> str:
 
 
 @contextmanager
-def running_machine(directory: Path) -> Iterator[Machine]:
-    """Boot a machine for as long as the block lasts.
+def running_machine(directory: Path, mounts: Mapping[str, Path] | None = None) -> Iterator[Machine]:
+    """Boot a machine for as long as the block lasts. `mounts` maps its paths to read-only directories of the host.
 
     Raises:
         ExpectationFailed: it does not boot; with the reason of the kernel or of a tool.
     """
     (directory / "layer").mkdir()
     (directory / "shared").mkdir()
+    (directory / "cgroup").mkdir()
+    (directory / "mounts").write_text("".join(f"{target} {source}\n" for target, source in (mounts or {}).items()))
     log = directory / "boot.log"
-    command = ["unshare", *NAMESPACES, "--fork", "--kill-child", "sh", "-c", BOOT, "sh", str(directory)]
+    arguments = ["sh", str(directory), f"shoal-test-{uuid.uuid4()}"]
+    command = ["unshare", *NAMESPACES, "--fork", "--kill-child", "sh", "-c", ENTER, *arguments, BOOT]
 
     def find_first() -> int:
         if process.poll() is not None:
@@ -128,10 +153,18 @@ def running_machine(directory: Path) -> Iterator[Machine]:
         state = Machine(find_first(), directory).run("systemctl", "is-system-running").stdout.strip()
         return state in ("running", "degraded")
 
-    with running(command, log=log) as process:
+    def is_cleaned_up() -> bool:
+        return run("unshare", "--mount", "sh", "-c", CLEAN_UP, *arguments).returncode == 0
+
+    with ExitStack() as stack:
+        process = stack.enter_context(running(command, log=log))
         wait_until("the machine has a first process", find_first)
         wait_until("systemd has booted", has_booted, BOOT_TIMEOUT_S)
-        yield Machine(find_first(), directory)
+        try:
+            yield Machine(find_first(), directory)
+        finally:
+            stack.close()
+            wait_until("the machine's processes have ended", is_cleaned_up)
 
 
 def why_no_machine() -> str:
