@@ -17,6 +17,7 @@ from typing import Any
 from shoal.node.config.config import BY_KEY
 from shoal.node.config.parse import ConfigError, parse_duration, read_value
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, Kind, show_value
+from shoal.node.config.seed_source import parse_source, split_seeds
 from shoal.node.config.suggestion import suggest
 from shoal.node.config.text import quote_value
 from shoal.protocol.address import split_host_port
@@ -32,7 +33,7 @@ TRANSLATED: dict[str, type] = {
     "start_join": list, "retry_join": list, "snapshot_path": str, "rejoin_after_leave": bool,
     "leave_on_terminate": bool, "disable_coordinates": bool, "reconnect_timeout": str, "tombstone_timeout": str,
     "rpc_addr": str, "rpc_auth": str, "event_handlers": list, "encrypt_key": str, "keyring_file": str,
-    "interface": str,
+    "interface": str, "discover": str,
 }  # fmt: skip
 """Serf's settings that have a counterpart, with their types."""
 NO_COUNTERPART = {
@@ -43,7 +44,6 @@ NO_COUNTERPART = {
         "protocol": "Shoal has its own protocol versions, and negotiates them.",
         "replay_on_join": "Handlers do not receive events from before the join.",
         "user_event_size_limit query_size_limit query_response_size_limit": "The protocol fixes the size limits.",
-        "discover": "Shoal has no mDNS discovery. List addresses or a DNS name in `join`.",
         "skip_leave_on_interrupt": "SIGINT always leaves the cluster. Send SIGTERM to stop without leaving.",
         "enable_syslog syslog_facility": "Shoal logs to standard error, which systemd forwards to the journal.",
         "statsd_addr statsite_addr": "Scrape /metrics with Prometheus instead.",
@@ -128,6 +128,7 @@ class Translation:
         self._serf = serf
         self._translate_simple()
         self._translate_addresses()
+        self._translate_discover()
         self._translate_tags()
         self._translate_timeouts()
         self._translate_key()
@@ -194,8 +195,21 @@ class Translation:
             self.notes.append("bind is not set, so the node will listen on every interface. Set it to an IP address.")
         port = port or DEFAULT_GOSSIP_PORT
         for key in ("start_join", "retry_join"):
-            seeds = (seed.rpartition("/")[2] for seed in self._serf.get(key, ()))  # Serf allows NAME/ADDRESS
-            self._add(key, "join", (_complete_address(seed, port) for seed in seeds))
+            for number, seed in enumerate(self._serf.get(key, ()), 1):
+                address = seed.rpartition("/")[2]  # Serf allows NAME/ADDRESS
+                if _is_seed_source(seed) or _is_seed_source(address):  # not quoted: a command may contain a secret
+                    self.notes.append(
+                        f"{key}: entry {number} was left out. It is not an address, and Shoal would treat it as a "
+                        "command, file or SRV name (`exec:`, `file:`, `srv+`). If you want that, add it to `join`."
+                    )
+                else:
+                    self._add(key, "join", [_complete_address(address, port)])
+
+    def _translate_discover(self) -> None:
+        if "discover" in self._serf:
+            self._set("discover", "discover", self._serf["discover"])
+        if "discover" in self.settings:
+            self.notes.append("discover needs Shoal's `discover` extra, and finds only Shoal nodes.")
 
     def _bind_interface(self, name: str, port: int) -> None:
         """Bind to an interface even if this machine lacks it: without `bind`, the node would listen on all of them."""
@@ -261,6 +275,14 @@ class Translation:
             f"{reason} to /etc/shoal/rpc.secret with mode 600, and uncomment `rpc` and `rpc_auth_file`. The RPC is off "
             "until then."
         )
+
+
+def _is_seed_source(seed: str) -> bool:
+    """Return whether Shoal would read a seed as a command, a file or an SRV name, whether or not it is a valid one."""
+    try:
+        return any(parse_source(item.strip()) is not None for item in (seed, *split_seeds(seed)))
+    except ValueError:
+        return True
 
 
 def _complete_address(text: str, default_port: int) -> str:

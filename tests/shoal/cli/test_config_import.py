@@ -124,3 +124,25 @@ def test_interface_of_another_machine_is_kept(run, tmp_path):
     (tmp_path / "serf.json").write_text('{"interface": "absent9"}')
     result = run("config", "import", str(tmp_path / "serf.json"))
     assert (tomllib.loads(result.stdout)["bind"], "absent9" in result.stderr) == ("absent9:7946", True)
+
+
+def test_discover_is_translated(convert):
+    assert convert({"discover": "prod"})[0]["discover"] == "prod"
+    settings, result = convert({"discover": "a b"})
+    assert "discover" not in settings
+    assert "discover was left out" in result.stderr
+
+
+@pytest.mark.parametrize("key", ["start_join", "retry_join"])
+@pytest.mark.parametrize(
+    "seed",
+    [
+        f"exec:list --token {SECRET}", f"exec:/bin/list {SECRET}", f"n1/exec:list {SECRET}", f" exec:list {SECRET}",
+        f"127.0.0.2,exec:list {SECRET}", f"'exec:list {SECRET}'", "file:seeds", "file:/etc/seeds", "srv+seeds.test",
+    ],
+)  # fmt: skip
+def test_join_entries_never_become_commands_or_files(convert, key, seed):
+    settings, result = convert({key: ["127.0.0.1:1", seed, "exec:7946"]})
+    assert settings["join"] == ["127.0.0.1:1", "exec:7946"]
+    assert f"{key}: entry 2 was left out" in result.stderr
+    assert SECRET not in result.output
