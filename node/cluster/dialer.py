@@ -107,7 +107,7 @@ class Dialer:
         self, resolve: Callable[[str], Awaitable[list[Address]]], join: Callable[[Address], Awaitable[Attempt]]
     ) -> None:
         self.resolve = resolve
-        self._join = join
+        self.join = join
         self._tried_at: OrderedDict[Address, float] = OrderedDict()
         """Least recently tried first."""
 
@@ -148,7 +148,7 @@ class Dialer:
         chosen = self.choose(addresses)
 
         async def run(address: Address, ended: trio.Event) -> None:
-            attempts.append(attempt := await self._join(address))
+            attempts.append(attempt := await self.join(address))
             ended.set()
             if attempt.joined:
                 nursery.cancel_scope.cancel()

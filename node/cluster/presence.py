@@ -12,6 +12,7 @@ import trio
 from shoal.node.catalog_sync import CatalogSync
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.dialer import Dialer
+from shoal.node.cluster.discovery import Discovery
 from shoal.node.cluster.seed_list import resolve_source
 from shoal.node.cluster.seeds import Seeds
 from shoal.node.config.seed_source import parse_source
@@ -45,6 +46,7 @@ class Presence:
         # A failed member counts as known, so that a node keeps running through a network outage.
         self.seeds = Seeds(dialer, self._live_addresses, lambda: len(self._membership) > 1, self._resolve_seed)
         self.seeds.on_first = self._on_only_own_seeds
+        self.discovery: Discovery | None = None
         driver.subscribe(lambda _: self._leave_ended.set(), LeaveEnded)
         driver.subscribe(lambda _: self._restart_announced.set(), RestartAnnounced)
         driver.subscribe(self._on_presence, PersistPresence)
@@ -67,10 +69,16 @@ class Presence:
         has_left = self._engine.local.has_left or self._engine.reconnector.waits
         return self._configured_seeds or (() if has_left else tuple(self._state.seeds))
 
+    def enable_discovery(self, name: str) -> None:
+        """Also find seeds by mDNS. Call this before `start_catalog_sync`, and then run `discovery`."""
+        self.discovery = Discovery(
+            name, self._driver, self._dialer, self.seeds, self._live_addresses, self._on_nobody_discovered
+        )
+
     def start_catalog_sync(self) -> None:
         """Delay cluster-wide reads until the first sync, unless this node is meant to be alone."""
         is_out = self.away_reason or self.seeds.is_paused
-        if not is_out and (self.choose_seeds() or self._seeks_former_members):
+        if not is_out and (self.choose_seeds() or self.discovery or self._seeks_former_members):
             self._catalog_sync.expect_peers(self._engine.context.book.ids())
 
     async def join(self, addresses: Sequence[str], timeout_s: float) -> list[Attempt]:
@@ -139,8 +147,12 @@ class Presence:
         return await self._dialer.resolve(seed)
 
     def _on_only_own_seeds(self) -> None:
-        if not self._seeks_former_members:
+        if not self._seeks_former_members and not (self.discovery and self.discovery.is_searching):
             self._catalog_sync.handle_alone()
+
+    def _on_nobody_discovered(self) -> None:
+        if not self.seeds.seeds or self.seeds.is_first:
+            self._on_only_own_seeds()
 
     def _on_presence(self, effect: PersistPresence) -> None:
         if effect.left:

@@ -77,6 +77,12 @@ class Seeds:
         """Whether any join has succeeded since the start."""
         self.on_first: Callable[[], None] = lambda: None
         """Called when the seeds turn out to point only to this node."""
+        self.on_pause_change: Callable[[], None] = lambda: None
+        """Called by `pause` and `resume`."""
+        self.started = trio.Event()
+        """Set by `run`: the node is ready to join."""
+        self.discovery_refusal = ""
+        """Why a cluster that was found by mDNS rejects this node, or an empty string."""
         self.seeds: tuple[str, ...] = ()
         self.is_paused = False
         """Set after a leave: the node returns only on request."""
@@ -105,6 +111,8 @@ class Seeds:
     @property
     def unjoined_reason(self) -> str:
         """Why this node has not joined through its seeds; empty if it has, or has none."""
+        if self.discovery_refusal and not self.joined:
+            return f"not joined yet: {self.discovery_refusal}"
         if not self.seeds or self.joined or self.is_first:
             return ""
         reasons = [attempt.reason for attempt in self._refused.values()]
@@ -134,12 +142,14 @@ class Seeds:
         """Stop trying seeds until `resume`. Cancels attempts in progress, which would undo a leave."""
         self.is_paused, self.answered = True, False
         self._attempts.cancel()
+        self.on_pause_change()
 
     def resume(self) -> None:
         """Try the seeds again, including those whose rejection was final."""
         if self.is_paused:
             self.is_paused = False
             self._forget_refusals()
+            self.on_pause_change()
 
     def _forget_refusals(self) -> None:
         self._refused.clear()
@@ -153,6 +163,7 @@ class Seeds:
         Raises:
             JoinRefused: every seed refused for good, and no member is known.
         """
+        self.started.set()
         pause_s = RETRY_FIRST_S
         while True:
             changed = self._changed

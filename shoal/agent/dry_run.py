@@ -13,6 +13,7 @@ from shoal.agent.handler_loader import check_handlers
 from shoal.agent.rpc import read_rpc_secret
 from shoal.agent.tls import open_tls
 from shoal.api.http.server import ListenFailed, check_exposure
+from shoal.node.cluster.discovery import require_mdns
 from shoal.node.cluster.license import open_licensing, trusted_issuers
 from shoal.node.cluster.license_file import read_license_file
 from shoal.node.config.config import Config
@@ -43,6 +44,8 @@ def check_start(config: Config) -> None:
     if config.serves_http:
         open_tls(config)
     check_handlers(config)
+    if config.discover is not None:
+        require_mdns()
     _read_license_id(config)
     Inventory().plan_configured(config.definitions.services, config.definitions.checks)  # applies the quota
     if config.key_file is not None:

@@ -32,7 +32,7 @@ def imported_packages(folder):
     ("folder", "extras"),
     [
         ("protocol", ()),
-        ("node", ("matches",)),
+        ("node", ("matches", "discover")),
         ("shoal", ("fastapi",)),
         ("api", ("matches",)),
         ("simulations", ("simulations", "dask")),

@@ -1,0 +1,224 @@
+"""Joins the nodes that announce the same `discover` name by mDNS.
+
+Anyone on the network can announce an address, so a discovered seed differs from a configured one: no rejection is
+final, and only a rejection by a holder of the cluster key affects readiness.
+
+A node that is alone dials every peer that it finds. A node with live peers dials only non-members that have peers too,
+which merges two groups. It leaves a lone node to dial for itself, because the side that accepts a join is the one that
+checks for a duplicate name and a free seat.
+"""
+
+import logging
+import random
+from collections.abc import Callable, Container, Mapping
+from dataclasses import dataclass
+from importlib import import_module
+from ipaddress import ip_address
+
+import trio
+
+from shoal.node.cluster.attempt import Attempt
+from shoal.node.cluster.dialer import Dialer
+from shoal.node.cluster.seeds import RETRY_LONGEST_S, Seeds
+from shoal.node.transport.driver import Driver, MembersChanged
+from shoal.node.transport.resolver import default_route_host, ip_versions, is_own_host, is_wildcard
+from shoal.protocol.address import Address
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.refusal import IN_CLEAR, Refusal
+from shoal.protocol.ulid import format_ulid
+
+SEARCH_S = 2.5
+"""How long a new node searches before it counts as the first member. Responders may delay for 1.2 s, and the first
+query may be lost."""
+ALONE_PAUSE_S = 0.5
+"""The pause before each round of joins. It limits the dials that a flood of announcements can cause."""
+MEMBER_PAUSE_S = (2.0, 5.0)
+"""The range of that pause on a node with peers. Gossip usually reports a new member first, which saves the dial."""
+CHECK_INTERVAL_S = 10.0
+"""How often to check for a change of address, and to retry an interface that cannot be used."""
+FOREIGN_RETRY_LONGEST_S = 300.0
+"""The upper limit of the backoff for a node of another cluster."""
+
+_FOREIGN = IN_CLEAR | {Refusal.CLUSTER_MISMATCH}
+
+_log = logging.getLogger("shoal.join")
+
+
+def require_mdns() -> None:
+    """Import python-zeroconf.
+
+    Raises:
+        InvalidRequest: it is not installed.
+    """
+    try:
+        import_module("shoal.node.transport.mdns")
+    except ImportError as error:
+        raise InvalidRequest(
+            f"--discover needs python-zeroconf, which cannot be imported ({error}): install Shoal's `discover` extra, "
+            "with `pip install '.[discover]'` in the repository"
+        ) from None
+
+
+def choose_interface(bound: Address, advertised: Address) -> str:
+    """Return the IP address of the interface to use. A loopback address is announced only on the loopback interface."""
+    if _is_loopback(bound) or _is_loopback(advertised):
+        return "127.0.0.1"
+    if not is_wildcard(bound):
+        return bound.host
+    if is_own_host(advertised.host):
+        return advertised.host
+    return default_route_host(ip_address(advertised.host).version) or advertised.host
+
+
+def _is_loopback(address: Address) -> bool:
+    return ip_address(address.host).is_loopback
+
+
+@dataclass(frozen=True, slots=True)
+class _Retry:
+    """The last attempt at an address that is not a member's, and when the next one is due."""
+
+    attempt: Attempt
+    backoff_s: float
+    due_at: float
+
+
+class Discovery:
+    """Announces this node and joins its peers, except while the seeds are paused."""
+
+    def __init__(
+        self,
+        name: str,
+        driver: Driver,
+        dialer: Dialer,
+        seeds: Seeds,
+        live_addresses: Callable[[], Container[Address]],
+        on_alone: Callable[[], None],
+    ) -> None:
+        """`on_alone` is called when the search has found no cluster to join."""
+        self.is_searching = True
+        """Whether this node may still be about to join a cluster."""
+        self._name = name
+        self._driver = driver
+        self._join = dialer.join
+        self._dialer = Dialer(dialer.resolve, self._try_address)
+        self._seeds = seeds
+        self._live_addresses = live_addresses
+        self._on_alone = on_alone
+        self._retries: dict[Address, _Retry] = {}
+        """Limited to the addresses that are announced."""
+        self._changed = trio.Event()
+        self._session = trio.CancelScope()
+        seeds.on_pause_change = lambda: self._session.cancel()  # noqa: PLW0108  # the scope is replaced
+        driver.subscribe(lambda _: self._wake(), MembersChanged)
+
+    @property
+    def _is_alone(self) -> bool:
+        return self._driver.engine.membership.live_count <= 1
+
+    async def run(self) -> None:
+        """Run from the start of the seeds until canceled."""
+        await self._seeds.started.wait()
+        while True:
+            with trio.CancelScope() as self._session:
+                self._retries.clear()
+                self._seeds.discovery_refusal = ""
+                if self._seeds.is_paused or self._driver.engine.local.has_left:
+                    await self._wait_until_back()
+                await self._run_session()
+
+    async def _wait_until_back(self) -> None:
+        """Wait until this node is a member again. A node that starts revoked has left without pausing its seeds."""
+        while self._seeds.is_paused or self._driver.engine.local.has_left:
+            self._changed = trio.Event()
+            await self._changed.wait()
+
+    def _wake(self) -> None:
+        self._changed.set()
+
+    def _locate(self) -> tuple[str, Address]:
+        advertised = self._driver.engine.local.profile.address
+        return choose_interface(self._driver.datagrams.address, advertised), advertised
+
+    async def _run_session(self) -> None:
+        """Announce and join until this node's address changes."""
+        from shoal.node.transport.mdns import open_mdns
+
+        host, address = location = self._locate()
+        instance = format_ulid(self._driver.engine.membership.own_id)
+        try:
+            async with open_mdns(host, self._name, instance, address, self._wake) as mdns, trio.open_nursery() as tasks:
+                scope = "this machine only" if ip_address(host).is_loopback else f"the network of {host}"
+                _log.info("discovering nodes named %s by mDNS on %s", self._name, scope)
+                tasks.start_soon(mdns.run_queries)
+                search_ends_at = trio.current_time() + SEARCH_S
+                while location == self._locate():
+                    self._changed = trio.Event()
+                    mdns.announce(is_alone=self._is_alone)
+                    await trio.sleep(ALONE_PAUSE_S if self._is_alone else random.uniform(*MEMBER_PAUSE_S))
+                    is_last = trio.current_time() >= search_ends_at
+                    due_at = await self._round(mdns.peers())
+                    if is_last:
+                        self._end_search()
+                    with trio.move_on_at(due_at if is_last else min(due_at, search_ends_at - ALONE_PAUSE_S)):
+                        await self._changed.wait()
+                tasks.cancel_scope.cancel()
+        except OSError as error:
+            _log.warning("cannot use mDNS on %s, and will retry: %s", host, error.strerror or error)
+            self._end_search()
+            await trio.sleep(CHECK_INTERVAL_S)
+
+    def _end_search(self) -> None:
+        if self._seeds.discovery_refusal:
+            return
+        if self.is_searching and self._is_alone:
+            _log.info("found no cluster by mDNS: waiting for other nodes with `--discover %s`", self._name)
+        self.is_searching = False
+        self._on_alone()
+
+    async def _round(self, peers: Mapping[Address, bool]) -> float:
+        """Try the peers that are due, and return the time of the next round."""
+        members, now = self._live_addresses(), trio.current_time()
+        wanted = [
+            address
+            for address, is_alone in peers.items()
+            if address not in members and (self._is_alone or not is_alone) and self._can_reach(address)
+        ]
+        self._retries = {address: self._retries[address] for address in wanted if address in self._retries}
+        before = dict(self._retries)
+        due = [address for address in wanted if address not in before or before[address].due_at <= now]
+        if due:
+            await self._dialer.try_name(self._name, due)
+            self._report(before)
+        refused = (retry.attempt for retry in self._retries.values() if retry.attempt.refusal is not None)
+        reasons = (attempt.reason for attempt in refused if attempt.refusal not in (*_FOREIGN, Refusal.LEFT))
+        self._seeds.discovery_refusal = next(reasons, "") if self._is_alone else ""
+        times = (self._retries[address].due_at if address in self._retries else now for address in wanted)
+        return min((now + CHECK_INTERVAL_S, *times))
+
+    def _can_reach(self, address: Address) -> bool:
+        """Return False for the wrong IP version, and for a loopback address that comes from another host."""
+        is_local = _is_loopback(self._driver.engine.local.profile.address)
+        has_version = ip_address(address.host).version in ip_versions(self._driver.datagrams.address)
+        return has_version and _is_loopback(address) == is_local
+
+    async def _try_address(self, address: Address) -> Attempt:
+        attempt = await self._join(address)
+        longest_s = FOREIGN_RETRY_LONGEST_S if attempt.refusal in _FOREIGN else RETRY_LONGEST_S
+        last = self._retries.get(address)
+        backoff_s = min(longest_s, 2 * (ALONE_PAUSE_S if last is None else last.backoff_s))
+        self._retries[address] = _Retry(attempt, backoff_s, trio.current_time() + backoff_s)
+        return attempt
+
+    def _report(self, before: Mapping[Address, _Retry]) -> None:
+        """Log one warning for the failures that are new. A node with peers ignores addresses that do not respond."""
+        failed = [
+            attempt
+            for address, retry in self._retries.items()
+            if not ((attempt := retry.attempt).joined or attempt.is_self or attempt.refusal is Refusal.LEFT)
+            and (address not in before or before[address].attempt.refusal is not attempt.refusal)
+            and (attempt.refusal is not None or self._is_alone)
+        ]
+        if failed:
+            more = f" (and {len(failed) - 1} more)" if len(failed) > 1 else ""
+            _log.warning("cannot join a node that announces `--discover %s`: %s%s", self._name, failed[0].reason, more)

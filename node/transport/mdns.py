@@ -1,0 +1,205 @@
+"""Announces this node by multicast DNS (RFC 6762), and collects the announcements of others.
+
+Each node is an instance of the service `_shoal._tcp.local.`, named after its ID. Nodes read only the TXT record:
+
+    name=NAME   the value of --discover
+    addr=ADDR   the gossip address, as IP:PORT
+    alone=0|1   whether the node has no live peers
+
+python-zeroconf runs on its own thread, and limits the sizes of its packets and caches. It is an optional extra, so this
+module is imported only if discovery is on.
+"""
+
+import random
+import socket
+import sys
+import threading
+import time
+from collections import OrderedDict
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+
+import psutil
+import trio
+from zeroconf import (  # type: ignore[attr-defined]  # the DNS classes are exported, but missing from __all__
+    DNSOutgoing,
+    DNSQuestion,
+    DNSText,
+    RecordUpdate,
+    RecordUpdateListener,
+    ServiceInfo,
+    Zeroconf,
+)
+
+from shoal.protocol.address import Address, pack_host, parse_address
+from shoal.protocol.error import MalformedMessage
+from shoal.protocol.wire.field import expect_host
+
+SERVICE = "_shoal._tcp.local."
+PEERS_MAX = 1_024
+"""Announcements that are stored. The oldest is dropped first; one peer is enough to join a cluster."""
+TEXT_BYTES_MAX = 512
+"""The longest TXT record that is parsed. Ours is below 150 bytes."""
+TTL_S = 120
+"""How long an announcement is used, unless it is repeated or withdrawn."""
+FIRST_QUERY_DELAYS_S = (0.0, 1.2, 3.0)
+"""The pause before each query at startup. A responder ignores a repeated query for a second."""
+QUERY_INTERVAL_S = 20.0
+"""How often some node queries. Responses are multicast, so one query serves the whole network."""
+
+_QUERY_FLAGS, _TYPE_PTR, _CLASS_IN = 0, 12, 1
+
+
+def read_announcement(text: bytes, name: str) -> tuple[Address, bool] | None:
+    """Return the address and the `alone` flag in a TXT record; None if it is invalid or has another name."""
+    if len(text) > TEXT_BYTES_MAX:
+        return None
+    fields = ServiceInfo(SERVICE, f"peer.{SERVICE}", properties=text).properties
+    if fields.get(b"name") != name.encode():
+        return None
+    try:
+        address = parse_address((fields.get(b"addr") or b"").decode("ascii"))
+        expect_host(pack_host(address.host))
+    except (ValueError, MalformedMessage):
+        return None
+    return (address, fields.get(b"alone") == b"1") if address.port else None
+
+
+class Announcements(RecordUpdateListener):
+    """The recent announcements under one name. Zeroconf's thread writes them, and any thread may read them."""
+
+    def __init__(self, name: str, own: Address, on_change: Callable[[], None]) -> None:
+        self.own_heard_at = float("-inf")
+        """When this node last received its own record, on the monotonic clock."""
+        self._name = name
+        self._own = own
+        self._on_change = on_change
+        self._peers: OrderedDict[Address, tuple[bool, float]] = OrderedDict()
+        """The `alone` flag and the expiry time of each address, oldest first."""
+        self._lock = threading.Lock()
+
+    def peers(self) -> dict[Address, bool]:
+        """Return the addresses of the other nodes, and whether each one is alone."""
+        now = time.monotonic()
+        with self._lock:
+            return {address: is_alone for address, (is_alone, until) in self._peers.items() if until > now}
+
+    def async_update_records(self, zc: Zeroconf, now: float, records: list[RecordUpdate]) -> None:
+        """Store the announcements in a packet. Records that merely expire from Zeroconf's cache are ignored."""
+        for update in records:
+            record = update.new
+            if isinstance(record, DNSText) and record.key.endswith(f".{SERVICE}"):
+                is_goodbye = record.ttl == 0
+                if (is_goodbye or update.old is not record) and (found := read_announcement(record.text, self._name)):
+                    self._store(*found, ttl_s=min(record.ttl, TTL_S))
+
+    def _store(self, address: Address, is_alone: bool, ttl_s: float) -> None:
+        now = time.monotonic()
+        if address == self._own:
+            self.own_heard_at = now
+            return
+        with self._lock:
+            was_alone, until = self._peers.pop(address, (False, now))
+            if ttl_s:
+                self._peers[address] = (is_alone, now + ttl_s)
+            if len(self._peers) > PEERS_MAX:
+                self._peers.popitem(last=False)
+        if not ttl_s or until <= now or was_alone != is_alone:
+            self._on_change()
+
+
+class Mdns:
+    """An mDNS responder and querier on one interface. Use `open_mdns` to create one."""
+
+    def __init__(self, zeroconf: Zeroconf, name: str, instance: str, address: Address, heard: Announcements) -> None:
+        self.peers = heard.peers
+        self._zeroconf = zeroconf
+        self._name = name
+        self._instance = instance
+        self._address = address
+        self._heard = heard
+        self._is_alone: bool | None = None
+
+    def announce(self, *, is_alone: bool) -> None:
+        """Publish this node's record, unless it is unchanged."""
+        if is_alone == self._is_alone:
+            return
+        self._is_alone = is_alone
+        info = ServiceInfo(
+            SERVICE,
+            f"{self._instance}.{SERVICE}",
+            port=self._address.port,
+            properties={"name": self._name, "addr": str(self._address), "alone": str(int(is_alone))},
+            server=f"shoal-{self._instance}.local.",
+            host_ttl=TTL_S,
+            other_ttl=TTL_S,
+            addresses=[self._address.packed_host()],
+        )
+        assert self._zeroconf.loop is not None
+        self._zeroconf.loop.call_soon_threadsafe(self._publish, info)
+
+    def _publish(self, info: ServiceInfo) -> None:
+        """Register without probing: the instance name is unique, and a probe would delay the start by a second."""
+        self._zeroconf.registry.async_update(info)
+        self._zeroconf.async_send(self._zeroconf.generate_service_broadcast(info, None))
+
+    async def run_queries(self) -> None:
+        """Query until canceled. Zeroconf's own browser would take many minutes to notice a healed partition."""
+        for delay_s in FIRST_QUERY_DELAYS_S:
+            await trio.sleep(delay_s)
+            self._query()
+        while True:
+            await trio.sleep(QUERY_INTERVAL_S * random.uniform(1.0, 1.25))
+            if time.monotonic() - self._heard.own_heard_at > QUERY_INTERVAL_S:  # otherwise another node has queried
+                self._query()
+
+    def _query(self) -> None:
+        query = DNSOutgoing(_QUERY_FLAGS)
+        query.add_question(DNSQuestion(SERVICE, _TYPE_PTR, _CLASS_IN))
+        self._zeroconf.send(query)
+
+
+@asynccontextmanager
+async def open_mdns(
+    host: str, name: str, instance: str, address: Address, on_change: Callable[[], None]
+) -> AsyncIterator[Mdns]:
+    """Listen on the interface that has the IP address `host`. The exit withdraws the record, which takes 0.25 s.
+
+    `on_change` is called on Trio's thread when the peers have changed.
+
+    Raises:
+        OSError: the interface or port 5353 cannot be used.
+    """
+    token = trio.lowlevel.current_trio_token()
+    heard = Announcements(name, address, lambda: token.run_sync_soon(on_change, idempotent=True))
+    zeroconf = await trio.to_thread.run_sync(_start, host)
+    try:
+        zeroconf.add_listener(heard, None)
+        yield Mdns(zeroconf, name, instance, address, heard)
+    finally:
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(zeroconf.close)
+
+
+def _start(host: str) -> Zeroconf:
+    try:
+        zeroconf = Zeroconf([host], use_asyncio=False)
+    except RuntimeError as error:  # no interface has this IPv6 address
+        raise OSError(str(error)) from None
+    if not zeroconf.engine.senders:
+        zeroconf.close()
+        raise OSError("the interface is missing or does not support multicast")
+    with suppress(OSError):  # needs privileges before Linux 5.7
+        _bind_to_interface(zeroconf, host)
+    return zeroconf
+
+
+def _bind_to_interface(zeroconf: Zeroconf, host: str) -> None:
+    """Ignore other interfaces. Zeroconf listens on the wildcard address, and would respond to queries from anywhere."""
+    if sys.platform == "linux":
+        for label, entries in psutil.net_if_addrs().items():
+            if any(entry.address == host for entry in entries):
+                device = label.partition(":")[0].encode()
+                for reader in zeroconf.engine.readers:
+                    reader.sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device)
+                return

@@ -1,0 +1,66 @@
+"""Reading mDNS announcements. These tests open no sockets."""
+
+import random
+
+import pytest
+from zeroconf import DNSText, RecordUpdate
+
+from shoal.node.transport import mdns
+from shoal.node.transport.mdns import PEERS_MAX, SERVICE, TTL_S, Announcements, read_announcement
+from shoal.protocol.address import Address
+
+OWN, PEER = Address("10.0.0.1", 7946), Address("10.0.0.2", 7946)
+
+
+def text(address=PEER, name="prod", alone=1, more=()):
+    fields = [field.encode() for field in (f"name={name}", f"addr={address}", f"alone={alone}", *more)]
+    return b"".join(bytes([len(field)]) + field for field in fields)
+
+
+def receive(heard, content, ttl=TTL_S, service=SERVICE):
+    heard.async_update_records(None, 0.0, [RecordUpdate(DNSText(f"x.{service}", 16, 1, ttl, content), None)])
+
+
+@pytest.mark.parametrize(
+    "address", ["", "seed.test:1", "10.0.0.2", "10.0.0.2:0", "0.0.0.0:1", "224.0.0.251:1", "[fe80::1%lo]:1", "é:1"]
+)
+def test_unusable_addresses_are_ignored(address):
+    assert read_announcement(text(address), "prod") is None
+
+
+def test_other_names_and_long_records_are_ignored():
+    assert read_announcement(text(more=["later=1"]), "prod") == (PEER, True)
+    assert read_announcement(text(name="prod2"), "prod") is None
+    assert read_announcement(text(more=["x" * 255] * 2), "prod") is None
+
+
+def test_damaged_records_raise_nothing():
+    rng = random.Random(1)
+    for _ in range(2_000):
+        damaged = bytearray(text())
+        for _ in range(rng.randint(1, 3)):
+            damaged[rng.randrange(len(damaged))] = rng.randrange(256)
+        found = read_announcement(bytes(damaged[: rng.randint(0, 2 * len(damaged))]), "prod")
+        assert found is None or (found[0].port and found[0].packed_host())
+
+
+def test_only_changes_are_reported():
+    changes = []
+    heard = Announcements("prod", OWN, lambda: changes.append(heard.peers()))
+    receive(heard, text(OWN))
+    receive(heard, text(), service="_http._tcp.local.")
+    for alone in (1, 1, 0, 0):
+        receive(heard, text(alone=alone))
+    receive(heard, text(alone=0), ttl=0)
+    assert changes == [{PEER: True}, {PEER: False}, {}]
+
+
+def test_announcements_are_limited_in_number_and_age(monkeypatch):
+    heard = Announcements("prod", OWN, lambda: None)
+    for port in range(1, PEERS_MAX + 11):
+        receive(heard, text(PEER._replace(port=port)), ttl=2**31)
+    assert [address.port for address in heard.peers()] == list(range(11, PEERS_MAX + 11))
+    later = mdns.time.monotonic() + TTL_S
+    with monkeypatch.context() as patch:
+        patch.setattr(mdns.time, "monotonic", lambda: later)
+        assert heard.peers() == {}
