@@ -21,6 +21,7 @@ from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.dialer import Caller, Dialer
 from shoal.node.cluster.display_names import PeerNames
 from shoal.node.cluster.invitation import Inviter
+from shoal.node.cluster.join_tokens import JoinTokens
 from shoal.node.cluster.keyring import ClusterKeys
 from shoal.node.cluster.license import ClusterLicense
 from shoal.node.cluster.older_members import warn_if_older
@@ -29,6 +30,7 @@ from shoal.node.cluster.presence import JOIN_TIMEOUT_S, Presence
 from shoal.node.cluster.revoker import Revoker
 from shoal.node.cluster.tags import Tags
 from shoal.node.config.config import Config
+from shoal.node.config.inherited import inherit_settings, share_settings
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.deprecation import warn_deprecated
 from shoal.node.effect_log import log_effects
@@ -150,7 +152,26 @@ class Node:
         self.revoker = Revoker(driver, state, operator_key(config))
         flush = partial(state.flush, "the peer is in the cluster")
         self.inviter = Inviter(driver, self.caller, self.dialer, self.revoker, events, flush)
+        self.join_tokens = JoinTokens(driver, state.store, self._describe_cluster)
+        streams.join_secrets, streams.redeem = self.join_tokens.secrets, self.join_tokens.redeem
         self.follow_log_level()
+
+    def run_components(self, nursery: trio.Nursery) -> None:
+        """Start the tasks that need a running transport. `open_node` calls this for you."""
+        nursery.start_soon(self.messaging.events.run)
+        nursery.start_soon(self.keyring.run)
+        nursery.start_soon(self.revoker.run)
+        nursery.start_soon(self.address_watch.run)
+        nursery.start_soon(self.licensing.run, lambda: self.membership.seats_taken)
+
+    def _describe_cluster(self) -> tuple[str, str]:
+        license = self.licensing.current
+        return "" if license is None else license.text, share_settings(self.config)
+
+    def inherit(self, config: Config) -> Config:
+        """Return a configuration with the settings added that this node received for its join token."""
+        inheritance = self._state.inheritance
+        return config if inheritance is None else inherit_settings(config, inheritance.settings)
 
     def _connect(self) -> None:
         on_effect, on_event = self.driver.subscribe, self.event_log.subscribe

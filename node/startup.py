@@ -5,17 +5,20 @@ import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from functools import partial
 from random import Random
 from typing import TypeVar, cast
 
 import trio
 
 from shoal.node.clock import unix_ms
+from shoal.node.cluster.enrollment import enroll
 from shoal.node.cluster.keyring import ClusterKeys
 from shoal.node.cluster.license import ClusterLicense, open_licensing, trusted_issuers
 from shoal.node.cluster.license_file import read_license_file
 from shoal.node.cluster.operator_key import operator_key
 from shoal.node.config.config import Config
+from shoal.node.config.inherited import inherit_settings
 from shoal.node.node import Node
 from shoal.node.process import log_queue
 from shoal.node.process.green_threads import reject_green_threads
@@ -23,6 +26,7 @@ from shoal.node.process.inherited_loop import close_event_loop_in_children
 from shoal.node.process.repeat_limit import REPEATS
 from shoal.node.services.restore import open_services
 from shoal.node.storage.error import StoreError, describe_damage
+from shoal.node.storage.secret_file import is_placeholder
 from shoal.node.storage.state import State, open_state
 from shoal.node.transport import idle_loop
 from shoal.node.transport.driver import CipherLink, Driver
@@ -97,9 +101,12 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
     """
     if config.license is not None:
         read_license_file(config.license, trusted_issuers(config))  # refused before anything is created
-    state = await open_state(config.data_dir, config.key_file)
+    key_file = None if config.key_file is None or is_placeholder(config.key_file) else config.key_file
+    state = await open_state(config.data_dir, key_file, partial(enroll, config))
     config = config.replace(data_dir=state.data_dir)
     try:
+        if state.inheritance is not None:
+            config = inherit_settings(config, state.inheritance.settings)
         datagrams, listener = bind_pair(config.bind)
         try:
             advertised = advertise_address(datagrams.address, config.advertise)
@@ -139,11 +146,7 @@ async def _start_tasks(nursery: trio.Nursery, node: Node, state: State, stream_l
     nursery.start_soon(idle_loop.serve, node.driver, node.driver.datagrams)
     await nursery.start(node.streams.run, stream_listener)  # else a join made at once could not dial
     # After the last checkpoint, so that the caller can attach a journal before any event is delivered.
-    nursery.start_soon(node.messaging.events.run)
-    nursery.start_soon(node.keyring.run)
-    nursery.start_soon(node.revoker.run)
-    nursery.start_soon(node.address_watch.run)
-    nursery.start_soon(node.licensing.run, lambda: node.membership.seats_taken)
+    node.run_components(nursery)
 
 
 async def _make_node(

@@ -71,6 +71,7 @@ class Facade:
         self.catalog = CatalogView(node)
         self.external = ExternalNodes(node)
         self.tokens = Tokens(node.tokens)
+        self.join_tokens = node.join_tokens
         self.licensing = Licensing(node)
         self.events = node.event_log
         """The event bus: the history of member, service and check changes, and waiting for the next."""

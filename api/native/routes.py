@@ -12,6 +12,7 @@ from shoal.api.http.request import Request
 from shoal.api.native.cluster import ClusterRoutes
 from shoal.api.native.diagnostics import DiagnosticRoutes
 from shoal.api.native.event import EventRoutes
+from shoal.api.native.join_token import JoinTokenRoutes
 from shoal.api.native.key import KeyRoutes
 from shoal.api.native.license import LicenseRoutes
 from shoal.api.native.lookup import LookupRoutes
@@ -40,6 +41,7 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
     messaging = MessagingRoutes(facade, access, counter)
     registrations = RegistrationRoutes(facade, access)
     lookup, diagnostics = LookupRoutes(facade, access), DiagnosticRoutes(facade, access)
+    join_tokens = JoinTokenRoutes(facade, access)
     routes = (
         ("/v1/cluster/identity", GET_HEAD, cluster.identity),
         ("/v1/cluster/members", GET_HEAD, cluster.members),
@@ -79,6 +81,9 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         ("/v1/cluster/tokens", GET_HEAD, tokens.list),
         ("/v1/cluster/tokens", POST, tokens.create),
         ("/v1/cluster/tokens/<token_id>", DELETE, tokens.revoke),
+        ("/v1/cluster/join-tokens", GET_HEAD, join_tokens.list),
+        ("/v1/cluster/join-tokens", POST, join_tokens.create),
+        ("/v1/cluster/join-tokens/<token_id>", DELETE, join_tokens.revoke),
         ("/v1/cluster/sign-in/codes", POST, sign_in.create_code),
         ("/v1/cluster/sign-in", POST, sign_in.exchange),
         ("/v1/cluster/services", GET_HEAD, services.list),

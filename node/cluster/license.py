@@ -40,8 +40,13 @@ class ClusterLicense:
         on_change: Callable[[License], None] | None = None,
         *,
         file: License | None = None,
+        is_inherited: bool = False,
     ) -> None:
-        """`file` is the license from the file, if a stored renewal has replaced it."""
+        """`file` is the license from the file, if a stored renewal has replaced it.
+
+        `is_inherited` means that a join token's issuer supplied the license, so that it needs no file.
+        """
+        self._is_inherited = is_inherited
         self._current = current
         self._file = file if file is not None else current
         self._trusted = frozenset(trusted)
@@ -98,7 +103,7 @@ class ClusterLicense:
         if config.license is None or self._current is None:
             if config.license is not None:
                 raise InvalidRequest("switching from the open license to a license file requires a restart")
-            if self._current is not None:
+            if self._current is not None and not self._is_inherited:
                 raise InvalidRequest("removing the license requires a restart without --license")
             return lambda: None
         trusted = trusted_issuers(config)
@@ -155,19 +160,27 @@ class ClusterLicense:
 
 
 def open_licensing(config: Config, store: Store) -> ClusterLicense:
-    """Read the license of a configuration, and the renewal that the database may hold.
+    """Read the license of a configuration or else of a join token, and the renewal that the database may hold.
 
     Raises:
         InvalidRequest: the file is unreadable, no license, damaged, or of an untrusted issuer.
         StoreError: the stored renewal is damaged.
     """
     trusted = trusted_issuers(config)
-    if config.license is None:
+    if config.license is not None:
+        file = read_license_file(config.license, trusted)
+    elif (inherited := store.load_inheritance()) is not None and inherited.license:
+        try:
+            file = open_license(inherited.license, trusted)
+        except InvalidRequest as error:
+            raise InvalidRequest(f"the license from the join token's issuer cannot be used: {error}") from None
+    else:
         return ClusterLicense(None, trusted, store)
-    file = read_license_file(config.license, trusted)
     stored = _load_renewal(store)
     is_renewed = stored is not None and stored.identity == file.identity and stored.issued_at_ms > file.issued_at_ms
-    return ClusterLicense(stored if is_renewed else file, trusted, store, file=file)
+    return ClusterLicense(
+        stored if is_renewed else file, trusted, store, file=file, is_inherited=config.license is None
+    )
 
 
 def trusted_issuers(config: Config) -> frozenset[bytes]:

@@ -122,6 +122,8 @@ class Given(TypedDict, total=False):
     dns_recursors: list[str] | tuple[str, ...]
     dns_recursion_networks: list[str] | tuple[str, ...]
     join: list[str] | tuple[str, ...]
+    join_token: str | None
+    join_token_file: str | Path | None
     discover: str | None
     data_dir: str | Path
     key_file: str | Path | None
@@ -230,6 +232,11 @@ class Config:
         f"and names are resolved on each attempt. The default port is {DEFAULT_GOSSIP_PORT}, regardless of --bind. "
         "srv+NAME reads the addresses from SRV records, file:PATH from a file, and exec:COMMAND from the output of a "
         "shell command. Repeatable.")] = ()
+    join_token: Annotated[str | None, Setting(Kind.SECRET,
+        "Token from `shoal join-token create`. The node fetches the cluster keys, the license and the shared settings "
+        "from its issuer, and joins. Later starts ignore it.")] = field(default=None, repr=False)
+    join_token_file: Annotated[Path | None, Setting(Kind.PATH,
+        "File with a join token. Unlike a flag, it is not visible to other users of the host.")] = None
     discover: Annotated[str | None, Setting(Kind.NAME,
         "Find seeds by mDNS: join the nodes on the local network that use the same name. The cluster key is still "
         "required. Needs the `discover` extra.")] = None
@@ -355,6 +362,8 @@ class Config:
     """Not a setting. The `[[handler]]` tables of the files, which only the agent runs."""
     files: tuple[Path, ...] = field(default=(), compare=False)
     """Not a setting. The files that were read, in order."""
+    given: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
+    """Not a setting. The settings that were given explicitly, which those from a join token do not replace."""
     # fmt: on
 
     def __post_init__(self) -> None:
@@ -398,12 +407,13 @@ class Config:
     def from_read(cls, read: Mapping[str, Any], environ: Mapping[str, str] | None = None) -> Self:
         """Create a configuration from values that `read_value` or `read_text` has already validated."""
         if "data_dir" in read:
-            return cls(**read)
-        return cls(data_dir=default_data_dir(os.environ if environ is None else environ), **read)
+            return cls(given=frozenset(read), **read)
+        return cls(given=frozenset(read), data_dir=default_data_dir(os.environ if environ is None else environ), **read)
 
     def replace(self, **settings: Unpack[Given]) -> Self:
         """Return a copy with some settings changed, validated as in `lan`."""
-        return replace(self, **read_values(settings, "Config.replace"))
+        read = read_values(settings, "Config.replace")
+        return replace(self, given=self.given.union(read), **read)
 
     @property
     def serves_http(self) -> bool:
@@ -453,6 +463,7 @@ class Config:
             setting.key
             for setting in SETTINGS
             if getattr(self, setting.key) != getattr(fresh, setting.key)
+            and not setting.key.startswith("join_token")  # a running node has no use for one
             and (not setting.is_reloaded or (begins_or_ends_tls and setting.key.startswith("http_tls_")))
         ]
 
@@ -460,7 +471,7 @@ class Config:
 def _read_declarations() -> Iterator[Setting]:
     """Yield the settings in Config's annotations, with their keys and defaults filled in."""
     for one in fields(Config):
-        if one.name in ("definitions", "handlers", "files"):
+        if one.name in ("definitions", "handlers", "files", "given"):
             continue
         [declared] = one.type.__metadata__  # type: ignore[union-attr]
         yield replace(declared, key=one.name, default=declared.default or show_value(declared.kind, one.default))

@@ -19,6 +19,8 @@ def value_as_json(kind: Kind, value: object) -> Any:
     match value:
         case None:
             return OFF if kind is Kind.LISTENER else None
+        case _ if kind is Kind.SECRET:
+            return MASK
         case bool() | int() | float():
             return value
         case Mapping():

@@ -80,6 +80,7 @@ _METAVARS = {
     Kind.BIND: "ADDR",
     Kind.LISTENER: "ADDR|off",
     Kind.SEEDS: "ADDR",
+    Kind.SECRET: "TOKEN",
     Kind.HOSTS: "HOST",
     Kind.KEY: "PUBLICKEY",
     Kind.KEYS: "PUBLICKEY",

@@ -50,7 +50,7 @@ EMPTIED = MANY - {Kind.KEYS}
 class Source(NamedTuple):
     """Where a setting's value came from."""
 
-    kind: Literal["flag", "variable", "file", "default"]
+    kind: Literal["flag", "variable", "file", "join token", "default"]
     name: str = ""
     """The flag, variable or file. For a merged list, all of its files."""
 

@@ -158,6 +158,8 @@ def _collect_tags(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
 def _explain_shape(setting: Setting, value: Any) -> str:
     """Explain a value of the wrong type, and suggest the correct spelling if that is clear."""
     match value:
+        case _ if setting.kind is Kind.SECRET:
+            return "the value is not a single string"
         case dict() if setting.kind is Kind.TAGS:
             key, wrong = next((k, v) for k, v in value.items() if not (isinstance(k, str) and isinstance(v, str)))
             advice: dict[type, str] = {
@@ -400,6 +402,7 @@ _READERS: dict[Kind, tuple[Callable[[object], bool], Callable[[Setting, Any], An
     Kind.NAME: (_is_text, lambda _, text: check_name(text)),
     Kind.PLACE: (_is_text, _read_matching),
     Kind.TEXT: (_is_text, lambda setting, text: check_display_name(text, setting.key.replace("_", " "))),
+    Kind.SECRET: (_is_text, lambda _, text: text),  # parsed when it is needed, so that a restart can ignore it
     Kind.FLAG: (lambda value: isinstance(value, bool), lambda _, value: value),
     Kind.BIND: (_is_text, _read_bind),
     Kind.LISTENER: (_is_text, _read_listener),

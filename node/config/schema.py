@@ -29,6 +29,7 @@ class Kind(Enum):
     NAME = "1 to 64 letters, digits, '.', '_' or '-', beginning with a letter or digit"
     PLACE = "1 to 64 letters, digits, '_' or '-'"
     TEXT = "text"
+    SECRET = "a token"
     FLAG = "true or false"
     BIND = "an IP address with a port, such as 127.0.0.1:7946 or [::1]:7946, or a network interface name"
     LISTENER = "an IP address with a port, such as 127.0.0.1:4646, or off"

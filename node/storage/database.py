@@ -152,6 +152,11 @@ class Database:
         """Make `close` undo a first start even after `commit_start`. An existing database is not affected."""
         self._is_abandoned = True
 
+    def keep_identity(self, is_kept: bool) -> None:
+        """Set whether the identity survives a failed first start. It must, once it may have used a join token."""
+        if self._new_files is not None:
+            self._new_files.keeps_identity = is_kept
+
     def close(self) -> None:
         """Write what is queued, close the database and release the lock, even if the write fails. Idempotent."""
         if self._closed:

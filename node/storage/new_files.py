@@ -26,6 +26,7 @@ class NewFiles:
         self._locks = _missing(data_dir / LOCK_FILE_NAME, inner / LOCK_FILE_NAME)
         self._databases: list[Path] = []
         self._files: list[Path] = []
+        self.keeps_identity = False
 
     def on_locked(self, database: Path) -> None:
         """Record the files to remove. `database` is the path of a missing or empty database.
@@ -42,8 +43,9 @@ class NewFiles:
         for database in self._databases:
             remove_database(database)
         for file in self._files:
-            with suppress(OSError):
-                file.unlink()
+            if not (self.keeps_identity and file.name == IDENTITY_FILE_NAME):
+                with suppress(OSError):
+                    file.unlink()
         for directory in self._directories:
             with suppress(OSError):
                 directory.rmdir()

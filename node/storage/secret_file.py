@@ -11,9 +11,16 @@ from pathlib import Path
 
 from shoal.node.process.regular_file import open_file
 from shoal.node.runtime.decoding import EncodingError
+from shoal.node.storage.credential import PLACEHOLDER_SIZE
 from shoal.node.storage.error import StoreError, store_errors
 from shoal.node.storage.file import decode_token, draft_of, sync_path, write_file
-from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, SECRET_SIZE_MAX, explain_exposure, explain_owner
+from shoal.node.storage.file_access import (
+    ADMIN_TOKEN_FILE_NAME,
+    CREDENTIALS_VARIABLE,
+    SECRET_SIZE_MAX,
+    explain_exposure,
+    explain_owner,
+)
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.security.identity import Identity
 
@@ -42,6 +49,13 @@ def read_secret(path: Path, size_max: int = SECRET_SIZE_MAX, *, check_owner: boo
             raise StoreError(f"{path} is larger than {size_max} bytes: check that it is the right file")
         return data
     return None
+
+
+def is_placeholder(path: Path) -> bool:
+    """Return whether a path is the blank credential that the systemd unit supplies in place of a missing file."""
+    with suppress(OSError):
+        return str(path.parent) == os.environ.get(CREDENTIALS_VARIABLE) and path.stat().st_size <= PLACEHOLDER_SIZE
+    return False
 
 
 def write_secret(path: Path, data: bytes, *, sync: bool = True, sync_directory: bool = True) -> None:

@@ -9,7 +9,7 @@ import os
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 import msgspec
 import trio
@@ -21,7 +21,7 @@ from shoal.node.storage.error import StoreError
 from shoal.node.storage.former_keyring import read_keyring
 from shoal.node.storage.key_file import read_key_file
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, open_identity, set_aside
-from shoal.node.storage.store import MetaKey, RunKey, Store
+from shoal.node.storage.store import Inheritance, MetaKey, RunKey, Store
 from shoal.node.storage.tokens import ADMIN_TOKEN_NAME, TokenStore, open_tokens
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.security.identity import Identity
@@ -38,7 +38,7 @@ from shoal.protocol.swim.effects import (
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.messaging.event import Cursor, CursorDropped
 from shoal.protocol.swim.own_record import RESERVE_STEP
-from shoal.protocol.ulid import MemberId, format_ulid
+from shoal.protocol.ulid import ClusterId, MemberId, format_ulid
 
 PersistEffect = (
     PersistReserve
@@ -77,6 +77,7 @@ class State:
         self.cursors = store.load_cursors()
         self._joined_ms = store.load_joined_ms()
         self.seeds = store.load_seeds()
+        self.inheritance = store.load_inheritance()
         self.files = DataFiles(store, identity, lambda: self.keyring, self._has_admin_token)
         self._write_failure = ""
         """Why the last write of the queue failed; empty if it succeeded."""
@@ -320,8 +321,21 @@ def _split(entries: Mapping[MemberId, T | None]) -> tuple[list[T], list[MemberId
     return [value for value in entries.values() if value is not None], deleted
 
 
-async def open_state(data_dir: Path, key_file: Path | None = None) -> State:
+class Enrollment(NamedTuple):
+    """What a node obtained with its join token."""
+
+    keyring: Keyring
+    seed: str
+    inheritance: Inheritance
+
+
+Enroll = Callable[[Store, Identity, Keyring | None], Awaitable[Enrollment | None]]
+
+
+async def open_state(data_dir: Path, key_file: Path | None = None, enroll: Enroll | None = None) -> State:
     """Open a data directory, creating whatever is missing. Nothing is kept until `State.commit_start`.
+
+    `enroll` is called with the key file's content, and may return keys to use instead.
 
     Raises:
         StoreError: the directory is in use, damaged or unreadable, or the disk is full.
@@ -338,7 +352,11 @@ async def open_state(data_dir: Path, key_file: Path | None = None) -> State:
             await store.save_meta({"lone": True})
         identity = open_identity(data_dir, unix_ms(), os.urandom)
         tokens = await open_tokens(data_dir, store, os.urandom)
-        keyring, changed = await _open_keyring(store, given, key_file)
+        enrollment = None if enroll is None else await enroll(store, identity, given)
+        keyring, changed = await _open_keyring(store, given if enrollment is None else enrollment.keyring, key_file)
+        if enrollment is not None:
+            await store.save_seeds([enrollment.seed])
+            await store.save_meta({"inheritance": msgspec.json.encode(enrollment.inheritance)})
         if changed:
             await store.save_keyring(keyring.encode())
         return State(store, identity, keyring, tokens, is_keyring_new=changed)
@@ -356,12 +374,23 @@ def read_stored_keyring(store: Store) -> tuple[Keyring | None, bool]:
         raise StoreError(f"the keyring in {store.path.parent} is damaged: {error}") from None
 
 
+def find_cluster(store: Store) -> ClusterId | None:
+    """Return the cluster whose keys the data directory has, if any."""
+    stored, _ = read_stored_keyring(store)
+    if stored is None and (export := store.path.parent / KEY_FILE_NAME).exists():
+        stored = read_key_file(export)
+    return None if stored is None else stored.cluster_id
+
+
+def may_switch_cluster(store: Store) -> bool:
+    """Return whether the node has always been alone."""
+    # The oldest release stores contacts without clearing the flag.
+    return store.load_own().is_lone and not store.load_revocations() and not store.load_contacts()
+
+
 def check_cluster(store: Store, stored: Keyring, given: Keyring, key_file: Path | None) -> None:
     """Raise InvalidRequest if a key file belongs to another cluster, unless the node has always been alone."""
-    if stored.cluster_id == given.cluster_id:
-        return
-    # The oldest release stores contacts without clearing the flag.
-    if not store.load_own().is_lone or store.load_revocations() or store.load_contacts():
+    if stored.cluster_id != given.cluster_id and not may_switch_cluster(store):
         raise InvalidRequest(
             f"{store.path.parent} belongs to cluster {format_ulid(stored.cluster_id)}, but {key_file} is the key file "
             f"of cluster {format_ulid(given.cluster_id)}: use the matching key file or a different --data-dir"
@@ -400,7 +429,7 @@ async def _drop_cluster(store: Store, stored: Keyring, given: Keyring, given_fil
     The old key file is set aside, unless the given one has replaced it. A crash could otherwise leave it next to the
     new keyring.
     """
-    await store.save_meta({"left": False})
+    await store.save_meta({"left": False, "inheritance": b""})
     former = store.path.parent / KEY_FILE_NAME
     if given_file is None or file_number(given_file) != file_number(former):
         set_aside(former, keeps_earlier=True)

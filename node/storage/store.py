@@ -28,8 +28,9 @@ TRIM_EVERY = 1_024
 """Contacts saved between two trims of the table, each of which scans an index."""
 
 MetaKey = Literal[
-    "reserve", "left", "joined_ms", "lone", "dismissed", "tags", "configured_tags", "display_name", "license"
-]
+    "reserve", "left", "joined_ms", "lone", "dismissed", "tags", "configured_tags", "display_name", "license",
+    "inheritance",
+]  # fmt: skip
 RunKey = tuple[MemberId, int]
 """A sender of user events, and one start of its process."""
 T = TypeVar("T")
@@ -63,6 +64,29 @@ class StoredToken:
     created_at: float
     expires_at: float | None = None
     last_used_at: float | None = None
+
+
+class StoredJoinToken(msgspec.Struct, frozen=True):
+    """A join token that this node issued: a row of `meta` under `join_token:<id>`, as JSON. Times are unix seconds."""
+
+    id: str
+    secret: bytes
+    """Stored as it is, like the cluster keys, because the handshake derives its keys from it."""
+    address: str
+    created_at: float
+    expires_at: float
+    uses: int
+    used_by: dict[str, str] = {}
+    """The names of the hosts that used it, by member ID."""
+    is_revoked: bool = False
+
+
+class Inheritance(msgspec.Struct, frozen=True):
+    """What this node received for its join token, apart from the keys."""
+
+    token_id: str
+    settings: str
+    license: str
 
 
 class Store(Database):
@@ -273,6 +297,34 @@ class Store(Database):
     async def delete_token(self, hash: bytes) -> None:
         """Delete a token; an unknown hash is no error."""
         await self._save(("DELETE FROM tokens WHERE hash = ?", (hash,)))
+
+    # --- join tokens ----------------------------------------------------------------------------
+
+    def load_join_tokens(self) -> list[StoredJoinToken]:
+        """Read the join tokens that this node has issued."""
+        rows = self._read("SELECT value FROM meta WHERE key GLOB 'join_token:*'")
+        try:
+            return [msgspec.json.decode(value, type=StoredJoinToken) for (value,) in rows]
+        except (ValueError, TypeError):
+            raise self._damaged_meta() from None
+
+    async def save_join_token(self, token: StoredJoinToken) -> None:
+        """Store a join token, replacing any with the same ID."""
+        await self._save(
+            ("INSERT OR REPLACE INTO meta VALUES (?, ?)", (f"join_token:{token.id}", msgspec.json.encode(token)))
+        )
+
+    async def delete_join_token(self, id: str) -> None:
+        """Delete a join token; an unknown ID is no error."""
+        await self._save(("DELETE FROM meta WHERE key = ?", (f"join_token:{id}",)))
+
+    def load_inheritance(self) -> Inheritance | None:
+        """Read what this node received for its join token, or None if it did not join with one."""
+        try:
+            raw = self._load_meta("inheritance", bytes)
+            return msgspec.json.decode(raw, type=Inheritance) if raw else None
+        except ValueError:
+            raise self._damaged_meta() from None
 
 
 _KEEP_REVOCATION = (

@@ -1,7 +1,7 @@
 """One TCP stream: a handshake, encrypted messages in both directions, and an explicit close."""
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Container
 
 import trio
 
@@ -61,11 +61,12 @@ class StreamConnection:
         purpose: Purpose | None,
         lock: trio.Lock,
         admit: Callable[[int, MemberId], bool] = lambda _number, _peer: True,
+        token_ids: Container[bytes] = (),
     ) -> None:
         """`lock` is shared by all streams and held while a message is handled.
 
         `admit` is called once an incoming peer has authenticated, and returns whether there is a slot for it. A watch
-        connection needs no slot.
+        connection needs no slot. `token_ids` are the key IDs of the join tokens that the machine accepts.
         """
         self._driver = driver
         self._stream = stream
@@ -74,6 +75,7 @@ class StreamConnection:
         self._purpose = purpose
         self._lock = lock
         self._admit = admit
+        self._token_ids = token_ids
         self.scope = trio.CancelScope()
         """Cancel this to end the stream."""
         self._refusal: Refusal | None = None
@@ -106,6 +108,11 @@ class StreamConnection:
         """Whether this is a watch connection. For an incoming stream, that is known once the peer has authenticated."""
         peer = self._machine.peer
         return self._purpose is Purpose.WATCH or (peer is not None and peer.purpose is Purpose.WATCH)
+
+    @property
+    def token_holder(self) -> PeerHello | None:
+        """The peer, if it has authenticated with a join token. The engine must not learn of such a stream."""
+        return self._machine.peer if self._machine.key_id in self._token_ids else None
 
     # --- from the engine ------------------------------------------------------------------------
 
@@ -151,8 +158,14 @@ class StreamConnection:
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             raise ConnectionEnded(f"the peer dropped the connection during the handshake{NO_REASON}") from None
         self.established = True
-        driver = self._driver
-        driver.perform(driver.engine.handle_stream_opened(driver.now, self._number, peer.id, peer.purpose))
+        if self.token_holder is None:
+            driver = self._driver
+            driver.perform(driver.engine.handle_stream_opened(driver.now, self._number, peer.id, peer.purpose))
+
+    async def hand_over(self, text: bytes) -> None:
+        """Send the only frame of a join token's stream."""
+        if (channel := self._machine.channel) is not None:
+            await self._send_last(channel.seal(text) + channel.close())
 
     async def run(self) -> None:
         """Exchange messages on an open stream until either side is done, or hold a watch connection until it closes.
@@ -212,6 +225,9 @@ class StreamConnection:
         peer = machine.peer
         if peer is None:
             raise ConnectionEnded("the peer did not identify itself")
+        if self.token_holder is not None:
+            await self._stream.send_all(machine.accept())
+            return
         if not self.is_watch and not self._admit(self._number, peer.id):
             await self._send_last(machine.refuse(Refusal.BUSY))
             raise ConnectionEnded(Refusal.BUSY.own_sentence, Refusal.BUSY)

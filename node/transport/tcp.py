@@ -10,7 +10,7 @@ import math
 import os
 import socket
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 
 import trio
@@ -26,8 +26,9 @@ from shoal.protocol.distribution import Distribution
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.security.handshake import Initiator, Responder
-from shoal.protocol.security.hello import OwnHello
+from shoal.protocol.security.hello import OwnHello, PeerHello
 from shoal.protocol.security.identity import Identity
+from shoal.protocol.security.join_token import TokenKeys
 from shoal.protocol.swim.effects import Dial, StreamClose, StreamSend, StreamVerdict
 from shoal.protocol.ulid import MemberId, format_ulid
 
@@ -71,6 +72,10 @@ class StreamServer:
         )
         self._dialed: Counter[Purpose] = Counter()
         self._dials: dict[int, trio.CancelScope] = {}
+        self.join_secrets: Callable[[], Mapping[bytes, bytes]] = dict
+        """Returns the secrets of this node's join tokens, by key ID."""
+        self.redeem: Callable[[PeerHello], Awaitable[bytes]] | None = None
+        """Returns the frame for a peer that has authenticated with one of them."""
         self.refusals = ContactRefusals()
         self.handshakes: Counter[str] = Counter()
         """Handshake outcomes: `ok`, `failed`, `unreachable`, `displaced`, or the value of a `Refusal`."""
@@ -179,8 +184,11 @@ class StreamServer:
 
     async def _accept(self, stream: trio.SocketStream) -> None:
         number = self._driver.engine.new_stream()
-        machine = Responder(self._identity, self._driver.keyring, self.compose_hello(), self._entropy)
-        connection = StreamConnection(self._driver, stream, number, machine, None, self._lock, self._admit)
+        keys = TokenKeys(self._driver.keyring.cluster_id, self.join_secrets(), self._driver.keyring)
+        machine = Responder(self._identity, keys, self.compose_hello(), self._entropy)
+        connection = StreamConnection(
+            self._driver, stream, number, machine, None, self._lock, self._admit, keys.secrets
+        )
         self._displace(self._slots.open(number))
         try:
             await self._run(stream, number, connection)
@@ -211,6 +219,10 @@ class StreamServer:
                 try:
                     await connection.open(dialled=dialled is not None)
                     self.handshakes["ok"] += 1
+                    if (holder := connection.token_holder) is not None:
+                        if self.redeem is not None:
+                            await connection.hand_over(await self.redeem(holder))
+                        raise ConnectionEnded("the peer presented a join token")
                     if connection.is_watch:
                         self._slots.close(number)
                         scope.deadline = math.inf

@@ -61,7 +61,7 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
     failure: BaseException | None = None
     try:
         async with bring_up(config) as node:
-            await _Agent(node, config, reload or (lambda: config)).run()
+            await _Agent(node, node.inherit(config), lambda: node.inherit(reload() if reload else config)).run()
     except* (InvalidRequest, StoreError, NodeEnded, JoinRefused) as group:
         failure = _first(group)
     if failure is None:
@@ -197,7 +197,8 @@ class _Agent:
             _log.info("running alone after leaving the cluster: run `shoal join ADDRESS`, or join others to this node")
         elif not seeds and not node.knows_anybody:
             _log.info(
-                "running alone: other nodes can join with `--join %s --key-file %s`",
+                "running alone: other nodes can join with a token from `shoal join-token create`, or with "
+                "`--join %s --key-file %s`",
                 shlex.quote(str(node.address)),  # the brackets of an IPv6 address are a glob pattern
                 quote_path(node.config.data_dir / KEY_FILE_NAME),
             )

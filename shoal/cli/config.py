@@ -3,6 +3,8 @@
 import os
 import sys
 from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -17,8 +19,10 @@ from shoal.client.response import expect
 from shoal.node.config.config import SETTINGS
 from shoal.node.config.display import definition_as_json, describe_definition, value_as_json
 from shoal.node.config.flags import config_flags
-from shoal.node.config.load import Loaded, load
+from shoal.node.config.inherited import SHARED, inherit_settings
+from shoal.node.config.load import Loaded, Source, load
 from shoal.node.config.schema import show_value
+from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
 
@@ -62,7 +66,7 @@ def check(**flags: object) -> None:
 def show(as_json: bool, **flags: object) -> None:
     """Show each setting's value and source, and the services and checks defined in files.
 
-    The source is a flag, an environment variable, a file or the default. Secrets are masked.
+    The source is a flag, an environment variable, a file, the join token or the default. Secrets are masked.
 
     \b
     Examples:
@@ -127,10 +131,31 @@ def import_serf(files: tuple[Path, ...]) -> None:
             print_text(f"shoal: warning: {escape(note)}", err=True)
 
 
+def _inherit(loaded: Loaded) -> Loaded:
+    """Add the settings that the node received for its join token, or check the token if it has yet to use it."""
+    from shoal.node.cluster.enrollment import read_join_token
+    from shoal.node.storage.preview import preview_store
+
+    inheritance = None
+    with suppress(StoreError):  # `check` reports what is wrong with the data directory
+        if (store := preview_store(loaded.config.data_dir)) is None:
+            if not os.path.lexists(loaded.config.data_dir):
+                read_join_token(loaded.config)
+        else:
+            with store:
+                inheritance = store.load_inheritance()
+    if inheritance is None:
+        return loaded
+    config = inherit_settings(loaded.config, inheritance.settings)
+    changed = [key for key in SHARED if getattr(config, key) != getattr(loaded.config, key)]
+    sources = {**loaded.sources, **dict.fromkeys(changed, Source("join token", inheritance.token_id))}
+    return replace(loaded, config=config, sources=sources)
+
+
 def _load(flags: Mapping[str, Any], *, check_machine: bool = False) -> Loaded:
     """Load and validate the configuration. Raises BadSetting if the agent would not start with it."""
     try:
-        loaded = load(flags, os.environ)
+        loaded = _inherit(load(flags, os.environ))
         from shoal.agent import dry_run  # imports the HTTP stack, so only after the settings have parsed
 
         dry_run.check_start(loaded.config)

@@ -19,12 +19,14 @@ EXIT_FAILED = 1
 PYTHON_VERSION = sys.version.split()[0]
 
 COMMANDS: dict[str, tuple[str, str]] = {
+    "init": ("shoal.cli.init:init", "Create the keys and settings of a secured cluster."),
     "agent": ("shoal.cli.agent:agent", "Run a node in the foreground."),
     "config": ("shoal.cli.config:config", "Validate or show the agent's configuration."),
     "reload": ("shoal.cli.config:reload", "Reload the agent's configuration."),
     "up": ("shoal.cli.agent:up", "Run a local cluster with a live status table."),
     "members": ("shoal.cli.members:members", "List the members of the cluster."),
     "join": ("shoal.cli.membership:join", "Join the agent to a cluster."),
+    "join-token": ("shoal.cli.join_token:join_token", "Create, list and revoke the tokens that new hosts join with."),
     "leave": ("shoal.cli.membership:leave", "Leave the cluster gracefully and stop the agent."),
     "force-leave": ("shoal.cli.membership:force_leave", "Mark a failed member as left."),
     "tags": ("shoal.cli.membership:tags", "Show or change the agent's tags."),
@@ -58,11 +60,12 @@ HELP = """Shoal provides cluster membership, failure detection and service disco
 \b
 Try five nodes on this machine:
   shoal up
-Or create a key file, copy it to each machine, and start an agent on each:
-  shoal keys new cluster.key
-  shoal agent --name n1 --bind 10.0.0.1:7946 --key-file cluster.key
-  shoal agent --name n2 --bind 10.0.0.2:7946 --key-file cluster.key \\
-    --join 10.0.0.1:7946
+Or start a secured cluster on one machine, and create a token for another:
+  shoal init cluster
+  shoal agent --config cluster/shoal.toml
+  shoal join-token create
+On the other machine:
+  shoal agent --join-token TOKEN
 Then list the members:
   shoal members
 

@@ -68,7 +68,7 @@ async def open_node(config: Config, *, serve_http: bool = False) -> AsyncIterato
     async def prepare(node: Node, nursery: trio.Nursery) -> None:
         node._nursery = nursery
         if serve_http:
-            node.http_url = await http.start(nursery, node.facade, config)
+            node.http_url = await http.start(nursery, node.facade, node.inherit(config))
 
     async with run_node(config, Node, prepare) as node:
         try:

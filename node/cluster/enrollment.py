@@ -1,0 +1,210 @@
+"""Obtains the cluster keys with a join token, while the data directory is being opened.
+
+A node that already belongs to the token's cluster ignores the token, so it can stay in the configuration.
+"""
+
+import logging
+import os
+from contextlib import suppress
+
+import trio
+
+from shoal.node.config.config import Config
+from shoal.node.config.inherited import read_shared_settings
+from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
+from shoal.node.runtime.decoding import decode_text
+from shoal.node.storage.credential import locate_secret
+from shoal.node.storage.error import StoreError
+from shoal.node.storage.file import sync_path
+from shoal.node.storage.secret_file import is_placeholder, read_secret
+from shoal.node.storage.state import Enrollment, find_cluster, may_switch_cluster
+from shoal.node.storage.store import Inheritance, Store
+from shoal.node.transport.connection import READ_SIZE
+from shoal.node.transport.resolver import Resolver
+from shoal.node.transport.tcp import connect
+from shoal.node.transport.udp import describe_error
+from shoal.protocol.address import Address, canonical_host
+from shoal.protocol.error import InvalidRequest, MalformedMessage
+from shoal.protocol.purpose import Purpose
+from shoal.protocol.refusal import Refusal
+from shoal.protocol.security.handshake import Initiator
+from shoal.protocol.security.handshake_failure import HandshakeFailed, HandshakeRefused, WrongPeer
+from shoal.protocol.security.handshake_state import HandshakeState
+from shoal.protocol.security.hello import OwnHello
+from shoal.protocol.security.identity import Identity
+from shoal.protocol.security.join_token import (
+    Handover,
+    JoinToken,
+    Rejection,
+    TokenKeys,
+    decode_handover,
+    parse_join_token,
+)
+from shoal.protocol.swim.keys.key_file import parse_key_file
+from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.ulid import format_ulid
+from shoal.protocol.wire.statement import Process
+
+ATTEMPT_S = 10.0
+RETRY_FOR_S = 30.0
+"""Long enough for the issuer to restart, and shorter than the systemd unit's start timeout."""
+RETRY_EVERY_S = 1.0
+
+_ADVICE = "create another with `shoal join-token create`"
+_REJECTIONS = {
+    Rejection.USED: f"it has already been used: {_ADVICE}",
+    Rejection.EXPIRED: f"it has expired: {_ADVICE}",
+    Rejection.REVOKED: f"it was revoked: {_ADVICE}",
+    Rejection.NODE_REVOKED: Refusal.REVOKED.sentence,
+    Rejection.ISSUER_LEFT: f"its issuer has left the cluster: on a member, {_ADVICE}",
+    Rejection.NOT_STORED: "its issuer cannot write to its data directory: fix that, and try again",
+}
+
+_log = logging.getLogger("shoal.join")
+
+
+class TokenRejected(InvalidRequest):
+    """The issuer did not accept a join token."""
+
+
+async def enroll(config: Config, store: Store, identity: Identity, given: Keyring | None) -> Enrollment | None:
+    """Redeem the configured join token, if there is one and the node needs it. `given` is from --key-file.
+
+    Raises:
+        InvalidRequest: the node needs the token, and it is invalid, was rejected, or its issuer is unreachable.
+    """
+    if config.join_token is None and config.join_token_file is None and (given is not None or config.key_file is None):
+        return None
+    cluster_id, inherited = find_cluster(store), store.load_inheritance()
+    is_settled = cluster_id is not None and (inherited is not None or not may_switch_cluster(store))
+    try:
+        token = read_join_token(config)
+    except InvalidRequest as error:
+        if not is_settled:
+            raise
+        _log.info("ignoring the join token, because this node already belongs to a cluster: %s", error)
+        return None
+    if token is None:
+        if cluster_id is None and given is None:
+            raise InvalidRequest("this node has neither a key file nor a join token: provide one of them")
+        return None
+    if given is not None and given.cluster_id != token.cluster_id:
+        raise InvalidRequest(f"{config.key_file} and the join token belong to different clusters: remove one of them")
+    if cluster_id == token.cluster_id:
+        if store.load_contacts() or token.issuer == identity.id or (inherited and inherited.token_id == token.id):
+            return None
+        try:  # a node that never reached a member may need a new token's address and keys
+            return await _redeem(config, token, store, identity, 0.0)
+        except InvalidRequest as error:
+            _log.warning("ignoring the join token, because this node already has the cluster's keys: %s", error)
+            return None
+    if cluster_id is not None and not may_switch_cluster(store):
+        raise InvalidRequest(
+            f"{store.path.parent} belongs to cluster {format_ulid(cluster_id)}, but the join token is for cluster "
+            f"{format_ulid(token.cluster_id)}: remove the token, or use a different --data-dir"
+        )
+    return await _redeem(config, token, store, identity, RETRY_FOR_S)
+
+
+def read_join_token(config: Config) -> JoinToken | None:
+    """Return the configured join token, if any. `join_token` takes precedence over `join_token_file`.
+
+    Raises:
+        InvalidRequest: the file is missing or unreadable, or the token is malformed.
+    """
+    path = config.join_token_file
+    try:
+        if config.join_token is not None:
+            return parse_join_token(config.join_token)
+        if path is None or is_placeholder(path):
+            return None
+        if (raw := read_secret(locate_secret(path), check_owner=True)) is None:
+            raise InvalidRequest(f"the join token file {path} does not exist")
+        return parse_join_token(decode_text(raw))
+    except StoreError as error:
+        raise InvalidRequest(f"the join token file {error}") from None
+    except InvalidRequest:
+        raise
+    except (MalformedMessage, ValueError) as error:
+        raise InvalidRequest(f"{'--join-token' if config.join_token is not None else path}: {error}") from None
+
+
+async def _redeem(config: Config, token: JoinToken, store: Store, identity: Identity, retry_s: float) -> Enrollment:
+    with suppress(OSError):  # the use belongs to this identity, so it must survive a crash
+        sync_path(store.path.parent)
+    store.keep_identity(True)
+    try:
+        handover = await _fetch_patiently(config.name, token, identity, retry_s)
+    except TokenRejected:
+        store.keep_identity(False)
+        raise
+    keyring, settings = parse_key_file(handover.key_file), read_shared_settings(handover.settings)
+    if keyring.cluster_id != token.cluster_id:
+        raise InvalidRequest(f"{token.address} handed over the keys of another cluster")
+    _log.info("received the cluster keys from %s, and these settings: %s", token.address, ", ".join(settings) or "none")
+    return Enrollment(keyring, token.address, Inheritance(token.id, handover.settings, handover.license))
+
+
+async def _fetch_patiently(name: str, token: JoinToken, identity: Identity, retry_s: float) -> Handover:
+    deadline, reported = trio.current_time() + retry_s, ""
+    while True:
+        reason = "no response"
+        try:
+            for address in await Resolver().resolve(token.address, DEFAULT_GOSSIP_PORT):
+                try:
+                    with trio.move_on_after(ATTEMPT_S):
+                        return await _fetch(name, token, identity, address)
+                except OSError as error:
+                    reason = describe_error(error)
+                except (trio.BrokenResourceError, EOFError):
+                    reason = "the connection was closed"
+        except TokenRejected:
+            raise
+        except InvalidRequest as error:  # the name does not resolve
+            reason = str(error)
+        problem = f"cannot reach the join token's issuer at {token.address}: {reason}"
+        if trio.current_time() >= deadline:
+            raise InvalidRequest(f"{problem}; check that it is running and that its TCP port is open, then try again")
+        if problem != reported:
+            _log.warning("%s; retrying for up to %g s", reported := problem, retry_s)
+        await trio.sleep(RETRY_EVERY_S)
+
+
+async def _fetch(name: str, token: JoinToken, identity: Identity, address: Address) -> Handover:
+    async with await connect(address, ATTEMPT_S) as stream:
+        host, port = stream.socket.getsockname()[:2]
+        hello = OwnHello(name, "", Address(canonical_host(host), port), Process(0, 0), Purpose.JOIN)
+        keys = TokenKeys(token.cluster_id, {bytes.fromhex(token.id): token.secret})
+        try:
+            result = await _exchange(stream, Initiator(identity, keys, hello, os.urandom, token.issuer))
+        except (HandshakeFailed, MalformedMessage) as error:
+            raise TokenRejected(f"the join token cannot be used: {token.address} {_explain(error)}") from None
+    if isinstance(result, Rejection):
+        raise TokenRejected(f"join token {token.id} was rejected: {_REJECTIONS[result]}")
+    return result
+
+
+async def _exchange(stream: trio.SocketStream, machine: Initiator) -> Handover | Rejection:
+    async def receive() -> bytes:
+        if data := await stream.receive_some(READ_SIZE):
+            return bytes(data)
+        raise EOFError
+
+    await stream.send_all(machine.start())
+    while machine.channel is None:
+        is_deciding = machine.state in (HandshakeState.DECIDING, HandshakeState.PEER_ACCEPTED)
+        await stream.send_all(machine.accept() if is_deciding else machine.receive(await receive()))
+    texts = machine.channel.receive(b"")
+    while not texts:
+        texts = machine.channel.receive(await receive())
+    return decode_handover(texts[0])
+
+
+def _explain(error: HandshakeFailed | MalformedMessage) -> str:
+    if isinstance(error, MalformedMessage):
+        return f"is not a gossip port that this version can use ({error})"
+    if isinstance(error, HandshakeRefused) and error.reason in (Refusal.UNKNOWN_KEY, Refusal.CLUSTER_MISMATCH):
+        return f"does not know it: the node there did not issue it, or has forgotten it since it was spent; {_ADVICE}"
+    if isinstance(error, WrongPeer):
+        return f"is not its issuer ({error}); {_ADVICE}"
+    return f"rejected the handshake: {error}"
