@@ -12,4 +12,5 @@ Read in this order:
     handshake   mutual authentication and key agreement; handshake_state has its
                 transition tables, and handshake_failure its exceptions
     channel     encrypted frames after the handshake
+    join_token  the token with which a new host runs that handshake to obtain the cluster keys
 """
