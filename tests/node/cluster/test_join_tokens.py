@@ -66,7 +66,7 @@ async def test_token_is_all_that_a_host_needs_and_a_restart_needs_none(config, t
             async with joined(config("new", datacenter="dc1", **given)) as node:
                 assert (node.config.acl, node.config.profile, node.config.restart_grace) == (True, "local", 1.5)
                 assert node.config.datacenter == "dc1"  # given explicitly, although it is the default
-                assert not (node.config.enable_script_checks or node.config.event_handlers or node.config.tags)
+                assert not any((node.config.enable_script_checks, node.config.event_handlers, node.config.tags))
                 assert node.licensing.current == license
                 node.licensing.prepare_reload(node.config)()
         assert [list(token.used_by.values()) for token in issuer.join_tokens.list()] == [["new"]]
