@@ -49,6 +49,7 @@ nav:
   - Concepts: concepts.md
   - Coming from Serf or Consul: coming-from.md
   - Operate:
+      - Set up a production cluster: production.md
       - Running a cluster: machines.md
       - Packages and containers: deploy.md
       - Services and health checks: services.md
@@ -58,6 +59,7 @@ nav:
       - Event handlers: handlers.md
       - Webhooks: webhooks.md
       - Keys, peers and licenses: keys.md
+      - Join tokens: join-tokens.md
       - Tokens and HTTP access: tokens.md
       - Tuning: tuning.md
       - Limits and sizing: limits.md
