@@ -120,6 +120,8 @@ async def ask(name: str, path: str, method: str, body: object = None, recorder: 
     if path.startswith("/v1/cluster/keys/"):
         view = MemoryNode(1)  # alone, so that no other member has to confirm a key
         target = target.replace("web", (await view.keys.add(None)).id)
+    if path.startswith("/v1/cluster/join-tokens/"):
+        target = path.replace("<token_id>", (await view.join_tokens.create())[1].id)
     if path.startswith("/v1/cluster/heartbeats/"):
         await view.services.register_check(CheckDefinition("beat", "beat", service_id="web", ttl_s=10.0))
     if path.startswith("/v1/cluster/queries/"):

@@ -52,6 +52,7 @@ def test_every_setting_can_come_from_each_source(tmp_path: Path) -> None:
         Kind.PROFILE: "wan", Kind.LEVEL: "debug", Kind.TAGS: "k=v", Kind.DURATION: "2h", Kind.PROTOCOL: "1",
         Kind.KEY: KEY, Kind.KEYS: KEY, Kind.TLS_VERSION: "1.3", Kind.HTTP_SERVER: "hypercorn",
         Kind.HANDLERS: "user,query=cat", Kind.SERVERS: "127.0.0.1:3", Kind.NETWORKS: "10.0.0.0/8",
+        Kind.SECRET: "shoal-join-a",
     }  # fmt: skip
     toml = {
         Kind.DOMAINS: '["d.example"]', Kind.TTLS: '["web=5s"]',

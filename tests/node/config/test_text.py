@@ -19,7 +19,7 @@ CLEAN = {
     Kind.DOMAINS: "a.example,b", Kind.TTL: "5s", Kind.TTLS: "web=5s,db*=1m", Kind.COUNT: "3", Kind.GRACE: "500ms",
     Kind.SERVERS: "10.0.0.2,[::1]:54", Kind.NETWORKS: "10.0.0.0/8,fd00::/8",
     Kind.PROFILE: "wan", Kind.LEVEL: "debug", Kind.TAGS: "k=v", Kind.DURATION: "2h", Kind.PROTOCOL: "1",
-    Kind.KEY: KEY, Kind.KEYS: KEY, Kind.TLS_VERSION: "1.3", Kind.HTTP_SERVER: "hypercorn",
+    Kind.KEY: KEY, Kind.KEYS: KEY, Kind.TLS_VERSION: "1.3", Kind.HTTP_SERVER: "hypercorn", Kind.SECRET: "shoal-join-a",
 }  # fmt: skip
 UNQUOTED = [setting for setting in SETTINGS if setting.kind is not Kind.HANDLERS]  # a script's quotes are its own
 VARIABLES = {setting.variable: CLEAN[setting.kind] for setting in UNQUOTED}
