@@ -80,7 +80,7 @@ async def run_program(
     try:
         if policy.is_nice:
             with suppress(OSError):  # it has already exited, or the system forbids it
-                os.setpriority(os.PRIO_PGRP, process.pid, NICENESS)
+                os.setpriority(os.PRIO_PGRP, process.pid, os.nice(0) + NICENESS)
         with timeout:
             await _finish(process, tail, stdin)
         return process.returncode
