@@ -4,10 +4,10 @@ import re
 import shutil
 import subprocess
 import time
-from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from statistics import quantiles
+from typing import Protocol
 
 import trio
 
@@ -32,8 +32,10 @@ class Load:
         return self.answers / self.duration_s
 
 
-LoadRoute = Callable[[int, str, int, float], Load]
-"""Takes port, path, number of connections, and seconds."""
+class LoadRoute(Protocol):
+    """A load generator."""
+
+    def __call__(self, port: int, path: str, connection_count: int, duration_s: float, token: str = "") -> Load: ...
 
 
 def best_client() -> tuple[str, LoadRoute]:
@@ -41,14 +43,15 @@ def best_client() -> tuple[str, LoadRoute]:
     return ("wrk", load_with_wrk) if shutil.which("wrk") else ("client", load_with_client)
 
 
-def load_with_wrk(port: int, path: str, connection_count: int, duration_s: float) -> Load:
-    """Load a route for a whole number of seconds, at least one.
+def load_with_wrk(port: int, path: str, connection_count: int, duration_s: float, token: str = "") -> Load:
+    """Load a route for a whole number of seconds, at least one. `token` is sent as a bearer token.
 
     Raises:
         RuntimeError: an answer was not 200, or wrk's report cannot be read.
     """
     whole_s = max(1, round(duration_s))  # wrk takes no fractions
     command = ["wrk", "-t", "1", "-c", str(connection_count), "-d", f"{whole_s}s", "--latency", "--timeout", TIMEOUT]
+    command += ["-H", f"Authorization: Bearer {token}"] if token else []
     command.append(f"http://127.0.0.1:{port}{path}")
     done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=whole_s + 30)
     return parse_wrk(done.stdout)
@@ -74,17 +77,18 @@ def _seconds(text: str) -> float:
     return float(number) * _UNITS[unit]
 
 
-def load_with_client(port: int, path: str, connection_count: int, duration_s: float) -> Load:
+def load_with_client(port: int, path: str, connection_count: int, duration_s: float, token: str = "") -> Load:
     """Do the same without wrk: slower than wrk, and lighter than the server.
 
     Raises:
         RuntimeError: an answer was not 200, or there were fewer than two.
     """
-    return trio.run(partial(_load, port, path, connection_count, duration_s))
+    return trio.run(partial(_load, port, path, connection_count, duration_s, token))
 
 
-async def _load(port: int, path: str, connection_count: int, duration_s: float) -> Load:
-    request = f"GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n\r\n".encode()
+async def _load(port: int, path: str, connection_count: int, duration_s: float, token: str) -> Load:
+    authorization = f"Authorization: Bearer {token}\r\n" if token else ""
+    request = f"GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n{authorization}\r\n".encode()
     latencies: list[float] = []
     began = time.monotonic()
     with trio.move_on_after(duration_s):

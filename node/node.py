@@ -18,6 +18,7 @@ import trio
 
 from shoal.node.catalog_sync import CatalogSync
 from shoal.node.cluster.attempt import Attempt
+from shoal.node.cluster.cluster_tokens import ClusterTokens
 from shoal.node.cluster.dialer import Caller, Dialer
 from shoal.node.cluster.display_names import PeerNames
 from shoal.node.cluster.invitation import Inviter
@@ -149,6 +150,7 @@ class Node:
         self._tags = Tags(driver, state, self.record_lock)
         self.address_watch = AddressWatch(driver, config.advertise, self.record_lock)
         self.peer_names = PeerNames(driver, events, state, self.record_lock)
+        self.cluster_tokens = ClusterTokens(config, driver, state.store, events, self.catalog_sync)
         self.revoker = Revoker(driver, state, operator_key(config))
         flush = partial(state.flush, "the peer is in the cluster")
         self.inviter = Inviter(driver, self.caller, self.dialer, self.revoker, events, flush)
@@ -161,6 +163,7 @@ class Node:
         nursery.start_soon(self.messaging.events.run)
         nursery.start_soon(self.keyring.run)
         nursery.start_soon(self.revoker.run)
+        nursery.start_soon(self.cluster_tokens.run)
         nursery.start_soon(self.address_watch.run)
         nursery.start_soon(self.licensing.run, lambda: self.membership.seats_taken)
 

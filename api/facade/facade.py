@@ -70,7 +70,7 @@ class Facade:
         """The services and checks that are registered on this node."""
         self.catalog = CatalogView(node)
         self.external = ExternalNodes(node)
-        self.tokens = Tokens(node.tokens)
+        self.tokens = Tokens(node.tokens, node.cluster_tokens)
         self.join_tokens = node.join_tokens
         self.licensing = Licensing(node)
         self.events = node.event_log

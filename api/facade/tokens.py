@@ -5,11 +5,13 @@ from enum import Enum
 from typing import Final
 
 from shoal.api.facade.errors import MissingScope, MissingToken, UnknownToken
+from shoal.node.cluster.cluster_tokens import ClusterTokens
 from shoal.node.config.suggestion import describe_unknown
 from shoal.node.storage.tokens import ADMIN_SCOPE, HeldToken, TokenStore
-from shoal.protocol.error import InvalidRequest
+from shoal.protocol.error import InvalidRequest, MalformedMessage
+from shoal.protocol.license import cluster_token
 
-TOKEN_LENGTH_MAX: Final = 512
+TOKEN_LENGTH_MAX: Final = cluster_token.TOKEN_LENGTH_MAX
 """Longer than any generated secret; longer input is rejected without hashing it."""
 
 
@@ -34,10 +36,11 @@ ALWAYS_ENFORCED: Final = frozenset({Scope.ADMIN, Scope.PEERS_READ, Scope.PEERS_W
 
 
 class Tokens:
-    """The tokens of this node. A secret is returned once, when its token is created."""
+    """The tokens of this node and of its cluster. A secret is returned once, when its token is created."""
 
-    def __init__(self, store: TokenStore) -> None:
+    def __init__(self, store: TokenStore, cluster: ClusterTokens | None = None) -> None:
         self._store = store
+        self._cluster = cluster
 
     def authorize(self, secret: str, scope: Scope) -> str:
         """Check that a token has a scope, and return the token's ID. Secrets are compared in constant time.
@@ -47,29 +50,50 @@ class Tokens:
         """
         if not secret:
             raise MissingToken("a token is required")
-        token = self._store.find(secret) if len(secret) <= TOKEN_LENGTH_MAX and secret.isascii() else None
+        token = self._find(secret) if len(secret) <= TOKEN_LENGTH_MAX and secret.isascii() else None
         if token is None:
             raise UnknownToken("the token is unknown or has expired")
         if scope.value not in token.stored.scopes and ADMIN_SCOPE not in token.stored.scopes:
             raise MissingScope(f"the token lacks the scope {scope.value}")
         return token.id
 
+    def _find(self, secret: str) -> HeldToken | None:
+        if self._cluster is not None and secret.startswith(cluster_token.TOKEN_PREFIX):
+            return self._cluster.find(secret)
+        return self._store.find(secret)
+
     def list(self) -> tuple[HeldToken, ...]:
-        """Return all tokens, including expired ones, oldest first."""
-        return self._store.list()
+        """Return all tokens, including expired ones and revoked cluster tokens, oldest first."""
+        tokens = self._store.list() + (() if self._cluster is None else self._cluster.list())
+        return tuple(sorted(tokens, key=lambda token: (token.stored.created_at, token.stored.hash)))
 
     async def create(self, name: str, scopes: Sequence[str], expires_in_s: float | None) -> tuple[str, HeldToken]:
         """Create a token, and return its secret and the token."""
-        for scope in scopes:
-            if scope not in SCOPE_NAMES:
-                known = ", ".join(SCOPE_NAMES)
-                raise InvalidRequest(f"{describe_unknown('scope', scope, SCOPE_NAMES)} (valid scopes: {known})")
+        _check_scopes(scopes)
         return await self._store.create(name, scopes, expires_in_s)
 
+    async def register(self, raw_grant: bytes) -> HeldToken:
+        """Announce a cluster token, given the grant that the operator signed. Raises as `ClusterTokens.register`."""
+        if self._cluster is None:
+            raise InvalidRequest("this node does not accept cluster tokens")
+        try:
+            grant = cluster_token.Grant.decode(raw_grant)
+        except MalformedMessage as error:
+            raise InvalidRequest(f"not the grant of a cluster token: {error}") from None
+        _check_scopes(grant.scopes)
+        return await self._cluster.register(grant)
+
     async def revoke(self, id: str) -> bool:
-        """Revoke a token; False if it does not exist.
+        """Revoke a token, a cluster token on every node; False if it does not exist.
 
         Raises:
             LastAdminToken: it is the only admin token that never expires.
         """
-        return await self._store.revoke(id)
+        return await self._store.revoke(id) or (self._cluster is not None and await self._cluster.revoke(id))
+
+
+def _check_scopes(scopes: Sequence[str]) -> None:
+    for scope in scopes:
+        if scope not in SCOPE_NAMES:
+            known = ", ".join(SCOPE_NAMES)
+            raise InvalidRequest(f"{describe_unknown('scope', scope, SCOPE_NAMES)} (valid scopes: {known})")

@@ -81,6 +81,7 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         ("/v1/cluster/tokens", GET_HEAD, tokens.list),
         ("/v1/cluster/tokens", POST, tokens.create),
         ("/v1/cluster/tokens/<token_id>", DELETE, tokens.revoke),
+        ("/v1/cluster/token-grants", POST, tokens.register),
         ("/v1/cluster/join-tokens", GET_HEAD, join_tokens.list),
         ("/v1/cluster/join-tokens", POST, join_tokens.create),
         ("/v1/cluster/join-tokens/<token_id>", DELETE, join_tokens.revoke),

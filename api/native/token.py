@@ -27,12 +27,19 @@ class TokenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     expires_in: str | None = None
 
 
+class GrantRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The body of POST /v1/cluster/token-grants."""
+
+    grant: bytes
+    """The signed public part of a cluster token, in base64."""
+
+
 class TokenRoutes(Handlers):
-    """The handlers for /v1/cluster/tokens."""
+    """The handlers for /v1/cluster/tokens and /v1/cluster/token-grants."""
 
     @operation(Scope.ADMIN, PRETTY, answer=TokensAnswer)
     def list(self, request: Request) -> Response:
-        """List all tokens, including expired ones, oldest first. Secrets are not included."""
+        """List local and cluster tokens, including expired ones, oldest first. Secrets are not included."""
         self._access.require(Scope.ADMIN, request)
         now = time.time()
         tokens = [token_answer(token, now) for token in self._facade.tokens.list()]
@@ -60,9 +67,18 @@ class TokenRoutes(Handlers):
         }
         return secret_response(request, answer)
 
+    @operation(Scope.ADMIN, PRETTY, body=GrantRequest, answer=TokenAnswer, status=201)
+    async def register(self, request: Request) -> Response:
+        """Announce a cluster token that was signed with the operator key. Its secret is not sent."""
+        self._access.require(Scope.ADMIN, request)
+        body = read_body(request, GrantRequest)
+        with trio.CancelScope(shield=True):
+            held = await self._facade.tokens.register(body.grant)
+        return json_response(request, token_answer(held, time.time()), status=201)
+
     @operation(Scope.ADMIN, PRETTY, answer=RevokedTokenAnswer)
     async def revoke(self, request: Request, token_id: str) -> Response:
-        """Revoke a token."""
+        """Revoke a token. A cluster token is revoked on every node."""
         self._access.require(Scope.ADMIN, request)
         with trio.CancelScope(shield=True):
             is_revoked = await self._facade.tokens.revoke(token_id)
@@ -75,7 +91,7 @@ class TokenRoutes(Handlers):
 def token_answer(held: HeldToken, now: float) -> TokenAnswer:
     """Return one token; `now` in unix seconds."""
     token = held.stored
-    return {
+    answer: TokenAnswer = {
         "id": held.id,
         "name": token.name,
         "scopes": token.scopes,
@@ -84,6 +100,9 @@ def token_answer(held: HeldToken, now: float) -> TokenAnswer:
         "last_used_at": _moment_or_none(held.last_used_at),
         "expired": held.has_expired(now),
     }
+    if held.is_cluster:
+        answer["cluster"], answer["revoked"] = True, held.is_revoked
+    return answer
 
 
 def _moment_or_none(at: float | None) -> str | None:

@@ -1,4 +1,4 @@
-"""`python -m benchmarks http [--only routes|turns|alarm] [--rounds N] [--alarm-s SECONDS] ...`."""
+"""`python -m benchmarks http [--only routes|tokens|turns|alarm] [--rounds N] [--alarm-s SECONDS] ...`."""
 
 import json
 from dataclasses import replace
@@ -9,6 +9,7 @@ from shoal.benchmarks.arguments import Seconds, json_option, tiny_option
 from shoal.benchmarks.figure import Figure, format_figures
 from shoal.benchmarks.http.alarm import Alarm, AlarmScale, watch_alarms
 from shoal.benchmarks.http.route import RouteComparison, RouteScale, compare_routes, format_comparisons
+from shoal.benchmarks.http.tokens import TokenComparison, compare_tokens
 from shoal.benchmarks.http.turn import MEMBER_COUNT, measure_turns
 from shoal.benchmarks.http_load import best_client
 from shoal.simulations.machine import this_machine
@@ -18,7 +19,7 @@ TINY_ALARM_S = 3.0
 
 
 @click.command("http")
-@click.option("--only", type=click.Choice(["routes", "turns", "alarm"]), help="Run only this part.")
+@click.option("--only", type=click.Choice(["routes", "tokens", "turns", "alarm"]), help="Run only this part.")
 @click.option("--rounds", type=click.IntRange(1, 1_000), metavar="N",
               help=f"How many times to load each route (default: {RouteScale.full().rounds}).")  # fmt: skip
 @click.option("--connections", multiple=True, type=click.IntRange(1, 256), metavar="N",
@@ -39,6 +40,7 @@ def command(
 
     \b
     routes  requests per second, compared with a bare ASGI application
+    tokens  a cached read with a cluster token, compared with a local token
     turns   the longest time that a large response blocks the event loop
     alarm   false suspicions in a cluster under HTTP load
 
@@ -48,12 +50,17 @@ def command(
     if not as_json:
         print(machine.as_line(), flush=True)
     client, comparisons = best_client()[0], list[RouteComparison]()
+    routes = RouteScale.tiny() if is_tiny else RouteScale.full()
+    routes = replace(routes, connection_counts=connections or routes.connection_counts, rounds=rounds or routes.rounds)
     if only in (None, "routes"):
-        routes = RouteScale.tiny() if is_tiny else RouteScale.full()
-        routes = replace(routes, connection_counts=connections or routes.connection_counts)
-        client, comparisons = compare_routes(replace(routes, rounds=rounds or routes.rounds))
+        client, comparisons = compare_routes(routes)
         if not as_json:
             print(f"\nroutes, loaded by {client}\n{format_comparisons(comparisons)}", flush=True)
+    tokens: TokenComparison | None = None
+    if only in (None, "tokens"):
+        tokens = compare_tokens(routes.rounds, routes.load_s)
+        if not as_json:
+            print(f"\ntokens, loaded by {client}\n{tokens.format()}", flush=True)
     turns: list[Figure] = []
     if only in (None, "turns"):
         member_count, turn_rounds = (20, 1) if is_tiny else (MEMBER_COUNT, 3)
@@ -73,6 +80,7 @@ def command(
             "is_tiny": is_tiny,
             "client": client,
             "routes": [one.as_json() for one in comparisons],
+            "tokens": None if tokens is None else tokens.as_json(),
             "turns": [one.as_json() for one in turns],
             "alarm": [one.as_json() for one in alarms],
         }

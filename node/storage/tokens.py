@@ -57,12 +57,16 @@ class LastAdminToken(Exception):
 
 @dataclass(slots=True)
 class HeldToken:
-    """A token in memory. Only `last_used_at` changes."""
+    """A token in memory. Only `last_used_at` and `is_revoked` change."""
 
     id: str
     """16 hex digits."""
     stored: StoredToken
     last_used_at: float | None
+    is_cluster: bool = False
+    """Whether it is a cluster token (`node.cluster.cluster_tokens`), which is not in this module's table."""
+    is_revoked: bool = False
+    """Only a cluster token stays listed after its revocation."""
 
     @classmethod
     def of(cls, stored: StoredToken) -> "HeldToken":

@@ -1,5 +1,6 @@
 """Commands for API tokens: token create, list, revoke."""
 
+from pathlib import Path
 from typing import Any
 
 import click
@@ -7,21 +8,23 @@ import click
 from shoal.cli.completion import complete_tokens
 from shoal.cli.lazy_group import CommandGroup
 from shoal.cli.output import print_json, print_text
-from shoal.cli.parameter import NEVER, read_lifetime_ms
+from shoal.cli.parameter import NEVER, PathParam, read_lifetime_ms
 from shoal.cli.session import Session, agent_command
 from shoal.client.exchange import segment
 from shoal.client.response import expect
 from shoal.protocol.escape import escape
 
 TOKENS_PATH = "/v1/cluster/tokens"
+CLUSTER_LIFETIME = "90d"
 
 
 @click.group(cls=CommandGroup)
 def token() -> None:
     """Create, list and revoke tokens for the agent's HTTP API.
 
-    A token is valid only on the agent that created it. On its first start, each agent writes an admin token to
-    admin.token in its data directory.
+    A local token is valid only on the agent that created it. On its first start, each agent writes an admin token to
+    admin.token in its data directory. A cluster token is signed with the operator key, and is valid on every agent
+    that runs with --cluster-tokens.
 
     The scopes are admin (which allows everything), node:read, agent:read, agent:write, peers.read, peers.write,
     service:read, service:write, event:read and event:write. A write scope does not include the matching read scope.
@@ -31,24 +34,46 @@ def token() -> None:
 @token.command(short_help="Create a token and print its secret.")
 @click.option("--name", required=True, help="Descriptive name, 1 to 64 characters.")
 @click.option("--scope", "scopes", metavar="SCOPE", multiple=True, required=True, help="Grant a scope. Repeatable.")
-@click.option("--expires", metavar="TIME", default=NEVER, show_default=True,
-              help="Lifetime, such as 90s, 30m, 24h or 7d.")  # fmt: skip
+@click.option("--expires", metavar="TIME",
+              help=f"Lifetime, such as 90s, 30m, 24h or 7d (default: {NEVER}, or {CLUSTER_LIFETIME} with --cluster).",
+)  # fmt: skip
+@click.option("--cluster", "is_cluster", is_flag=True, help="Create a token that every node accepts.")
+@click.option("--operator-key", metavar="FILE", type=PathParam(),
+              help="Sign the cluster token with this operator key, which is not sent to the agent.")  # fmt: skip
 @agent_command
-def create(session: Session, name: str, scopes: tuple[str, ...], expires: str) -> None:
+def create(
+    session: Session,
+    name: str,
+    scopes: tuple[str, ...],
+    expires: str | None,
+    is_cluster: bool,
+    operator_key: Path | None,
+) -> None:
     """Create a token and print its secret.
 
     The secret is the only thing written to standard output. Copy it now, because it cannot be shown again.
+
+    Any node that is shown a cluster token can reuse it on the others, so give monitoring read scopes only.
 
     \b
     Examples:
       shoal token create --name prometheus --scope node:read
       shoal token create --name ci --scope admin --json | jq -r .token
+      shoal token create --cluster --operator-key operator.key --name prometheus --scope node:read,agent:read
     """
     wanted = [scope for text in scopes for scope in text.replace(",", " ").split()]  # as `token list` prints them
-    body: dict[str, object] = {"name": name, "scopes": wanted}
-    if (lifetime_ms := read_lifetime_ms(expires)) is not None:
-        body["expires_in"] = f"{lifetime_ms}ms"
-    response = session.client.send("POST", TOKENS_PATH, body=body)
+    if is_cluster != (operator_key is not None):
+        raise click.UsageError("a cluster token needs both --cluster and --operator-key FILE")
+    if operator_key is not None:
+        from shoal.client.cluster_token import create_cluster_token
+
+        lifetime_s = _read_cluster_lifetime_s(expires)
+        response: dict[str, Any] = dict(create_cluster_token(session.client, operator_key, name, wanted, lifetime_s))
+    else:
+        body: dict[str, object] = {"name": name, "scopes": wanted}
+        if expires is not None and (lifetime_ms := read_lifetime_ms(expires)) is not None:
+            body["expires_in"] = f"{lifetime_ms}ms"
+        response = session.client.send("POST", TOKENS_PATH, body=body)
     secret = expect(response, str, "a token", "token")
     if session.as_json:
         print_json({key: response.get(key) for key in ("token", "id", "scopes")})
@@ -62,17 +87,36 @@ def create(session: Session, name: str, scopes: tuple[str, ...], expires: str) -
     print_text(escape(note), err=True)
 
 
+def _read_cluster_lifetime_s(expires: str | None) -> float:
+    try:
+        lifetime_ms = read_lifetime_ms(CLUSTER_LIFETIME if expires is None else expires)
+    except click.BadParameter:  # its message suggests "never"
+        lifetime_ms = None
+    if not lifetime_ms:
+        raise click.BadParameter(
+            "a cluster token must expire: give a lifetime such as 24h or 90d", param_hint="--expires"
+        )
+    return lifetime_ms / 1000
+
+
 @token.command("list", short_help="List the agent's tokens.")
 @agent_command
 def list_tokens(session: Session) -> None:
-    """List the agent's tokens, including expired ones. Secrets are not shown, because only their hashes are stored.
+    """List the agent's tokens and the cluster's, including expired ones.
+
+    Secrets are not shown, because only their hashes are stored. A revoked cluster token stays listed until an hour
+    after its expiry. "Last used" refers to this agent only.
 
     \b
     Example:
       shoal token list
     """
     headings = ("Id", "Name", "Scopes", "Created", "Expires", "Last used")
-    session.print_rows(session.fetch_rows(TOKENS_PATH, "tokens"), headings, _cells)
+    rows = session.fetch_rows(TOKENS_PATH, "tokens")
+    if any(row.get("cluster") for row in rows):
+        session.print_rows(rows, (*headings, "Kind"), lambda row: [*_cells(row), _kind(row)])
+    else:
+        session.print_rows(rows, headings, _cells)
 
 
 @token.command(short_help="Revoke a token.")
@@ -80,6 +124,8 @@ def list_tokens(session: Session) -> None:
 @agent_command
 def revoke(session: Session, token_id: str) -> None:
     """Revoke the token ID immediately and permanently. You cannot revoke the last admin token that never expires.
+
+    A cluster token is revoked on every node. Any agent can do that, without the operator key.
 
     \b
     Example:
@@ -100,3 +146,8 @@ def _cells(row: dict[str, Any]) -> list[str]:
         f"expired {expires}" if row.get("expired") else expires,
         str(row.get("last_used_at") or "-"),
     ]
+
+
+def _kind(row: dict[str, Any]) -> str:
+    kind = "cluster" if row.get("cluster") else "local"
+    return f"{kind}, revoked" if row.get("revoked") else kind

@@ -260,6 +260,7 @@ class AsyncClient:
     revoke = _in_thread(Client.revoke)
     tokens = _in_thread(Client.tokens)
     create_token = _in_thread(Client.create_token)
+    create_cluster_token = _in_thread(Client.create_cluster_token)
     revoke_token = _in_thread(Client.revoke_token)
 
 

@@ -472,7 +472,7 @@ class Client(HttpClient):
         return self.request("POST", "/v1/cluster/revocations", body=body, answer=answers.RevocationAnswer)
 
     def tokens(self) -> answers.TokensAnswer:
-        """Return the agent's tokens without their secrets."""
+        """Return the agent's tokens and the cluster's, without their secrets."""
         return self.request("GET", "/v1/cluster/tokens", answer=answers.TokensAnswer)
 
     def create_token(
@@ -484,8 +484,20 @@ class Client(HttpClient):
             body["expires_in"] = f"{round(expires_in_s * 1000)}ms"
         return self.request("POST", "/v1/cluster/tokens", body=body, answer=answers.NewTokenAnswer)
 
+    def create_cluster_token(
+        self, operator_key: Path | str, name: str, scopes: Sequence[str], expires_in_s: float
+    ) -> answers.NewTokenAnswer:
+        """Create a token that every node accepts. It is signed here: the agent sees neither the key nor the secret.
+
+        Raises:
+            InvalidRequest: if the file `operator_key` is unusable, or an argument is out of range.
+        """
+        from shoal.client.cluster_token import create_cluster_token
+
+        return create_cluster_token(self, Path(operator_key), name, scopes, expires_in_s)
+
     def revoke_token(self, token_id: str) -> answers.RevokedTokenAnswer:
-        """Revoke a token immediately and permanently."""
+        """Revoke a token immediately and permanently. A cluster token is revoked on every node."""
         return self.request("DELETE", f"/v1/cluster/tokens/{segment(token_id)}", answer=answers.RevokedTokenAnswer)
 
 

@@ -59,6 +59,7 @@ ROUTES: dict[str, dict[str, Scope | None]] = {
     "/v1/cluster/sign-in": {"POST": OPEN},
     "/v1/cluster/tokens": {"GET": Scope.ADMIN, "POST": Scope.ADMIN},
     "/v1/cluster/tokens/<token_id>": {"DELETE": Scope.ADMIN},
+    "/v1/cluster/token-grants": {"POST": Scope.ADMIN},
     "/v1/cluster/join-tokens": {"GET": Scope.ADMIN, "POST": Scope.ADMIN},
     "/v1/cluster/join-tokens/<token_id>": {"DELETE": Scope.ADMIN},
     "/v1/cluster/services": {"GET": Scope.SERVICE_READ},

@@ -1,7 +1,7 @@
 """Responses about keys, revocations, licenses and tokens."""
 
 from collections.abc import Sequence
-from typing import Literal, TypedDict
+from typing import Literal, NotRequired, TypedDict
 
 from shoal.api.native.answers.times import Moment
 
@@ -102,7 +102,12 @@ class TokenAnswer(TypedDict):
     created_at: Moment
     expires_at: Moment | None
     last_used_at: Moment | None
+    """On this node. For a cluster token, only since the node started."""
     expired: bool
+    cluster: NotRequired[bool]
+    """True for a cluster token, and absent for a local one."""
+    revoked: NotRequired[bool]
+    """Present for a cluster token, which stays listed until an hour after its expiry."""
 
 
 class TokensAnswer(TypedDict):

@@ -1,0 +1,322 @@
+"""The table of cluster tokens (`protocol.license.cluster_token`): accepting, listing and revoking them.
+
+A node learns a record from an administrator, from a member's facts, or from a client that presents the token. It
+verifies the operator's signature once, stores the record until the token has expired, and leaves it to
+`token_replicas` to keep it in the cluster's facts. Any node with the operator's public key does this. The
+`cluster_tokens` setting only decides whether it accepts the tokens.
+
+A token is accepted only while its record is in the table. When the table overflows, unrevoked records are evicted
+first, and then the one that expires first. No new token is admitted to a full table, so it stays full until the
+evicted token has expired, and an eviction never undoes a revocation.
+"""
+
+import logging
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from math import inf
+
+import trio
+
+from shoal.node.catalog_sync import CatalogSync
+from shoal.node.cluster.operator_key import operator_key
+from shoal.node.cluster.revoker import NotActive
+from shoal.node.cluster.token_replicas import TokenReplicas
+from shoal.node.config.config import Config
+from shoal.node.events.bus import STATUS_CHANGES, EventBus
+from shoal.node.storage.data_files import RETRY_S
+from shoal.node.storage.error import StoreError
+from shoal.node.storage.store import Store, StoredToken
+from shoal.node.storage.token_records import TokenRecordStore
+from shoal.node.storage.tokens import HeldToken, check_name, hash_secret
+from shoal.node.transport.driver import Driver
+from shoal.protocol.error import InvalidRequest, MalformedMessage
+from shoal.protocol.license.cluster_token import LIFETIME_MAX_MS, RECORD_PREFIX, Grant, TokenRecord, parse_token
+from shoal.protocol.swim.effects import FactDropped, FactMerged
+
+RECORDS_MAX = 1_024
+"""Every node verifies all of them at startup, which takes about 50 ms."""
+RETAINED_S = 3_600.0
+"""How long a record outlives its token, so that a clock that is corrected backward does not revive a revoked one."""
+SWEEP_S = 600.0
+"""The longest time between two checks for expired records. The wall clock can jump, so timers are not exact."""
+
+_log = logging.getLogger("shoal.token")
+
+
+@dataclass(slots=True)
+class _Entry:
+    record: TokenRecord
+    token: HeldToken
+    secret_hash: bytes = b""
+    """The hash of the whole token, once a client has presented it."""
+
+    @classmethod
+    def of(cls, record: TokenRecord) -> "_Entry":
+        grant = record.grant
+        stored = StoredToken(grant.digest, grant.name, grant.scopes, grant.created_ms / 1000, grant.expires_ms / 1000)
+        return cls(record, HeldToken(grant.id, stored, None, is_cluster=True, is_revoked=record.is_revoked))
+
+
+class ClusterTokens:
+    """This node's copy of the cluster's tokens. `run` stores and replicates it."""
+
+    def __init__(self, config: Config, driver: Driver, store: Store, events: EventBus, sync: CatalogSync) -> None:
+        """Load the stored records. Those signed by a former operator key are skipped, and stay on disk.
+
+        Raises:
+            InvalidRequest: `cluster_tokens` is set without an operator key.
+            StoreError: a stored record is damaged.
+        """
+        self._operator_key = operator_key(config)
+        self._is_enabled = config.cluster_tokens
+        if self._is_enabled and self._operator_key is None:
+            raise InvalidRequest(
+                "cluster_tokens requires the operator's public key: set revocation_operator_key to the key that "
+                "`shoal keys operator FILE` prints, or turn cluster_tokens off"
+            )
+        self._driver = driver
+        self._sync = sync
+        self._cluster_id = driver.keyring.cluster_id
+        self._store = TokenRecordStore(store, self._cluster_id)
+        self._replicas = TokenReplicas(driver, sync)
+        self._entries: dict[str, _Entry] = {}
+        self._presented: dict[bytes, HeldToken] = {}
+        """By `secret_hash`, so that a repeated request needs no decoding. It has at most one item per entry."""
+        self._unsaved: dict[str, TokenRecord | None] = {}
+        self._removed: dict[str, TokenRecord] = {}
+        """Records that have left the table, and that this node may still publish."""
+        self._save_lock = trio.Lock()
+        self._changed = trio.Event()
+        if self._operator_key is None:
+            return
+        for record in self._store.load():
+            if _is_obsolete(record):
+                self._unsaved[record.grant.id] = None
+            elif self._is_authentic(record.grant):
+                self._entries[record.grant.id] = _Entry.of(record)
+        driver.subscribe(self._handle_fact, FactMerged, FactDropped)
+        events.subscribe(lambda _: self._changed.set(), *STATUS_CHANGES)
+
+    # --- finding --------------------------------------------------------------------------------
+
+    def find(self, secret: str) -> HeldToken | None:
+        """Return a token and record its use, or return None if it is invalid, expired or revoked."""
+        if not self._is_enabled:
+            return None
+        secret_hash, now = hash_secret(secret), time.time()
+        token = self._presented.get(secret_hash) or self._admit(secret, secret_hash)
+        if token is None or token.is_revoked or token.has_expired(now):
+            return None
+        token.last_used_at = now
+        return token
+
+    def _admit(self, secret: str, secret_hash: bytes) -> HeldToken | None:
+        """Validate a token that is presented for the first time.
+
+        A token can arrive ahead of its record. But a node with a partial view cannot tell a new token from one whose
+        revocation it has missed, so it accepts only those that it knows.
+        """
+        try:
+            grant = parse_token(secret)
+        except MalformedMessage:
+            return None
+        may_add = len(self._entries) < RECORDS_MAX and not self._sync.is_partial
+        if grant.id not in self._entries and may_add and self._is_authentic(grant):
+            record = TokenRecord(grant)
+            self._merge(record)
+            for fact in self._replicas.find_facts(record.key):  # ignored if this node's clock was ahead at the time
+                self._handle_fact(FactMerged(fact.owner, fact))
+        entry = self._entries.get(grant.id)
+        if entry is None or entry.record.grant != grant:
+            return None
+        entry.secret_hash = secret_hash
+        self._presented[secret_hash] = entry.token
+        return entry.token
+
+    def list(self) -> tuple[HeldToken, ...]:
+        """Return all tokens that this node knows, including revoked ones."""
+        return tuple(entry.token for entry in self._entries.values())
+
+    # --- changing -------------------------------------------------------------------------------
+
+    async def register(self, grant: Grant) -> HeldToken:
+        """Store and announce the grant of a new token. Registering it again changes nothing.
+
+        Raises:
+            InvalidRequest: cluster tokens are off, the grant is not valid here, or the table is full.
+            NotActive: this node has left.
+            StoreError: the grant cannot be stored. Nothing is changed.
+        """
+        self._check_new(grant)
+        record = TokenRecord(grant)
+        async with self._save_lock:
+            if grant.id not in self._entries:
+                await self._store.save({grant.id: record})
+                self._merge(record)
+        entry = self._entries.get(grant.id)
+        if entry is None:
+            self._unsaved[grant.id] = None
+            raise _table_full()
+        with suppress(InvalidRequest):  # the quota of facts is used up: members learn the token when it is presented
+            self._replicas.publish(entry.record)
+        return entry.token
+
+    def _check_new(self, grant: Grant) -> None:
+        if not self._is_enabled:
+            raise InvalidRequest(
+                "this node does not accept cluster tokens: start every node with --cluster-tokens and "
+                "--revocation-operator-key"
+            )
+        if not self._is_authentic(grant):
+            raise InvalidRequest(
+                "the token is not signed for this cluster with its operator key: use the key file that matches this "
+                "node's revocation_operator_key"
+            )
+        check_name(grant.name)
+        if grant.expires_ms - grant.created_ms > LIFETIME_MAX_MS:
+            raise InvalidRequest("a cluster token's lifetime must be at most 87600h (ten years)")
+        if grant.expires_ms <= time.time() * 1000:
+            raise InvalidRequest("the token has already expired by this node's clock: check the clocks of both hosts")
+        if self._driver.engine.local.has_left:
+            raise NotActive("this node has left the cluster: rejoin first")
+        if grant.id not in self._entries and len(self._entries) >= RECORDS_MAX:
+            raise _table_full()
+
+    async def revoke(self, id: str) -> bool:
+        """Revoke a token on every node. Return False if there is none.
+
+        Raises:
+            NotActive, InvalidRequest: the revocation cannot be announced. It still takes effect on this node.
+            StoreError: it cannot be stored. It still takes effect and is announced.
+        """
+        entry = self._entries.get(id)
+        if entry is None:
+            return False
+        record = TokenRecord(entry.record.grant, is_revoked=True)
+        self._merge(record)
+        try:
+            self._announce_revocation(record)
+        finally:
+            try:
+                await self._save()
+            except StoreError as error:
+                raise StoreError(f"the token is revoked, but this node has not stored that yet: {error}") from None
+        return True
+
+    def _announce_revocation(self, record: TokenRecord) -> None:
+        advice = "the token is revoked on this node only, so revoke it on another member too"
+        if self._driver.engine.local.has_left:
+            raise NotActive(f"this node has left the cluster: {advice}")
+        try:
+            self._replicas.publish(record)
+        except InvalidRequest as error:
+            raise InvalidRequest(f"{error}: {advice}") from None
+
+    def _handle_fact(self, effect: FactMerged | FactDropped) -> None:
+        """Merge a published record. An invalid one is ignored, so no member can fill the table."""
+        fact = effect.fact
+        if fact is None or not fact.key.startswith(RECORD_PREFIX):
+            return
+        self._changed.set()
+        if isinstance(effect, FactDropped):
+            return
+        try:
+            record = TokenRecord.decode(fact.value)
+        except MalformedMessage:
+            return
+        known = self._entries.get(record.grant.id)
+        is_verified = known is not None and known.record.grant == record.grant
+        if record.key == fact.key and (is_verified or self._is_authentic(record.grant)):
+            self._replicas.owners.add(fact.owner)
+            self._merge(record)
+
+    def _is_authentic(self, grant: Grant) -> bool:
+        return self._operator_key is not None and grant.is_signed_by(self._operator_key, self._cluster_id)
+
+    def _merge(self, record: TokenRecord) -> None:
+        """Add a verified record, or apply its revocation."""
+        id = record.grant.id
+        entry = self._entries.get(id)
+        if entry is not None:
+            if entry.record.is_revoked or not record.is_revoked:
+                return
+            entry.record, entry.token.is_revoked = record, True
+        elif _is_obsolete(record):
+            return
+        else:
+            if len(self._entries) >= RECORDS_MAX:
+                lowest = min((entry.record for entry in self._entries.values()), key=_rank)
+                if not record.is_revoked or _rank(record) <= _rank(lowest):
+                    return
+                self._remove(lowest)
+            self._entries[id] = _Entry.of(record)
+        self._unsaved[id] = record
+        self._changed.set()
+        what = "revoked" if record.is_revoked else f"added: {' '.join(record.grant.scopes)!a}"
+        _log.info("cluster token %s (%s) was %s", id, ascii(record.grant.name), what)
+
+    def _remove(self, record: TokenRecord) -> None:
+        """Forget a record. Its fact is withdrawn by `run`, because this may be called from an effect handler."""
+        entry = self._entries.pop(record.grant.id)
+        self._presented.pop(entry.secret_hash, None)
+        self._unsaved[record.grant.id] = None
+        self._removed[record.grant.id] = record
+
+    # --- storing and replicating ----------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Store changes, drop expired records and keep the others replicated, until canceled."""
+        try:
+            while True:
+                self._changed = trio.Event()
+                wait_s = await self._maintain()
+                with trio.move_on_after(wait_s):
+                    await self._changed.wait()
+        finally:
+            with trio.CancelScope(shield=True), suppress(StoreError):
+                await self._save()
+
+    async def _maintain(self) -> float:
+        """Do what is due, and return the seconds until the next check."""
+        for record in filter(_is_obsolete, self._records()):
+            self._remove(record)
+        while self._removed:
+            self._replicas.withdraw(self._removed.popitem()[1])
+        wait_s = inf
+        try:
+            await self._save()
+        except StoreError:  # the store has logged it
+            wait_s = RETRY_S
+        if self._entries:
+            wait_s = min(wait_s, SWEEP_S, await self._replicas.reconcile(self._records()))
+        return wait_s
+
+    def _records(self) -> Iterator[TokenRecord]:
+        """Yield the current records. The table may change between two of them."""
+        for id in tuple(self._entries):
+            if (entry := self._entries.get(id)) is not None:
+                yield entry.record
+
+    async def _save(self) -> None:
+        """Write the unsaved changes. After an error they stay queued."""
+        async with self._save_lock:
+            if edit := dict(self._unsaved):
+                await self._store.save(edit)
+                self._unsaved = {id: new for id, new in self._unsaved.items() if id not in edit or edit[id] != new}
+
+
+def _is_obsolete(record: TokenRecord) -> bool:
+    return time.time() >= record.grant.expires_ms / 1000 + RETAINED_S
+
+
+def _rank(record: TokenRecord) -> tuple[bool, int]:
+    return record.is_revoked, record.grant.expires_ms
+
+
+def _table_full() -> InvalidRequest:
+    return InvalidRequest(
+        f"the cluster already has {RECORDS_MAX:,} tokens, including revoked ones that have not expired: wait for some "
+        "to expire, or replace the operator key"
+    )
