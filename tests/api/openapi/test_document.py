@@ -1,5 +1,6 @@
 """The documentation matches the handlers: scopes, parameters, bodies and responses of every route."""
 
+import os
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, get_args, get_type_hints
 from unittest.mock import AsyncMock
@@ -13,11 +14,14 @@ from shoal.api.http.request import Query
 from shoal.api.http.responses import JSON_TYPE
 from shoal.api.openapi.document import build_document, read_routes
 from shoal.api.openapi.schema import build_schemas
+from shoal.node.clock import unix_ms
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.fields import Fields
+from shoal.protocol.license.cluster_token import issue_token
+from shoal.protocol.license.signing_key import SigningKey, format_public_key
 from shoal.protocol.status import Status
 from tests.api.http_client import ADMIN, HttpResponse, fetch, fetch_app
-from tests.api.memory_node import ADMIN_TOKEN, WEAK_TOKEN, MemoryNode, id_of, member_id
+from tests.api.memory_node import ADMIN_TOKEN, CLUSTER_ID, WEAK_TOKEN, MemoryNode, id_of, member_id
 from tests.api.read_routes import GIVEN, make_view, target_of
 from tests.api.route_table import APPS, STREAMS
 from tools.pages.http_page import PAGE, render
@@ -120,6 +124,10 @@ async def ask(name: str, path: str, method: str, body: object = None, recorder: 
     if path.startswith("/v1/cluster/keys/"):
         view = MemoryNode(1)  # alone, so that no other member has to confirm a key
         target = target.replace("web", (await view.keys.add(None)).id)
+    if path == "/v1/cluster/token-grants":
+        key, times = SigningKey.generate(os.urandom), {"created_ms": unix_ms(), "expires_ms": unix_ms() + 3_600_000}
+        view = MemoryNode(cluster_tokens=True, revocation_operator_key=format_public_key(key.public_key))
+        body = {"grant": issue_token(key, CLUSTER_ID, "x", ["node:read"], entropy=os.urandom, **times)[1].raw}
     if path.startswith("/v1/cluster/join-tokens/"):
         target = path.replace("<token_id>", (await view.join_tokens.create())[1].id)
     if path.startswith("/v1/cluster/heartbeats/"):
