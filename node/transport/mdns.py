@@ -42,6 +42,8 @@ TEXT_BYTES_MAX = 512
 """The longest TXT record that is parsed. Ours is below 150 bytes."""
 TTL_S = 120
 """How long an announcement is used, unless it is repeated or withdrawn."""
+GOODBYE_HOLD_S = 1.0
+"""How long an address is ignored after it is withdrawn. Zeroconf may still send a response that it had queued."""
 FIRST_QUERY_DELAYS_S = (0.0, 1.2, 3.0)
 """The pause before each query at startup. A responder ignores a repeated query for a second."""
 QUERY_INTERVAL_S = 20.0
@@ -99,9 +101,11 @@ class Announcements(RecordUpdateListener):
             self.own_heard_at = now
             return
         with self._lock:
-            was_alone, until = self._peers.pop(address, (False, now))
-            if ttl_s:
-                self._peers[address] = (is_alone, now + ttl_s)
+            was_alone, until = self._peers.get(address, (False, float("-inf")))
+            if until <= now < until + GOODBYE_HOLD_S:
+                return
+            self._peers[address] = (is_alone, now + ttl_s)
+            self._peers.move_to_end(address)
             if len(self._peers) > PEERS_MAX:
                 self._peers.popitem(last=False)
         if not ttl_s or until <= now or was_alone != is_alone:

@@ -64,3 +64,15 @@ def test_announcements_are_limited_in_number_and_age(monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(mdns.time, "monotonic", lambda: later)
         assert heard.peers() == {}
+
+
+def test_late_response_does_not_undo_a_goodbye(monkeypatch):
+    heard = Announcements("prod", OWN, lambda: None)
+    with monkeypatch.context() as patch:
+        patch.setattr(mdns.time, "monotonic", lambda: 100.0)
+        for ttl in (TTL_S, 0, TTL_S):
+            receive(heard, text(), ttl)
+        assert heard.peers() == {}
+        patch.setattr(mdns.time, "monotonic", lambda: 100.0 + mdns.GOODBYE_HOLD_S)
+        receive(heard, text())
+        assert heard.peers() == {PEER: True}
