@@ -12,6 +12,7 @@ from typing import TypeVar, cast
 import trio
 
 from shoal.node.clock import unix_ms
+from shoal.node.cluster.discovery import require_mdns
 from shoal.node.cluster.enrollment import enroll
 from shoal.node.cluster.keyring import ClusterKeys
 from shoal.node.cluster.license import ClusterLicense, open_licensing, trusted_issuers
@@ -99,6 +100,8 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
     Raises:
         InvalidRequest, StoreError: as `open_node`.
     """
+    if config.discover is not None:
+        await trio.to_thread.run_sync(require_mdns)  # other nodes may share this event loop
     if config.license is not None:
         read_license_file(config.license, trusted_issuers(config))  # refused before anything is created
     key_file = None if config.key_file is None or is_placeholder(config.key_file) else config.key_file
@@ -147,6 +150,8 @@ async def _start_tasks(nursery: trio.Nursery, node: Node, state: State, stream_l
     await nursery.start(node.streams.run, stream_listener)  # else a join made at once could not dial
     # After the last checkpoint, so that the caller can attach a journal before any event is delivered.
     node.run_components(nursery)
+    if node.presence.discovery is not None:
+        nursery.start_soon(node.presence.discovery.run)
 
 
 async def _make_node(
@@ -200,6 +205,8 @@ async def _make_node(
         node.seeds.pause()
     elif state.left and config.rejoin_after_leave:
         state.put(PersistPresence(left=False))
+    if config.discover is not None:
+        node.presence.enable_discovery(config.discover)
     node.start_catalog_sync()
     driver.keys.update_engine(driver.now)
     return node

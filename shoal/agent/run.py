@@ -188,7 +188,7 @@ class _Agent:
 
     def _start_seeds(self, nursery: trio.Nursery) -> None:
         node = self._node
-        seeds = node.choose_seeds()
+        seeds = node.choose_seeds() or node.config.discover
         if node.membership.revocations.is_revoked(node.membership.own_id):
             _log.info("%s", node.away_reason)
         elif node.is_leaving:
