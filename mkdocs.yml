@@ -74,6 +74,7 @@ nav:
   - Reference:
       - Settings: settings.md
       - Commands: commands.md
+      - Service reference: services-reference.md
       - Performance: performance.md
       - Changelog: changelog.md
   - Internals:

@@ -4,6 +4,7 @@
   `seed_list` resolves the seeds that come from a file or from SRV records.
 * This node's record: `tags` and `display_names`. `older_members` warns about members that cannot see large values.
 * Admitting and removing peers: `invitation` (with `arrivals` and `identity_lookup`), `revoker` and `operator_key`.
+* Joining with a token: `join_tokens` on the issuer, and `enrollment` on the new host.
 * API tokens that every node accepts: `cluster_tokens`, then `token_replicas`.
 * Cluster keys: `keyring`. Licensing: `license` and `license_file`.
 """

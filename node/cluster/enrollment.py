@@ -66,6 +66,9 @@ _log = logging.getLogger("shoal.join")
 class TokenRejected(InvalidRequest):
     """The issuer did not accept a join token."""
 
+    may_be_spent = False
+    """Whether an earlier attempt was interrupted, perhaps after the issuer had counted the use."""
+
 
 async def enroll(config: Config, store: Store, identity: Identity, given: Keyring | None) -> Enrollment | None:
     """Redeem the configured join token, if there is one and the node needs it. `given` is from --key-file.
@@ -135,8 +138,8 @@ async def _redeem(config: Config, token: JoinToken, store: Store, identity: Iden
     store.keep_identity(True)
     try:
         handover = await _fetch_patiently(config.name, token, identity, retry_s)
-    except TokenRejected:
-        store.keep_identity(False)
+    except TokenRejected as rejected:
+        store.keep_identity(rejected.may_be_spent)
         raise
     keyring, settings = parse_key_file(handover.key_file), read_shared_settings(handover.settings)
     if keyring.cluster_id != token.cluster_id:
@@ -158,7 +161,8 @@ async def _fetch_patiently(name: str, token: JoinToken, identity: Identity, retr
                     reason = describe_error(error)
                 except (trio.BrokenResourceError, EOFError):
                     reason = "the connection was closed"
-        except TokenRejected:
+        except TokenRejected as rejected:
+            rejected.may_be_spent = bool(reported or reason != "no response")
             raise
         except InvalidRequest as error:  # the name does not resolve
             reason = str(error)

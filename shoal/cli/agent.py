@@ -52,6 +52,7 @@ def agent(**flags: object) -> None:
 
     try:
         config = load(flags, os.environ).config  # its warnings are logged once the log is set up
+        os.environ.pop("SHOAL_JOIN_TOKEN", None)  # handlers and checks inherit the environment
 
         import trio
 

@@ -149,6 +149,22 @@ async def test_lost_handover_is_requested_again(issuer, config, monkeypatch):
         pass
 
 
+async def test_identity_that_may_have_spent_the_token_survives_a_later_rejection(issuer, config, monkeypatch):
+    monkeypatch.setattr(enrollment, "RETRY_EVERY_S", 0)
+    text, _ = await issuer.join_tokens.create()
+    fetch, outcomes = enrollment._fetch, [enrollment.TokenRejected("another program responded"), EOFError()]
+
+    async def fail(*arguments):
+        await fetch(*arguments)
+        raise outcomes.pop()
+
+    with monkeypatch.context() as patch:
+        patch.setattr(enrollment, "_fetch", fail)
+        await refusal(config("new", join_token=text))
+    async with joined(config("new", join_token=text)):
+        pass
+
+
 async def test_uses_and_revocations_survive_the_issuers_restart(config):
     async with bring_up(config("issuer")) as issuer:
         address = str(issuer.address)

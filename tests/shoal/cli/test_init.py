@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from shoal.agent.dry_run import check_start
 from shoal.cli import init as init_module
-from shoal.cli.init import init
+from shoal.cli.root import shoal
 from shoal.node.config.load import load_config
 from shoal.node.storage import file
 from shoal.node.storage.key_file import read_signing_key
@@ -22,7 +22,7 @@ NAMES = ["cluster.key", "operator.key", "shoal.toml"]
 
 
 def run_init(directory):
-    return CliRunner().invoke(init, [str(directory)])
+    return CliRunner().invoke(shoal, ["init", str(directory)])
 
 
 def snapshot(directory):

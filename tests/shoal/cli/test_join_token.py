@@ -1,6 +1,7 @@
 """`shoal join-token` against a real node, and the settings that `shoal config` shows after a join."""
 
 import json
+import os
 
 import trio
 from click.testing import CliRunner
@@ -38,3 +39,17 @@ async def test_create_use_list_and_revoke(tmp_path):
     assert token not in shown.output
     checked = await run("config", "check", "--data-dir", str(tmp_path / "c"), "--join-token", token[:-9])
     assert (checked.exit_code, "mistyped" in checked.stderr) == (2, True)
+
+
+def test_agent_hides_the_variable_from_its_children(tmp_path, monkeypatch):
+    seen = []
+
+    async def run_agent(config, reload):
+        seen.append((config.join_token, os.environ.get("SHOAL_JOIN_TOKEN")))
+        return 0
+
+    monkeypatch.setattr("shoal.agent.run_agent", run_agent)
+    monkeypatch.setattr("shoal.cli.agent.defer_hangup", lambda: None)
+    monkeypatch.setenv("SHOAL_JOIN_TOKEN", "shoal-join-a")
+    assert CliRunner().invoke(shoal, ["agent", "--data-dir", str(tmp_path)]).exit_code == 0
+    assert seen == [("shoal-join-a", None)]
