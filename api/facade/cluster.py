@@ -49,13 +49,13 @@ class ClusterOperations:
         )
 
     async def wait_joined(self, timeout_s: float) -> None:
-        """Wait until another member is alive, unless this node has no seeds and remembers no peers.
+        """Wait until another member is alive, unless this node has no way to join and remembers no peers.
 
         Raises:
             TimeoutError: with the reason.
         """
-        node = self._node
-        if not (node.config.join or node.knows_anybody):
+        node, config = self._node, self._node.config
+        if not (config.join or config.discover or config.join_token or config.join_token_file or node.knows_anybody):
             return
         with trio.move_on_after(timeout_s) as scope:
             while node.membership.live_count <= 1:

@@ -36,7 +36,7 @@ async def test_join_limits_concurrent_attempts(node: Node, monkeypatch: pytest.M
             await trio.sleep_forever()
         return Attempt(peer=MemberId(bytes(16)))
 
-    monkeypatch.setattr(node.dialer, "_join", join_address)
+    monkeypatch.setattr(node.dialer, "join", join_address)
     attempts = await node.join([f"127.0.0.1:{port}" for port in range(1, 65)], timeout_s=0.3)
     assert sorted(address.port for address in tried) == list(range(1, JOINS_AT_ONCE_MAX + 3))
     assert [attempt.joined for attempt in attempts] == [True, True] + [False] * 62

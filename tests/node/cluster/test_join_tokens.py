@@ -9,6 +9,7 @@ from random import Random
 import pytest
 import trio
 
+from shoal.api.facade import Facade
 from shoal.node.cluster import enrollment, join_tokens
 from shoal.node.config.config import Config
 from shoal.node.config.inherited import inherit_settings, share_settings
@@ -21,7 +22,6 @@ from shoal.protocol.license.signing_key import format_public_key
 from shoal.protocol.security.join_token import encode_join_token, parse_join_token
 from shoal.protocol.status import Status
 from tests.support.licenses import ISSUER, make_license
-from tests.support.polling import until
 
 
 @pytest.fixture
@@ -43,7 +43,8 @@ async def issuer(config):
 @asynccontextmanager
 async def joined(config):
     async with open_node(config) as node:
-        await until(lambda: len(node.members(Status.ALIVE)) > 1)
+        await Facade(node).cluster.wait_joined(30)
+        assert len(node.members(Status.ALIVE)) > 1
         yield node
 
 

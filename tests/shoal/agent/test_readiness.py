@@ -41,7 +41,7 @@ class SeedAndMember:
         self.view = Facade(node)
         self._other = NodeHarness("b", 9, node.driver.keyring)
         self._answers, self._waiting = trio.open_memory_channel[Attempt](64)
-        monkeypatch.setattr(node.dialer, "_join", self._join)
+        monkeypatch.setattr(node.dialer, "join", self._join)
         node.seeds.answered = False
         for member in node.members():
             if member.id != node.local.id:
