@@ -13,7 +13,7 @@ import trio
 
 from shoal.node.clock import unix_ms
 from shoal.node.cluster.discovery import require_mdns
-from shoal.node.cluster.enrollment import enroll
+from shoal.node.cluster.enrollment import enroll, has_join_token
 from shoal.node.cluster.keyring import ClusterKeys
 from shoal.node.cluster.license import ClusterLicense, open_licensing, trusted_issuers
 from shoal.node.cluster.license_file import read_license_file
@@ -187,10 +187,12 @@ async def _make_node(
     node = node_type(config, state, driver, streams, cluster_keys, licensing, services=services)
     revocations = _open_revocations(state, verifier)
     await state.commit_start(incarnation)  # the last step that may fail: a refused start leaves no trace
+    # A join token stands in for --join, which also brings back a node that has left.
+    rejoins = config.rejoin_after_leave or (state.inheritance is not None and has_join_token(config))
     effects = engine.start(
         driver.now,
         state.contacts,
-        left=state.left and not config.rejoin_after_leave,
+        left=state.left and not rejoins,
         stays_out=state.left and config.stay_out,
         revocations=revocations,
         former_members=state.store.load_former_members(),
@@ -203,7 +205,7 @@ async def _make_node(
     node.external.publish_all()
     if state.left and config.stay_out:
         node.seeds.pause()
-    elif state.left and config.rejoin_after_leave:
+    elif state.left and rejoins:
         state.put(PersistPresence(left=False))
     if config.discover is not None:
         node.presence.enable_discovery(config.discover)

@@ -1,6 +1,6 @@
 """Obtains the cluster keys with a join token, while the data directory is being opened.
 
-A node that already belongs to the token's cluster ignores the token, so it can stay in the configuration.
+A member of the token's cluster ignores the token, so it can stay in the configuration.
 """
 
 import logging
@@ -94,9 +94,10 @@ async def enroll(config: Config, store: Store, identity: Identity, given: Keyrin
     if given is not None and given.cluster_id != token.cluster_id:
         raise InvalidRequest(f"{config.key_file} and the join token belong to different clusters: remove one of them")
     if cluster_id == token.cluster_id:
-        if store.load_contacts() or token.issuer == identity.id or (inherited and inherited.token_id == token.id):
+        is_member = store.load_contacts() and not store.load_own().left and (inherited or given) is not None
+        if is_member or token.issuer == identity.id or (inherited and inherited.token_id == token.id):
             return None
-        try:  # a node that never reached a member may need a new token's address and keys
+        try:  # it never reached a member, has left, or has lost the shared settings with its database
             return await _redeem(config, token, store, identity, 0.0)
         except InvalidRequest as error:
             _log.warning("ignoring the join token, because this node already has the cluster's keys: %s", error)
@@ -107,6 +108,12 @@ async def enroll(config: Config, store: Store, identity: Identity, given: Keyrin
             f"{format_ulid(token.cluster_id)}: remove the token, or use a different --data-dir"
         )
     return await _redeem(config, token, store, identity, RETRY_FOR_S)
+
+
+def has_join_token(config: Config) -> bool:
+    """Return whether a join token is configured, even a spent one."""
+    path = config.join_token_file
+    return config.join_token is not None or (path is not None and os.access(path, os.F_OK) and not is_placeholder(path))
 
 
 def read_join_token(config: Config) -> JoinToken | None:

@@ -249,6 +249,8 @@ def _read_seed(text: str) -> str:
     seed = text.strip()
     if parse_source(seed) is not None:
         return seed
+    if seed.startswith("shoal-join-") and len(seed.partition(".")[0].partition(":")[0]) > 63:  # too long for a host
+        raise ValueError("this is a join token, not an address: pass it with --join-token")
     check_one_address(seed)
     if split_host_port(seed, DEFAULT_GOSSIP_PORT)[1] == 0:
         raise ValueError(f"{quote_value(seed)} has port 0: a seed needs a fixed port")

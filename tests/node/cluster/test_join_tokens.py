@@ -180,6 +180,33 @@ async def test_uses_and_revocations_survive_the_issuers_restart(config):
             pass
 
 
+async def test_host_that_left_rejoins_only_while_it_has_a_token(issuer, config, tmp_path):
+    text, _ = await issuer.join_tokens.create()
+    for _ in range(2):
+        async with joined(config("new", join_token=text)) as node:
+            await node.leave(stay=True)
+    async with bring_up(config("new", join_token_file=tmp_path / "deleted")) as node:
+        assert node.is_waiting
+
+
+async def test_new_token_restores_the_settings_that_went_with_the_database(issuer, config, tmp_path):
+    async with joined(config("new", join_token=(await issuer.join_tokens.create())[0])):
+        pass
+    (tmp_path / "new" / "state.db").unlink()
+    async with joined(config("new", join=[str(issuer.address)])) as node:
+        assert not node.config.acl
+    async with joined(config("new", join_token=(await issuer.join_tokens.create())[0])) as node:
+        assert node.config.acl
+
+
+async def test_token_given_as_a_seed_is_rejected_without_being_quoted(issuer):
+    text, _ = await issuer.join_tokens.create()
+    with pytest.raises(ConfigError) as caught:
+        Config.lan(join=[text])
+    assert "--join-token" in str(caught.value)
+    assert text[20:40] not in str(caught.value)
+
+
 async def test_use_that_cannot_be_stored_hands_over_nothing(issuer, config, monkeypatch):
     text, _ = await issuer.join_tokens.create()
 
