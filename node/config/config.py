@@ -234,7 +234,7 @@ class Config:
         "shell command. Repeatable.")] = ()
     join_token: Annotated[str | None, Setting(Kind.SECRET,
         "Token from `shoal join-token create`. The node fetches the cluster keys, the license and the shared settings "
-        "from its issuer, and joins. Later starts ignore it.")] = field(default=None, repr=False)
+        "from its issuer, and joins. A member ignores it.")] = field(default=None, repr=False)
     join_token_file: Annotated[Path | None, Setting(Kind.PATH,
         "File with a join token. Unlike a flag, it is not visible to other users of the host.")] = None
     discover: Annotated[str | None, Setting(Kind.NAME,

@@ -132,9 +132,8 @@ def rotate_key(session: Session, operator_key: Path | None) -> dict[str, Any]:
 
 def print_rotation(done: dict[str, Any]) -> None:
     """Print the new key's ID, and the members that do not have it yet."""
-    print_text(
-        f"the cluster key is now {escape(str(done.get('key')))}; new nodes need a copy of a member's `cluster.key`"
-    )
+    key_id = escape(str(done.get("key")))
+    print_text(f"the cluster key is now {key_id}; new nodes need a join token or a member's `cluster.key`")
     for field, message in (
         ("added", "unused keys that members added during the rotation (see `shoal keys list`)"),
         ("missing", "these members will receive the new key as soon as they respond"),

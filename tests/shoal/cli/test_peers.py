@@ -237,7 +237,7 @@ def test_peers_delete_rotates_the_key_afterwards(agent: FakeAgent, run: Run) -> 
     plain = run("peers", "delete", ID_2, "--rotate")
     first, second, *others = plain.stdout.splitlines()
     assert first == f"{ID_2} is revoked"
-    assert second == "the cluster key is now 0a0b0c0d; new nodes need a copy of a member's `cluster.key`"
+    assert second == "the cluster key is now 0a0b0c0d; new nodes need a join token or a member's `cluster.key`"
     assert [line.rpartition(": ")[2] for line in others] == ["n6", "n7, n8", "n9"]
     assert [asked.method for asked in agent.asked] == ["GET", "DELETE", "POST"]
     as_json = run("peers", "delete", ID_2, "--rotate", "--json")
