@@ -86,6 +86,10 @@ class Isolation:
 
     def is_unconfirmed(self, id: MemberId) -> bool:
         """Return whether a member may only seem failed because this node is cut off."""
+        if self._context.membership.get(id) is None and self._context.book.get(id) is not None:
+            is_awaited = id in self._missing and self.state is not Connectivity.CONNECTED
+            if self._is_paused or is_awaited:  # its status dates from an earlier run
+                return True
         return id in self._unconfirmed
 
     def missing(self) -> list[Contact]:
@@ -124,6 +128,9 @@ class Isolation:
         """Follow a member's status."""
         id = change.id
         if id == self._context.own_id:
+            return
+        is_expired = change.kind is ChangeKind.REAP and change.status is Status.FAILED
+        if is_expired and id in self._missing:  # the roster dropped it, which says nothing about this node's network
             return
         if id in self._missing or (id in self._unconfirmed and change.status is Status.ALIVE):
             self._missing.discard(id)

@@ -2,13 +2,14 @@
 
 from dataclasses import dataclass
 
+from shoal.node.cluster.roster_entry import MISSING, REPORTED, RosterEntry
 from shoal.node.config.schema import Kind, show_value
 from shoal.node.node import Node
+from shoal.protocol.address import Address
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.evidence import GONE, HOST_SILENT, Evidence, PathKind, PathResult, PathTried
 from shoal.protocol.swim.detector.suspicion import host_timeout_s, restart_grace_s
-from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId, format_ulid
 
 _TEXTS = {
@@ -31,6 +32,8 @@ _TEXTS = {
     "evicted": "was evicted: it will be marked as left instead of failed",
     "superseded": "was replaced by a new member with the same name",
     "refuted": "refuted a report about its status",
+    REPORTED: "stopped responding at about this time, according to other members: this node did not witness it",
+    MISSING: "has not responded since this node started: when it failed is unknown, because this node was not running",
 }
 
 
@@ -63,6 +66,8 @@ class Explanation:
 
     member_id: str
     name: str
+    address: Address
+    """The gossip address that this node probes."""
     status: Status
     entries: tuple[ExplainedChange, ...]
     forgotten: int = 0
@@ -75,19 +80,21 @@ class Explanation:
     """What the network between this node and the member does to datagrams."""
 
 
-def explain(node: Node, member: Member) -> Explanation:
+def explain(node: Node, entry: RosterEntry) -> Explanation:
     """Return the evidence about a member, oldest first."""
+    member = entry.member
     suspicion = node.engine.suspicions.suspicion(member.id)
     deadline = node.engine.restarts.deadline(member.id) if suspicion is None else suspicion.deadline
     return Explanation(
         member_id=format_ulid(member.id),
-        name=node.membership.shown_name(member),
-        status=member.status,
-        entries=tuple(_entry(node, member, evidence) for evidence in member.evidence),
-        forgotten=member.evidence.dropped,
+        name=node.presence.roster.shown_name(member),
+        status=entry.status,
+        entries=tuple(_entry(node, entry, evidence) for evidence in entry.evidence),
+        forgotten=entry.dropped,
         is_watched=member.id in node.engine.watches.watched,
-        fails_in_s=None if deadline is None else max(0.0, deadline - node.driver.now),
+        fails_in_s=None if deadline is None or entry.is_gone else max(0.0, deadline - node.driver.now),
         path=node.engine.path_condition(member.id),
+        address=member.address,
     )
 
 
@@ -96,7 +103,7 @@ def faulty_paths(node: Node) -> dict[str, PathCondition]:
     return {_name_of(node, id): condition for id, condition in node.engine.faulty_paths.items()}
 
 
-def _entry(node: Node, member: Member, evidence: Evidence) -> ExplainedChange:
+def _entry(node: Node, entry: RosterEntry, evidence: Evidence) -> ExplainedChange:
     by = None if evidence.event == "watch-closed" else evidence.by  # this node saw it close, but did not close it
     return ExplainedChange(
         at=node.unix_time(evidence.at),
@@ -108,13 +115,13 @@ def _entry(node: Node, member: Member, evidence: Evidence) -> ExplainedChange:
         rtt_s=evidence.rtt_s,
         awareness=evidence.awareness,
         stall_s=evidence.stall_s,
-        text=_describe(node, member, evidence),
+        text=_describe(node, entry, evidence),
     )
 
 
-def _describe(node: Node, member: Member, evidence: Evidence) -> str:
+def _describe(node: Node, entry: RosterEntry, evidence: Evidence) -> str:
     if evidence.event == "member-failed" and evidence.note == GONE:
-        if any(one.event == "overdue" and one.incarnation == evidence.incarnation for one in member.evidence):
+        if any(one.event == "overdue" and one.incarnation == evidence.incarnation for one in entry.evidence):
             return "did not return from its announced restart: its port still refuses connections"
         grace = show_value(Kind.GRACE, float(restart_grace_s(node.engine.context.settings)))
         return f"did not refute in time: its port refuses connections, so the restart grace period of {grace} applied"
@@ -124,7 +131,7 @@ def _describe(node: Node, member: Member, evidence: Evidence) -> str:
         return f"did not refute in time: its host does not respond, so the host timeout of {timeout} applied"
     text = _TEXTS.get(evidence.event, evidence.event)
     if evidence.event == "member-leave":
-        text = "left" if evidence.by == member.id else "was marked as left because it failed and was evicted"
+        text = "left" if evidence.by == entry.member.id else "was marked as left because it failed and was evicted"
     if evidence.event == "member-failed":
         text += f", after {evidence.confirmations} confirmation{'' if evidence.confirmations == 1 else 's'}"
     if evidence.note:
@@ -134,9 +141,8 @@ def _describe(node: Node, member: Member, evidence: Evidence) -> str:
 
 def _name_of(node: Node, id: MemberId) -> str:
     """Return a member's name, with its ID if the name has passed to another member or is no longer known."""
-    member = node.membership.get(id)
-    if member is not None:
-        return node.membership.shown_name(member)
+    if (entry := node.presence.roster.get(id)) is not None:
+        return node.presence.roster.shown_name(entry.member)
     contact = node.engine.context.book.get(id)
     if contact is None:
         return format_ulid(id)

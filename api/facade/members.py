@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from itertools import islice
 
 from shoal.api.facade.explain import Explanation, explain
+from shoal.node.cluster.roster_entry import RosterEntry, combine
 from shoal.node.cluster.tags import RESERVED_TAGS
 from shoal.node.node import Node
 from shoal.node.services.node_list import datacenter_of
@@ -46,7 +47,7 @@ class MemberView:
     display_name: str
     is_local: bool
     since: float
-    """When this node saw the current status begin."""
+    """When the current status began, possibly in an earlier run of this node."""
     first_seen: float
     """When this process first listed the member."""
     rtt_s: float | None
@@ -70,10 +71,11 @@ class Overview:
 
 
 class Members:
-    """Queries of the member list, which includes this node."""
+    """Queries of the member list, which includes this node and the members that it remembers from earlier runs."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
+        self._roster = node.presence.roster
         self.local_id = format_ulid(node.membership.own_id)
         self._overview: tuple[int, Overview] | None = None
         """Cached with the generation that it was computed for."""
@@ -85,26 +87,26 @@ class Members:
 
     def local(self) -> MemberView:
         """Return this node."""
-        return self._view(self._node.local)
+        return self._view(combine(self._node.local, None))
 
     def all(self) -> Iterator[MemberView]:
         """Yield the members in ID order. Each is read when it is reached, and skipped if it has been removed."""
-        return filter(None, map(self.get, [member.id for member in self._node.members()]))
+        return filter(None, map(self.get, self._roster.ids()))
 
     def get(self, id: MemberId) -> MemberView | None:
         """Return a member by the binary ID that events carry."""
-        member = self._node.membership.get(id)
-        return None if member is None else self._view(member)
+        entry = self._roster.get(id)
+        return None if entry is None else self._view(entry)
 
     def named(self, name: str) -> MemberView | None:
         """Return the member that is shown under exactly this name."""
-        member = self._node.membership.find(name)
-        return None if member is None or self._node.membership.shown_name(member) != name else self._view(member)
+        entry = self._roster.find(name)
+        return None if entry is None or self._roster.shown_name(entry.member) != name else self._view(entry)
 
     def find(self, text: str) -> MemberView | None:
         """Return a member by name, name.region or ID."""
-        member = self._node.membership.find(text)
-        return None if member is None else self._view(member)
+        entry = self._roster.find(text)
+        return None if entry is None else self._view(entry)
 
     def namesakes(self, id: str) -> list[MemberView]:
         """Return up to `NAMESAKES_MAX` other listed members that have the same name as this one, live ones first."""
@@ -122,14 +124,14 @@ class Members:
 
     def explain(self, name: str) -> Explanation | None:
         """Return the evidence for the status of a member, given by name, name.region or ID."""
-        member = self._node.membership.find(name)
-        return None if member is None else explain(self._node, member)
+        entry = self._roster.find(name)
+        return None if entry is None else explain(self._node, entry)
 
     def overview(self) -> Overview:
         """Summarize the list."""
         generation = self._node.generation
         if self._overview is None or self._overview[0] != generation:
-            self._overview = (generation, _summarize(self._node.members()))
+            self._overview = (generation, _summarize(self._roster.statuses()))
         return self._overview[1]
 
     def changed_since(self, version: int | None) -> tuple[int, list[MemberId] | None]:
@@ -137,17 +139,17 @@ class Members:
         membership = self._node.membership
         return membership.generation, None if version is None else membership.changed_since(version)
 
-    def _view(self, member: Member) -> MemberView:
-        node, record = self._node, member.record
+    def _view(self, entry: RosterEntry) -> MemberView:
+        node, member, record = self._node, entry.member, entry.member.record
         back_by = node.engine.restarts.deadline(member.id)
         return MemberView(
             id=format_ulid(member.id),
-            name=node.membership.shown_name(member),
+            name=self._roster.shown_name(member),
             region=_region_of(member),
             datacenter=datacenter_of(member),
             address=record.address,
-            status=member.status,
-            serf_status=member.serf_status,
+            status=entry.status,
+            serf_status=entry.serf_status,
             tags={key: value for key, value in record.tags if key not in RESERVED_TAGS},
             incarnation=record.incarnation,
             begun=record.begun,
@@ -157,7 +159,7 @@ class Members:
             license_id=record.license_id,
             display_name=record.display_name,
             is_local=member.id == node.membership.own_id,
-            since=node.unix_time(member.since),
+            since=node.unix_time(entry.since),
             first_seen=node.unix_time(member.first_seen),
             rtt_s=node.engine.round_trip_s(member.id),
             created_at=ulid_time_ms(member.id),
@@ -170,15 +172,15 @@ def _region_of(member: Member) -> str:
     return dict(member.record.tags).get("region", "global")
 
 
-def _summarize(oldest_first: Sequence[Member]) -> Overview:
-    statuses = [member.status for member in oldest_first]
-    regions = list(map(_region_of, oldest_first))
+def _summarize(oldest_first: Sequence[tuple[Member, Status]]) -> Overview:
+    statuses = [status for _, status in oldest_first]
+    regions = [_region_of(member) for member, _ in oldest_first]
     leaders: dict[str, Address | None] = {}
-    for member, region in zip(oldest_first, regions, strict=True):
-        if region not in leaders and member.serf_status is Status.ALIVE:
+    for (member, status), region in zip(oldest_first, regions, strict=True):
+        if region not in leaders and status in (Status.ALIVE, Status.SUSPECT) and member.serf_status is Status.ALIVE:
             leaders[region] = member.address
     return Overview(
-        oldest_id=format_ulid(oldest_first[0].id),
+        oldest_id=format_ulid(oldest_first[0][0].id),
         counts={status: statuses.count(status) for status in Status},
         leaders=leaders | dict.fromkeys(set(regions) - set(leaders)),
     )

@@ -207,6 +207,7 @@ def log_answer(log: Explanation) -> ExplanationAnswer:
     return {
         "id": log.member_id,
         "name": log.name,
+        "address": str(log.address),
         "status": log.status,
         "forgotten": log.forgotten,
         "entries": [_entry_answer(entry) for entry in log.entries],

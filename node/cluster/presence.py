@@ -13,6 +13,7 @@ from shoal.node.catalog_sync import CatalogSync
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.dialer import Dialer
 from shoal.node.cluster.discovery import Discovery
+from shoal.node.cluster.roster import Roster
 from shoal.node.cluster.seed_list import resolve_source
 from shoal.node.cluster.seeds import Seeds
 from shoal.node.config.seed_source import parse_source
@@ -20,6 +21,7 @@ from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.protocol.address import Address
 from shoal.protocol.swim.effects import Expelled, LeaveEnded, PersistPresence, RestartAnnounced, SteppedDown
+from shoal.protocol.ulid import format_ulid
 
 JOIN_TIMEOUT_S = 10.0
 JOINS_AT_ONCE_MAX = 8
@@ -46,6 +48,7 @@ class Presence:
         # A failed member counts as known, so that a node keeps running through a network outage.
         self.seeds = Seeds(dialer, self._live_addresses, lambda: len(self._membership) > 1, self._resolve_seed)
         self.seeds.on_first = self._on_only_own_seeds
+        self.roster = Roster(driver, state)
         self.discovery: Discovery | None = None
         driver.subscribe(lambda _: self._leave_ended.set(), LeaveEnded)
         driver.subscribe(lambda _: self._restart_announced.set(), RestartAnnounced)
@@ -126,6 +129,11 @@ class Presence:
         member = self._membership.find(node)
         if member is not None:
             self._driver.perform(self._engine.force_leave(self._driver.now, member.id, prune=prune))
+        elif (member := self.roster.find_remembered(node)) is not None:
+            self._catalog_sync.dismiss(format_ulid(member.id))
+            self.roster.force_leave(member.id, prune=prune)
+            if not (self.knows_anybody or self.choose_seeds() or self.discovery):
+                self._catalog_sync.handle_alone()
         elif not self._catalog_sync.dismiss(node):
             return False
         await self._state.flush("the member was removed from the list" if prune else "the member was marked as left")

@@ -20,6 +20,7 @@ from shoal.node.storage.database import file_number
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.former_keyring import read_keyring
 from shoal.node.storage.key_file import read_key_file
+from shoal.node.storage.members import ClockReading, StoredMember
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, open_identity, set_aside
 from shoal.node.storage.store import Inheritance, MetaKey, RunKey, Store
 from shoal.node.storage.tokens import ADMIN_TOKEN_NAME, TokenStore, open_tokens
@@ -74,6 +75,7 @@ class State:
         self.tag_changes: dict[str, str | None] = dict(own.tag_changes)
         self._configured_tags = store.load_configured_tags()
         self.contacts = store.load_contacts()
+        self._loaded_members = store.load_members()
         self.cursors = store.load_cursors()
         self._joined_ms = store.load_joined_ms()
         self.seeds = store.load_seeds()
@@ -82,6 +84,7 @@ class State:
         self._write_failure = ""
         """Why the last write of the queue failed; empty if it succeeded."""
         self._contacts: dict[MemberId, tuple[Contact, float] | None] = {}
+        self._members: dict[MemberId | None, StoredMember | ClockReading | None] = {}
         self._revocations: dict[MemberId, RevocationMerged | None] = {}
         self._forgotten_names: dict[MemberId, None] = {}
         self._cursors: dict[RunKey, Cursor | None] = {}
@@ -151,6 +154,16 @@ class State:
     def put_dismissed(self, ids: Iterable[MemberId]) -> None:
         """Queue the IDs of the contacts that the node does not wait for after a restart."""
         self._meta["dismissed"] = b"".join(ids)
+        self._wake()
+
+    def pop_members(self) -> tuple[ClockReading | None, dict[MemberId, StoredMember | None]]:
+        """Return the member list of the previous run, and release its memory. See `Store.load_members`."""
+        loaded, self._loaded_members = self._loaded_members, (None, {})
+        return loaded
+
+    def put_members(self, clock: ClockReading, members: Mapping[MemberId, StoredMember | None]) -> None:
+        """Queue changes to the stored member list. None deletes a member."""
+        self._members.update([(None, clock), *members.items()])
         self._wake()
 
     def put_forgotten_name(self, id: MemberId) -> None:
@@ -233,6 +246,7 @@ class State:
         await _drain(self._cursors, self.store.save_cursors)
         await _drain(self._forgotten_names, self.store.drop_display_names)
         await _drain(self._contacts, lambda queue: self.store.save_contacts(*_split(queue)))
+        await _drain(self._members, self.store.save_members)
 
     # --- direct writes --------------------------------------------------------------------------
 

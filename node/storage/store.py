@@ -6,6 +6,7 @@ Saves are applied in call order, and those that queue up behind a commit share t
 
 import struct
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import astuple, dataclass, field
 from typing import Literal, TypeVar
 
@@ -14,12 +15,13 @@ import trio
 
 from shoal.node.storage.database import Database, Statement
 from shoal.node.storage.error import StoreError, describe_damage
+from shoal.node.storage.members import ClockReading, StoredMember
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Contact, RevocationMerged
 from shoal.protocol.swim.members.address_book import CONTACTS_MAX
 from shoal.protocol.swim.messaging.event import Cursor
-from shoal.protocol.ulid import MemberId
+from shoal.protocol.ulid import MemberId, format_ulid, parse_ulid
 
 ADDRESSES_MAX = 256
 """Stored seeds: far more than a node dials at startup."""
@@ -29,7 +31,7 @@ TRIM_EVERY = 1_024
 
 MetaKey = Literal[
     "reserve", "left", "joined_ms", "lone", "dismissed", "tags", "configured_tags", "display_name", "license",
-    "inheritance",
+    "inheritance", "member_clock",
 ]  # fmt: skip
 RunKey = tuple[MemberId, int]
 """A sender of user events, and one start of its process."""
@@ -195,6 +197,30 @@ class Store(Database):
         if self._contacts_saved >= TRIM_EVERY:
             self._contacts_saved = 0
             statements.append(_TRIM_CONTACTS)
+        await self._save(*statements)
+
+    def load_members(self) -> tuple[ClockReading | None, dict[MemberId, StoredMember | None]]:
+        """Read the member list and its clock. A member is None if its row or the clock cannot be decoded."""
+        clock = None
+        with suppress(ValueError, msgspec.DecodeError):
+            clock = msgspec.msgpack.decode(self._load_meta("member_clock", bytes) or b"", type=ClockReading)
+        members: dict[MemberId, StoredMember | None] = {}
+        for key, value in self._read("SELECT key, value FROM meta WHERE key GLOB 'member:*'"):
+            with suppress(ValueError, TypeError, msgspec.DecodeError):
+                members[id := MemberId(parse_ulid(key.removeprefix("member:")))] = None
+                if clock is not None:
+                    members[id] = msgspec.msgpack.decode(value, type=StoredMember)
+        return clock, members
+
+    async def save_members(self, rows: Mapping[MemberId | None, StoredMember | ClockReading | None]) -> None:
+        """Store members, and delete those that are None. The clock has the key None."""
+        statements: list[Statement] = []
+        for id, row in rows.items():
+            key = "member_clock" if id is None else f"member:{format_ulid(id)}"
+            if row is None:
+                statements.append(("DELETE FROM meta WHERE key = ?", (key,)))
+            else:
+                statements.append(("INSERT OR REPLACE INTO meta VALUES (?, ?)", (key, msgspec.msgpack.encode(row))))
         await self._save(*statements)
 
     def load_seeds(self) -> list[str]:

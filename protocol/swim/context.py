@@ -19,6 +19,7 @@ from shoal.protocol.swim.effects import (
     Effect,
     PersistPresence,
     PersistReserve,
+    Reconfirmed,
     Traced,
 )
 from shoal.protocol.swim.member_events import Publish
@@ -107,6 +108,8 @@ class Context:
         """Whether to emit `Traced` effects. The driver sets this while debug logging is on."""
         self.reports_syncs = False
         """Whether to emit `Synced` effects. The driver sets this while it waits for the first sync."""
+        self.verdicts: dict[MemberId, tuple[int, Status]] = {}
+        """The members that had failed or left in an earlier run, with their incarnation. The driver maintains it."""
         self.awaited: set[MemberId] = set()
         """Members from the previous run whose facts the driver is waiting for. Until then, syncs are not delayed."""
         self.silent = False
@@ -222,17 +225,12 @@ class Context:
     ) -> None:
         """Log a change as evidence and emit it. `status` overrides the member's current status."""
         evidence = self.record_evidence(now, member, kind.value, **details)
-        self.emit(
-            Changed(
-                Change(
-                    kind,
-                    member.id,
-                    self.membership.shown_name(member),
-                    member.address,
-                    member.record.incarnation,
-                    status or member.status,
-                    now,
-                    evidence,
-                )
-            )
-        )
+        name, status = self.membership.shown_name(member), status or member.status
+        change = Change(kind, member.id, name, member.address, member.incarnation, status, now, evidence)
+        self.emit(Reconfirmed(change) if self._repeats_verdict(kind, member) else Changed(change))
+
+    def _repeats_verdict(self, kind: ChangeKind, member: Member) -> bool:
+        verdict = self.verdicts.get(member.id)
+        if verdict is None or not verdict[0] == member.incarnation == member.listed_accused_incarnation:
+            return False
+        return kind in (ChangeKind.SUSPECT, ChangeKind.FAILED) or (kind, verdict[1]) == (ChangeKind.LEAVE, Status.LEFT)

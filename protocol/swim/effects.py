@@ -226,6 +226,13 @@ class Changed:
 
 
 @dataclass(frozen=True, slots=True)
+class Reconfirmed:
+    """A change that only repeats one of `Context.verdicts`. Users have been told before, so do not publish it."""
+
+    change: Change
+
+
+@dataclass(frozen=True, slots=True)
 class Traced:
     """Write a debug log line. Emitted only while `Context.traces` is set."""
 
@@ -322,6 +329,7 @@ Effect = (
     | PersistContact
     | ForgetContact
     | Changed
+    | Reconfirmed
     | Traced
     | DatagramsBlocked
     | PathChanged

@@ -320,6 +320,11 @@ class Engine(Components):
             self.updates.accept(now, self.context.own_id, self.suspicions.evict(now, member, prune=prune))
         return self.context.drain()
 
+    def forget_contact(self, now: float, id: MemberId) -> list[Effect]:
+        """Stop retrying a former member that is not on the list."""
+        self.reconnector.forget(now, id)
+        return self.context.drain()
+
     def spread_key_change(self, now: float, change: KeyChange) -> list[Effect]:
         """Gossip a key change. An ADD contains the secret key, so it is only sent through `send_keys`."""
         self.check_stall(now)

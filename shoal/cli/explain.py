@@ -59,6 +59,7 @@ class MemberHistory(msgspec.Struct, frozen=True):
     watched: bool = False
     fails_in_s: float | None = None
     path: str = "ok"
+    address: str = ""
 
 
 @click.command()
@@ -93,9 +94,13 @@ def format_summary(history: MemberHistory, width: int) -> list[str]:
     if not entries:
         return [*lines, "no events are recorded for this member"]
     start = len(entries) - 1
-    while start and entries[start - 1].status == history.status:
+    while start and entries[start - 1].status == history.status and entries[start].change != "member-join":
         start -= 1
     cause = entries[start]
+    if history.status == "failed":  # the agent's own verdict may have come long after the failure
+        cause = next(
+            (one for one in entries if (one.change, one.incarnation) == ("reported", cause.incarnation)), cause
+        )
     if start or not history.forgotten or cause.change.startswith("member-"):
         lines.insert(1, f"  {format_time(cause.time)}  it {escape(cause.text or cause.change)}")
     if (probed := _latest_probe(history)) is not None:
@@ -142,6 +147,9 @@ def _format_event(entry: ExplainEntry, name: str) -> str:
 def _format_heading(history: MemberHistory) -> list[str]:
     verdict = f"{'has' if history.status in ('failed', 'left') else 'is'} {paint_status(history.status)}"
     lines = [f"{escape(history.name)} ({escape(history.id)}) {verdict}, as seen by this agent"]
+    if history.address:
+        role = "its gossip address was" if history.status == "left" else "probes go to"
+        lines.append(f"  {role} {escape(history.address)}")
     if history.namesakes:
         others = ", ".join(f"{one.name} at {one.address} ({one.status})" for one in history.namesakes[:2])
         lines.append(f"  not to be confused with {escape(others)}{' and others' if history.namesakes[2:] else ''}")

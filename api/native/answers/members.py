@@ -69,7 +69,7 @@ class MemberAnswer(TypedDict):
     display_name: str
     is_local: bool
     changed_at: Moment
-    """When this node observed the last status change."""
+    """When the current status began, as far as this node knows. It survives a restart of this node."""
     first_seen_at: Moment
     created_at: Moment
     rtt_s: float | None
@@ -196,6 +196,8 @@ class ExplanationAnswer(TypedDict):
 
     id: str
     name: str
+    address: NotRequired[str]
+    """The gossip address that this node probes. Older agents omit it."""
     status: Status
     forgotten: int
     """How many older entries were dropped."""

@@ -309,7 +309,7 @@ class Membership:
             return None
         member = self.writable(id)
         member.entry = replace(member.entry, record=record)
-        self._record_change(id)
+        self.record_change(id)
         return member
 
     def mark_failed(self, now: float, member: Member) -> None:
@@ -323,7 +323,7 @@ class Membership:
         """Start or end a member's stop grace period."""
         if restarting != (id in self.restarting):
             self.restarting ^= {id}
-            self._record_change(id)
+            self.record_change(id)
 
     def set_gone_at(self, member: Member, at: float) -> None:
         """Move the time of a member's failure or leave earlier."""
@@ -351,15 +351,16 @@ class Membership:
         self.hash.replace(id, member.mark, NO_FINGERPRINT)
         self._discard_name(member.record.name, id, live=member.claims_name)
         del self._members[id]
-        self._record_change(id)
+        self.record_change(id)
 
-    def _record_change(self, id: MemberId) -> None:
+    def record_change(self, id: MemberId) -> None:
+        """Start a new generation, so that caches and copies of the list read a member again."""
         self.generation += 1
         self._changed.append(id)
 
     def _refresh(self, member: Member) -> None:
         """Update the view hash and the indexes after a row has changed."""
-        self._record_change(member.id)
+        self.record_change(member.id)
         mark = entry_fingerprint(member.entry)
         self.hash.replace(member.id, member.mark, mark)
         member.mark = mark
@@ -405,14 +406,14 @@ class Membership:
         holder = self.names.holder(name)
         self.names.add(name, id, live=live)
         if holder is not None and self.names.holder(name) == id:
-            self._record_change(holder)
+            self.record_change(holder)
 
     def _discard_name(self, name: str, id: MemberId, *, live: bool) -> None:
         """Remove a member from the index. Another member may inherit the name."""
         was_holder = self.names.holder(name) == id
         self.names.discard(name, id, live=live)
         if was_holder and (heir := self.names.holder(name)) is not None:
-            self._record_change(heir)
+            self.record_change(heir)
 
     def shown_name(self, member: Member) -> str:
         """Return the name to display: the record's name, or `name~last4` if another member owns that name."""

@@ -105,3 +105,14 @@ def test_explain_fits_one_screen(agent: FakeAgent, run: Run, name_length: int) -
     assert "~ABCD" in lines[2]
     assert sum(len(fold(line, 80)) for line in lines) < 24
     assert run("explain", "n3", "--all").stdout.count("member-suspect") == 60
+
+
+def test_explain_leads_with_the_reported_failure_and_the_address(agent: FakeAgent, run: Run) -> None:
+    answer = evidence(address="10.0.0.3:7946")
+    answer["entries"].insert(0, {**answer["entries"][0], "change": "reported", "text": "stopped responding"})
+    agent.answer("GET /v1/cluster/explain/n3", answer)
+
+    lines = run("explain", "n3").stdout.splitlines()
+
+    assert lines[1].endswith("it stopped responding")
+    assert lines[2].endswith("10.0.0.3:7946")

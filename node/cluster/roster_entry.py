@@ -1,0 +1,127 @@
+"""One member as users see it: the engine's row, combined with what this node saw in earlier runs."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import Final, Self
+
+from shoal.node.storage.members import StoredMember
+from shoal.protocol.error import MalformedMessage
+from shoal.protocol.status import Status
+from shoal.protocol.swim.detector.evidence import Evidence
+from shoal.protocol.swim.effects import ChangeKind
+from shoal.protocol.swim.members.member import EVIDENCE_MAX, Member
+from shoal.protocol.swim.members.merge import MemberState
+from shoal.protocol.wire.statement import Record, decode_statement
+
+MISSING: Final = "missing"
+"""The evidence for a member that was live when this node stopped, and that it has not heard of since."""
+REPORTED: Final = "reported"
+"""The evidence for a failure that this node did not witness. It has the time of the cluster's first accusation."""
+
+
+@dataclass(frozen=True, slots=True)
+class RosterEntry:
+    """A member's status and history. Times are on the engine's clock, and may precede its start."""
+
+    member: Member
+    """Has the record. Its own status, `since` and evidence cover this run only."""
+    status: Status
+    since: float
+    process_seen_at: float
+    """A time at which the member's current process was already known to this node."""
+    evidence: tuple[Evidence, ...]
+    dropped: int
+    """How many older entries of the evidence were discarded."""
+    listed_until: float | None = None
+    """When the engine last listed the member, or None if it does now."""
+    is_resumed: bool = False
+    """For an entry of an earlier run: whether this run first met the member as the same process."""
+
+    @property
+    def is_gone(self) -> bool:
+        """Whether the member has failed or left."""
+        return self.status in (Status.FAILED, Status.LEFT)
+
+    @property
+    def has_verdict(self) -> bool:
+        """Whether the member is gone, and not merely missing."""
+        return self.is_gone and not (self.evidence and self.evidence[-1].event == MISSING)
+
+    @property
+    def serf_status(self) -> Status:
+        """The status as Serf reports it."""
+        return self.status if self.is_gone else self.member.serf_status
+
+    def after(self, evidence: Evidence) -> Self:
+        """Return the entry after a change of status."""
+        return replace(self, status=evidence.status, since=evidence.at, evidence=(*self.evidence, evidence))
+
+    def to_stored(self, offset_s: float) -> StoredMember:
+        """Return the stored form, whose clock is `offset_s` ahead of the engine's."""
+        return StoredMember(
+            record=self.member.record.raw,
+            tags=self.member.record.tags,
+            status=self.status,
+            since=self.since + offset_s,
+            gone_at=self.member.gone_at + offset_s,
+            process_seen_at=self.process_seen_at + offset_s,
+            listed_until=None if self.listed_until is None else self.listed_until + offset_s,
+            evidence=_shift(self.evidence, offset_s),
+            dropped=self.dropped,
+        )
+
+    @classmethod
+    def from_stored(cls, stored: StoredMember, offset_s: float, stopped_at: float, now: float) -> Self:
+        """Invert `to_stored`. `stopped_at` is the end of the previous run, on the stored clock.
+
+        Raises:
+            MalformedMessage: the record is damaged.
+        """
+        if not isinstance(record := decode_statement(stored.record), Record):
+            raise MalformedMessage("expected a member's record")
+        state, since = MemberState(replace(record, tags=stored.tags)), stored.since - offset_s
+        return cls(
+            member=Member(state, since, gone_at=stored.gone_at - offset_s, first_seen=now),
+            status=stored.status,
+            since=since,
+            process_seen_at=stored.process_seen_at - offset_s,
+            evidence=_shift(stored.evidence, -offset_s),
+            dropped=stored.dropped,
+            listed_until=(stopped_at if stored.listed_until is None else stored.listed_until) - offset_s,
+        )
+
+
+def combine(member: Member, past: RosterEntry | None) -> RosterEntry:
+    """Return the entry of a member that the engine lists. Learning again what `past` says is not a change."""
+    status, since, evidence = member.status, member.since, list(member.evidence)
+    verdict_incarnation = past.member.incarnation if past is not None and past.has_verdict else None
+    arrived_accused = member.listed_accused_incarnation == member.incarnation and status is not Status.ALIVE
+    is_unchanged = member.since <= member.first_seen
+
+    if past is not None and verdict_incarnation == member.listed_accused_incarnation:
+        news = ChangeKind.LEAVE.value if past.status is Status.FAILED else None
+        evidence = [one for one in evidence if one.incarnation != verdict_incarnation or one.event == news]
+    if past is not None and verdict_incarnation == member.incarnation and (arrived_accused or member.record.has_left):
+        status = past.status if member.is_live and member.entry.eviction is None else member.serf_status
+        since = past.since if status is past.status else since
+    elif arrived_accused and member.gone_at < member.first_seen:
+        was_evicted_later = status is Status.LEFT and any(one.status is Status.FAILED for one in evidence)
+        since = since if was_evicted_later else member.gone_at
+        evidence.insert(0, Evidence(member.gone_at, REPORTED, member.incarnation, Status.SUSPECT))
+    elif member.record.has_left and is_unchanged and not evidence:
+        evidence.append(Evidence(since, ChangeKind.LEAVE.value, member.incarnation, status, by=member.id))
+
+    if past is None:
+        return RosterEntry(member, status, since, member.record_at, tuple(evidence), member.evidence.dropped)
+    is_same_process = past.member.record.start == member.record.start
+    if (is_same_process or past.is_resumed) and past.status is Status.ALIVE:
+        evidence = [one for one in evidence if (one.event, one.at) != (ChangeKind.JOIN.value, member.first_seen)]
+        since = past.since if is_unchanged and status is Status.ALIVE else since
+    evidence = sorted((*past.evidence, *evidence), key=lambda one: one.at)
+    dropped = past.dropped + member.evidence.dropped + max(0, len(evidence) - EVIDENCE_MAX)
+    seen_at = past.process_seen_at if is_same_process else member.record_at
+    return RosterEntry(member, status, since, seen_at, tuple(evidence[-EVIDENCE_MAX:]), dropped)
+
+
+def _shift(evidence: Iterable[Evidence], by_s: float) -> tuple[Evidence, ...]:
+    return tuple(replace(one, at=one.at + by_s) for one in evidence)

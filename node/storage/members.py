@@ -1,0 +1,53 @@
+"""The stored form of the member list: rows of `meta` under `member:<id>`, which older versions ignore.
+
+Times are seconds on a clock that continues from one run to the next. A single `ClockReading`, stored with every write,
+ties it to the machine's clocks. Setting the wall clock therefore never leaves some rows wrong and others right.
+"""
+
+import time
+from typing import Self
+
+import msgspec
+
+from shoal.node.clock import boot_id
+from shoal.protocol.status import Status
+from shoal.protocol.swim.detector.evidence import Evidence
+
+_UPTIME_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+"""Both include the time that the machine was suspended, the first on Linux and the second on macOS."""
+
+
+class StoredMember(msgspec.Struct, frozen=True):
+    """A member as this node last saw it. See `RosterEntry` for the fields."""
+
+    record: bytes
+    tags: tuple[tuple[str, str], ...]
+    """Includes those that do not fit in the record."""
+    status: Status
+    since: float
+    gone_at: float
+    process_seen_at: float
+    listed_until: float | None
+    evidence: tuple[Evidence, ...]
+    dropped: int
+
+
+class ClockReading(msgspec.Struct, frozen=True):
+    """One moment on the clock of the stored members, on the wall clock, and since the machine booted."""
+
+    at: float
+    unix_time: float
+    boot_id: str
+    uptime_s: float
+
+    @classmethod
+    def take(cls, at: float) -> Self:
+        """Read the machine's clocks."""
+        return cls(at, time.time(), boot_id(), time.clock_gettime(_UPTIME_CLOCK))
+
+    def age_s(self) -> float:
+        """Return the time since the reading, which is never negative. It depends on the wall clock after a reboot."""
+        now = self.take(self.at)
+        if now.boot_id == self.boot_id and now.uptime_s >= self.uptime_s:
+            return now.uptime_s - self.uptime_s
+        return max(0.0, now.unix_time - self.unix_time)
