@@ -66,13 +66,23 @@ class LeaveSequence:
             if not self.under_way:
                 context.emit(LeaveEnded())
             return
+        is_reconnecting = context.timers.deadline(Timer.RETRY) is not None
         self._fall_silent(now)
         without = frozenset((context.own_id,))
         self._unanswered = set(context.membership.sample_live(context.rng, LEAVE_FANOUT, without))
         self._unanswered.update(filter(context.membership.is_live, self._watches.watchers))  # or they would accuse it
         self._answer_count, self._rounds, self._wanted = 0, 0, min(LEAVE_ANSWERS_MIN, len(self._unanswered))
+        if is_reconnecting and not self._unanswered:
+            self._unanswered.update(self._unlisted_contacts())  # no ack is required, because all may be gone
         self._ends_at = now + LEAVE_LONGEST_S
         self.handle_timer(now)
+
+    def _unlisted_contacts(self) -> list[MemberId]:
+        """Return the most recent contacts that are not on the list.
+
+        After a restart they consider this node alive as soon as it has greeted them, before it knows of any member.
+        """
+        return [id for id in self._context.book.ids() if self._context.membership.get(id) is None][-LEAVE_FANOUT:]
 
     def handle_revoked(self, now: float, id: MemberId) -> None:
         """Stop all activity without announcing a leave, because members ignore a revoked node."""

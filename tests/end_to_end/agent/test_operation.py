@@ -25,7 +25,10 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.fixture
 def three(cluster: Cluster) -> Iterator[Cluster]:
-    """Return the cluster once all members are alive; remove afterwards what a test added."""
+    """Return the cluster once all members are alive; remove afterwards what a test added.
+
+    Each added agent needs a name of its own. A killed agent stays listed for a while, and its data directory remains.
+    """
     cluster.wait_all_alive()
     yield cluster
     for agent in cluster.others:
@@ -122,24 +125,42 @@ def test_rejoin_after_leave_returns_without_seeds(three: Cluster) -> None:
 
 
 def test_leave_on_terminate_leaves_at_sigterm(three: Cluster) -> None:
-    leaver = three.other("n4", "--leave-on-terminate")
+    leaver = three.other("n6", "--leave-on-terminate")
     leaver.start(join=[three.seed.gossip])
-    three.wait_seen("n4", "alive")
+    three.wait_seen("n6", "alive")
     leaver.send_signal(signal.SIGTERM)
     assert leaver.wait_end() == 0
-    three.wait_seen("n4", "left")
+    three.wait_seen("n6", "left")
+
+
+def test_leave_before_any_member_responded_is_announced(three: Cluster) -> None:
+    leaver = three.agent("n2")
+    paused = [agent for agent in three.agents if agent is not leaver]
+    leaver.send_signal(signal.SIGTERM)
+    assert leaver.wait_end() == 0
+    for agent in paused:
+        agent.send_signal(signal.SIGSTOP)
+    try:
+        leaver.start("--leave-on-terminate")
+        leaver.send_signal(signal.SIGTERM)
+        assert leaver.wait_end() == 0
+    finally:
+        for agent in paused:
+            agent.send_signal(signal.SIGCONT)
+    three.wait_seen("n2", "left")
+    leaver.start(join=[three.seed.gossip])
 
 
 def test_second_signal_ends_at_once(three: Cluster) -> None:
     """A second SIGINT during a leave ends the process at once, with 130 and no traceback."""
-    leaver = three.other("n4")
+    leaver = three.other("n7")
     leaver.start(join=[three.seed.gossip])
-    three.wait_seen("n4", "alive")
+    wait_until("n7 sees all", lambda: all(leaver.sees(agent.name, "alive") for agent in three.agents))
     for agent in three.agents:  # a member that does not answer delays the leave
         agent.send_signal(signal.SIGSTOP)
     try:
         leaver.send_signal(signal.SIGINT)
-        wait_until("n4 leaves", lambda: "leaving" in leaver.messages())
+        wait_until("n7 leaves", lambda: "leaving" in leaver.messages())
         leaver.send_signal(signal.SIGINT)
         assert leaver.wait_end(2) == 130
     finally:
@@ -184,22 +205,22 @@ def test_sighup_reloads_tags_and_log_level(three: Cluster, tmp_path: Path) -> No
     """SIGHUP applies tags and log level from the configuration file; a file with an error changes nothing."""
     config = tmp_path / "shoal.toml"
     config.write_text('log_level = "info"\n[tags]\nrole = "db"\n')
-    reloaded = three.other("n4", "--config", str(config))
+    reloaded = three.other("n8", "--config", str(config))
     reloaded.start(join=[three.seed.gossip])
     wait_until(
-        "n1 sees the tag", lambda: three.seed.statuses().get("n4") and three.seed.rows()["n4"]["tags"] == {"role": "db"}
+        "n1 sees the tag", lambda: three.seed.statuses().get("n8") and three.seed.rows()["n8"]["tags"] == {"role": "db"}
     )
 
     config.write_text('log_level = "error"\n[tags]\nrole = "cache"\nzone = "z1"\n')
     reloaded.send_signal(signal.SIGHUP)
-    wait_until("n1 sees the new tags", lambda: three.seed.rows()["n4"]["tags"] == {"role": "cache", "zone": "z1"})
+    wait_until("n1 sees the new tags", lambda: three.seed.rows()["n8"]["tags"] == {"role": "cache", "zone": "z1"})
     assert reloaded.get("/v1/agent/self")["config"]["LogLevel"].lower() == "error"
 
     config.write_text('log_level = "error"\nrole = db\n')
     reloaded.send_signal(signal.SIGHUP)
     wait_until("it logs the error", lambda: "the configuration is unchanged" in reloaded.messages())
     assert not reloaded.ended
-    assert three.seed.rows()["n4"]["tags"] == {"role": "cache", "zone": "z1"}
+    assert three.seed.rows()["n8"]["tags"] == {"role": "cache", "zone": "z1"}
 
 
 def test_reload_of_a_directory_reaches_the_cluster(three: Cluster, tmp_path: Path) -> None:
@@ -238,7 +259,7 @@ def test_service_manager_is_notified(three: Cluster, tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(path))
         manager.settimeout(SEEN_TIMEOUT_S)
-        agent = three.other("n4")
+        agent = three.other("n9")
         agent.environ = {"NOTIFY_SOCKET": str(path), "WATCHDOG_USEC": "400000"}
         agent.spawn()
         _await_word(manager, "READY=1")
@@ -257,11 +278,11 @@ def _await_word(manager: socket.socket, word: str) -> None:
 
 
 def test_agent_without_http_gossips(three: Cluster) -> None:
-    quiet = three.other("n4")
+    quiet = three.other("n10")
     quiet.http_bind = "off"
     quiet.is_forked = False  # a separate program, which imports no more than it needs
     quiet.start(join=[three.seed.gossip])
-    three.wait_seen("n4", "alive")
+    three.wait_seen("n10", "alive")
     assert quiet.listening["http"] == "off"
     if Path("/proc/self/net").is_dir():
         table = [line.split() for line in Path(f"/proc/{quiet.pid}/net/tcp").read_text().splitlines()]

@@ -39,6 +39,7 @@ from tests.protocol.swim.bench import (
     only,
     started,
     statements_to,
+    status,
 )
 from tests.protocol.wire.sample import Author, author
 
@@ -110,6 +111,41 @@ def test_sync_with_a_node_that_left_brings_it_no_members() -> None:
     answers = [effect.message for effect in only(StreamSend, effects) if isinstance(effect.message, SyncClaims)]
     assert {topic for answer in answers for topic, _ in answer.wanted} == {Topic.REVOCATION}
     assert [claim.statement for answer in answers for claim in answer.claims] == [engine.local.record]
+
+
+# --- leaving before the first sync --------------------------------------------------------------
+
+
+def restarted() -> Engine:
+    """Start an engine that has greeted a former peer, but has not heard from it."""
+    engine = make_engine()
+    engine.start(0.0, [Contact.of(PEER.record(FIRST))])
+    return engine
+
+
+def test_leave_before_the_first_sync_reaches_former_peers() -> None:
+    """The greeting made this node alive on their lists, so they would declare it failed."""
+    engine = restarted()
+    peer = started(PEER, None, engine.local.record)
+    effects = engine.leave(0.0)
+    assert only(LeaveEnded, effects) == []
+    (notice,) = only(Send, effects)
+    (ack,) = only(Send, peer.handle_packet(0.0, ME.id, notice.packet))
+    assert status(peer, ME) is Status.LEFT
+    assert LeaveEnded() in engine.handle_packet(0.0, PEER.id, ack.packet)
+
+
+def test_leave_gives_up_on_silent_former_peers_after_one_retry() -> None:
+    engine = restarted()
+    effects = engine.leave(0.0) + advance(engine, 2 * engine.context.settings.probe_timeout_s)
+    assert statements_to(effects, PEER.id) == [engine.local.record] * 2
+    assert LeaveEnded() in effects
+
+
+def test_second_leave_after_a_restart_contacts_nobody() -> None:
+    effects = started_again().leave(0.0)
+    assert only(Send, effects) == []
+    assert LeaveEnded() in effects
 
 
 # --- answers ------------------------------------------------------------------------------------
