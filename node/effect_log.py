@@ -17,8 +17,7 @@ def log_effects(driver: Driver) -> None:
     membership = driver.engine.membership
 
     def on_traced(effect: Traced) -> None:
-        member = None if effect.about is None else membership.get(effect.about)
-        log_trace(effect, "" if member is None else membership.shown_name(member))
+        log_trace(effect, "" if effect.about is None else driver.names.find(effect.about))
 
     def consequence(id: MemberId) -> str:
         if driver.engine.context.is_capable(id, STREAM_PACKETS):
@@ -62,4 +61,4 @@ def log_effects(driver: Driver) -> None:
     driver.subscribe(on_blocked, DatagramsBlocked)
     driver.subscribe(on_path_changed, PathChanged)
     driver.subscribe(on_duplicate, DuplicateFound)
-    driver.subscribe(lambda effect: log_revocation(effect.revocation), RevocationMerged)
+    driver.subscribe(lambda effect: log_revocation(effect.revocation, driver.names.find), RevocationMerged)

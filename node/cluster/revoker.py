@@ -71,7 +71,8 @@ class Revoker:
             self.expelled = trio.Event()
             stored = self._stored(self._membership.own_id)
             if stored is not None and stored.revoked:
-                _log.error("%s revoked this node: an operator must reinstate it", format_ulid(stored.issuer))
+                issuer = self._driver.names.describe(stored.issuer)
+                _log.error("%s revoked this node: an operator must reinstate it", issuer)
 
     @asynccontextmanager
     async def on_trial(self, id: MemberId) -> AsyncIterator[None]:

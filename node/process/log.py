@@ -3,13 +3,14 @@
 import json
 import logging
 import sys
+from collections.abc import Callable
 from datetime import UTC, datetime
 
 from shoal.node.process.log_queue import Handoff, StandardStreamHandler
 from shoal.protocol.escape import escape, escape_json, quote
 from shoal.protocol.swim.detector.evidence import LISTED_ACCUSED
 from shoal.protocol.swim.effects import Change, ChangeKind, Traced
-from shoal.protocol.ulid import format_ulid
+from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.statement import Revocation
 
 LOGGERS = (
@@ -29,6 +30,9 @@ FIELDS = "fields"
 
 TRACE_MARGIN = "  | "
 """Prefixes each line of a traceback, so that an error's text cannot be mistaken for a log record."""
+
+FindName = Callable[[MemberId], str]
+"""Returns the name of a member, or an empty string if it is unknown."""
 
 CHANGE_LEVELS = {
     ChangeKind.SUSPECT: logging.WARNING,
@@ -68,7 +72,7 @@ def log_event(logger: logging.Logger, level: int, event: str, **fields: object) 
         logger.log(level, "%s", event, extra={FIELDS: {"event": event, **fields}})
 
 
-def log_change(change: Change) -> None:
+def log_change(change: Change, find_name: FindName = lambda _: "") -> None:
     """Log a change of the member list."""
     fields: dict[str, object] = {
         "name": change.name,
@@ -78,10 +82,16 @@ def log_change(change: Change) -> None:
     }
     evidence = change.evidence
     if evidence is not None and evidence.by is not None and evidence.by != change.id:
-        fields["by"] = format_ulid(evidence.by)
+        fields |= _identify(evidence.by, find_name, "by_name", "by")
     if evidence is not None and evidence.note:
         fields["note"] = evidence.note
     log_event(_member_log, _level(change), change.kind.value, **fields)
+
+
+def _identify(id: MemberId, find_name: FindName, name_key: str, id_key: str) -> dict[str, str]:
+    """Return the fields with a member's name, if it is known, and its ID."""
+    name = find_name(id)
+    return ({name_key: name} if name else {}) | {id_key: format_ulid(id)}
 
 
 def _level(change: Change) -> int:
@@ -107,14 +117,14 @@ def _shown(key: str, value: object) -> object:
     return round(value, 6) if key.endswith("_s") and isinstance(value, float) else value
 
 
-def log_revocation(revocation: Revocation) -> None:
+def log_revocation(revocation: Revocation, find_name: FindName) -> None:
     """Log that an id was revoked or reinstated."""
     log_event(
         _member_log,
         logging.WARNING,
         "peer-revoked" if revocation.revoked else "peer-reinstated",
-        id=format_ulid(revocation.subject),
-        by=format_ulid(revocation.issuer),
+        **_identify(revocation.subject, find_name, "name", "id"),
+        **_identify(revocation.issuer, find_name, "by_name", "by"),
         version=revocation.version,
     )
 

@@ -7,12 +7,14 @@ the components that subscribed to it.
 
 import logging
 import math
+from collections import deque
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
 import trio
 
 from shoal.node.clock import unix_ms
+from shoal.node.transport.peer_names import PeerNames
 from shoal.node.transport.udp import DatagramSocket
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
@@ -20,6 +22,7 @@ from shoal.protocol.security.datagram import MUTE_S, DatagramCipher, sealing_key
 from shoal.protocol.security.opened import Dropped, DropReason
 from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.swim.effects import (
+    Changed,
     Effect,
     KeyChangeReceived,
     Send,
@@ -28,12 +31,16 @@ from shoal.protocol.swim.effects import (
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.keys.updater import KeyUpdater, tag_key_changes
-from shoal.protocol.ulid import MemberId, format_ulid
+from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.statement import Record
 
 LATE_S = 0.01
 """A timer later than this indicates a stall, during which acks may have queued up in the socket."""
+VERY_LATE_S = 0.1
+VERY_LATE_COUNT = 5
+VERY_LATE_WINDOW_S = 60.0
+"""This many very late timers within the window indicate an overloaded host, and not just one pause."""
 LATENESS_BUCKETS_S = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0)
 
 _log = logging.getLogger("shoal.driver")
@@ -60,6 +67,7 @@ class Driver:
         self.drops: dict[DropReason, int] = dict.fromkeys(DropReason, 0)
         self.lateness = Distribution(LATENESS_BUCKETS_S)
         """How late the engine's timers were served, which limits how far its failure detector can be trusted."""
+        self._very_late_at: deque[float] = deque([-math.inf] * VERY_LATE_COUNT, VERY_LATE_COUNT)
         self.clock = trio.lowlevel.current_clock().current_time
         """Trio's clock, bound directly because even an idle node reads it about ten times a second."""
         self.keys = KeyUpdater(engine, keyring, verifier.open_statement, verifier.operator_id)
@@ -70,6 +78,8 @@ class Driver:
         self.may_wake_tasks = False
         """Set by any effect other than `Send`, since its handlers may have made a task runnable."""
         self.subscribe(lambda effect: cipher.restart(effect.incarnation), StartRaised)
+        self.names = PeerNames(engine.context, verifier.operator_id)
+        self.subscribe(self.names.handle_changed, Changed)
 
     def subscribe(self, handler: Callable[[Any], None], *types: type[Effect | MembersChanged]) -> None:
         """Call `handler` with every effect of the given types. Handlers run in order of subscription."""
@@ -123,7 +133,7 @@ class Driver:
             payload = encode_packet(effect.packet)
             datagram = self.cipher.seal(effect.to, public_key, payload, record, is_plain=effect.is_plain)
         except (InvalidRequest, MalformedMessage) as error:
-            _log.warning("a packet for %s was not sent: %s", format_ulid(effect.to), error)
+            _log.warning("a packet for %s was not sent: %s", self.names.describe(effect.to), error)
             return
         if effect.is_answer:
             self.cipher.spend(effect.to, len(datagram))
@@ -152,7 +162,7 @@ class Driver:
         except BadSignature as error:
             self.drops[DropReason.BAD_SIGNATURE] += 1
             self.cipher.mute(opened.sender, now + MUTE_S)
-            sender = format_ulid(opened.sender)
+            sender = self.names.describe(opened.sender)
             _log.warning("%s is muted for %d s: it sent a forged statement: %s", sender, MUTE_S, error)
             return
         effects = self.engine.handle_introduced(now, opened.sender, packet, opened.introduction, opened.newest_key_id)
@@ -175,6 +185,11 @@ class Driver:
         due = self.engine.next_deadline()
         return math.inf if due is None else due
 
+    @property
+    def is_often_late(self) -> bool:
+        """Whether timers have repeatedly been very late in the last minute."""
+        return self.now - self._very_late_at[0] < VERY_LATE_WINDOW_S
+
     async def run_timer(self) -> None:
         """Serve the engine's timers until canceled. Moving the scope's deadline in place avoids needless wakeups."""
         while True:
@@ -190,6 +205,8 @@ class Driver:
         late_s = now - self.next_deadline
         self.lateness.add(max(late_s, 0.0))
         if late_s > LATE_S:
+            if late_s > VERY_LATE_S:
+                self._very_late_at.append(now)
             self.datagrams.drain(self.handle_datagram)
             now = self.clock()
         if self.datagrams.is_behind:

@@ -252,8 +252,7 @@ class StreamServer:
         engine = self._driver.engine
         if dialled is None or dialled.to is None or ended.refusal is None or engine.membership.live_count > 1:
             return False
-        contact = engine.context.book.get(dialled.to)
-        name = format_ulid(dialled.to) if contact is None else contact.name
+        name = self._driver.names.find(dialled.to) or format_ulid(dialled.to)
         self.refusals.record(dialled.to, name_peer(f"{name} ({dialled.address})", str(ended)))
         return True
 

@@ -243,10 +243,24 @@ async def test_revocation_learned_from_an_invitation_logs_no_error(
     await a.revoker.revoke(b.local.id, revoked=True)
     assert (await a.inviter.invite(str(b.address))).peer == b.local.id
     assert "must reinstate it" not in caplog.text
+    issuer = f"{a.config.name} ({format_ulid(a.local.id)})"
     await a.revoker.revoke(b.local.id, revoked=True)
-    await until(
-        lambda: f"{format_ulid(a.local.id)} revoked this node: an operator must reinstate it" in caplog.text, 10
-    )
+    await until(lambda: f"{issuer} revoked this node: an operator must reinstate it" in caplog.text, 10)
+
+
+async def test_log_names_both_members_of_a_revocation(two: tuple[Node, Node], caplog: pytest.LogCaptureFixture) -> None:
+    a, b = two
+    await a.inviter.invite(str(b.address))
+    caplog.set_level("INFO", "shoal.member")
+    await a.revoker.revoke(b.local.id, revoked=True)
+    await a.revoker.revoke(b.local.id, revoked=False)
+
+    def logged() -> set[tuple[object, ...]]:
+        entries = [getattr(record, "fields", {}) for record in caplog.records]
+        return {(one["event"], one.get("name"), one.get("by_name")) for one in entries if "by" in one}
+
+    events = ("peer-revoked", "member-leave", "peer-reinstated")
+    await until(lambda: {(event, b.config.name, a.config.name) for event in events} <= logged())
 
 
 async def test_revoked_peer_that_rejects_us_is_not_reinstated(node: Node) -> None:
