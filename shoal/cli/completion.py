@@ -21,8 +21,10 @@ WORD = re.compile(r"[\w.@%+:/][\w.@%+:/~-]*")
 Complete = Callable[[click.Context, click.Parameter, str], list[CompletionItem]]
 
 
-def _complete(path: str, noun: str, field: str, described_by: str) -> Complete:
+def _complete(path: str, noun: str, field: str, described_by: str, *, either: bool = False) -> Complete:
     """Return a callback that completes `field` of the objects at `path`, with `described_by` as the help text.
+
+    With `either`, it completes `described_by` as well.
 
     Errors yield no suggestions, because the shell would print them in the middle of the command line.
     """
@@ -38,6 +40,8 @@ def _complete(path: str, noun: str, field: str, described_by: str) -> Complete:
         thread.start()
         thread.join(TIMEOUT_S)
         found = {str(row.get(field, "")): str(row.get(described_by, "")) for row in rows}
+        if either:
+            found = {text: name for name, text in found.items()} | found
         return [
             CompletionItem(name, help=escape(" ".join(text.split())) or None)
             for name, text in sorted(found.items())
@@ -53,4 +57,4 @@ complete_keys = _complete(KEYS_PATH, "keys", "id", "state")
 complete_peers = _complete("/v1/peers", "peers", "name", "address")
 complete_peer_ids = _complete("/v1/peers", "peers", "id", "name")
 complete_revoked = _complete("/v1/cluster/revocations", "revocations", "id", "at")
-complete_tokens = _complete("/v1/cluster/tokens", "tokens", "id", "name")
+complete_tokens = _complete("/v1/cluster/tokens", "tokens", "id", "name", either=True)

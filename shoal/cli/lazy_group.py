@@ -1,4 +1,4 @@
-"""Click groups with typo suggestions and lazily imported commands."""
+"""Click groups that find the command in a command line, suggest one after a typo, and import it lazily."""
 
 from collections.abc import Mapping
 from importlib import import_module
@@ -12,13 +12,37 @@ if TYPE_CHECKING:
 Table = Mapping[str, tuple[str, str]]
 """Maps a command's name to its location ("module:attribute") and its one-line summary."""
 
+LIST_WORDS = ("list", "ls")
+CONNECTION_FLAGS = ("--http", "--token", "--token-file", "--data-dir", "--ca-file", "--client-cert", "--client-key")
+"""The options in `shoal.cli.session`, repeated here so that a group imports no HTTP client. Each takes one value."""
+
+
+def split_shared_options(args: list[str]) -> tuple[list[str], list[str]]:
+    """Split a command line after its leading connection options and --json."""
+    end = 0
+    while end < len(args) and (args[end] == "--json" or args[end].partition("=")[0] in CONNECTION_FLAGS):
+        end += 2 if args[end] in CONNECTION_FLAGS else 1
+    return args[:end], args[end:]
+
 
 class CommandGroup(click.Group):
-    """A group that suggests similar commands for an unknown one."""
+    """A group that passes shared options on to its command, accepts `ls` for `list`, and suggests similar commands."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        shared, rest = split_shared_options(args)
+        if shared and rest and not rest[0].startswith("-"):
+            rest[1:1] = shared  # before the command's own options, which therefore take precedence
+        elif shared and rest[:1] == ["--"]:
+            return self.parse_args(ctx, shared + rest[1:])
+        elif shared and not rest and not ctx.resilient_parsing:
+            ctx.fail("missing command, or an option before it is missing its value")
+        return super().parse_args(ctx, rest)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
+        if args and args[0] in LIST_WORDS and "list" in self.list_commands(ctx):
+            args = ["list", *args[1:]]
         if args and not args[0].startswith("-") and args[0] not in self.list_commands(ctx):
             self.refuse(ctx, args[0])
         return super().resolve_command(ctx, args)

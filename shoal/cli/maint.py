@@ -3,6 +3,7 @@
 import click
 
 from shoal.cli.output import NO_REASON, print_json, print_table, print_text
+from shoal.cli.registration import suggesting_ids
 from shoal.cli.root import Failure
 from shoal.cli.session import Session, agent_command
 from shoal.protocol.catalog.check import maintenance_reason
@@ -42,7 +43,8 @@ def maint(session: Session, service_id: str | None, enable: bool, disable: bool,
         node = session.typed.set_maintenance(enable, reason or "")
         session.report(node, _describe("the node", maintenance_reason(node["reason"]) if node["enabled"] else None))
     else:
-        service = session.typed.set_service_maintenance(service_id, enable, reason or "")
+        with suggesting_ids(session, service_id):
+            service = session.typed.set_service_maintenance(service_id, enable, reason or "")
         state = service["maintenance"]
         message = _describe(f"service {service_id}", state["reason"] if state else None)
         if state and state["scope"] == "node":

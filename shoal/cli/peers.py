@@ -30,7 +30,10 @@ ALREADY_EXISTS = "ALREADY_EXISTS"
 def _check_id(_context: click.Context, _parameter: click.Parameter, text: str) -> str:
     """Validate an ID before it goes into a URL, where a word such as `self` would select another route."""
     if not is_id(text):
-        raise click.BadParameter(f"{text!r} is not a peer ID; IDs have 26 characters, see `shoal peers list`")
+        raise click.BadParameter(
+            f"{text!r} is not a peer ID; IDs have 26 characters, see `shoal peers list` or `shoal peers revoked`. "
+            "To revoke a member by name, run `shoal peers delete NAME`"
+        )
     return text
 
 

@@ -1,5 +1,7 @@
 """The subcommands of `services`, which change the agent's own services."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from ipaddress import IPv6Address
 from pathlib import Path
 from typing import Any
@@ -9,7 +11,9 @@ from click.core import ParameterSource
 
 from shoal.cli.output import print_json, print_text
 from shoal.cli.parameter import AddressParam, DurationParam, PathParam, TagParam
+from shoal.cli.root import Failure
 from shoal.cli.session import AGENT_OPTIONS, Session, agent_command
+from shoal.client.error import ClientError, RefusedError
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.escape import escape
 
@@ -106,7 +110,8 @@ def deregister(session: Session, service_id: str) -> None:
     Example:
       shoal services deregister web
     """
-    session.report(session.typed.deregister(service_id), f"deregistered {service_id}")
+    with suggesting_ids(session, service_id):
+        session.report(session.typed.deregister(service_id), f"deregistered {service_id}")
 
 
 @click.command()
@@ -123,4 +128,24 @@ def heartbeat(session: Session, service_id: str, status: str, output: str) -> No
       shoal services heartbeat worker
       shoal services heartbeat worker --status critical --output 'disk full'
     """
-    session.report(session.typed.heartbeat(service_id, status, output), f"reported {service_id} as {status}")
+    with suggesting_ids(session, service_id):
+        session.report(session.typed.heartbeat(service_id, status, output), f"reported {service_id} as {status}")
+
+
+@contextmanager
+def suggesting_ids(session: Session, service_id: str) -> Iterator[None]:
+    """If an unknown ID is the name of a service, list the IDs of its instances in the error.
+
+    The name cannot stand in for the ID, because it is also the default ID: a repeated `deregister web` would remove
+    `web` and then `web-2`.
+    """
+    try:
+        yield
+    except RefusedError as error:
+        if error.status == 404:
+            with suppress(ClientError):  # the token may lack service:read
+                registered = session.typed.registrations()["registrations"]
+                ids = [one["id"] for one in registered if one["service"] == service_id]
+                if ids and service_id not in ids:
+                    raise Failure(f"{service_id!r} is a service name: pass an instance ID ({', '.join(ids)})") from None
+        raise

@@ -7,7 +7,7 @@ from typing import Any, NoReturn
 
 import click
 
-from shoal.cli.lazy_group import LazyGroup
+from shoal.cli.lazy_group import LIST_WORDS, LazyGroup, split_shared_options
 from shoal.cli.output import json_option, print_json, print_text
 from shoal.node.process.startup_gc import resume_gc
 from shoal.node.process.stop_signal import EXIT_INTERRUPTED
@@ -24,6 +24,8 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "config": ("shoal.cli.config:config", "Validate or show the agent's configuration."),
     "reload": ("shoal.cli.config:reload", "Reload the agent's configuration."),
     "up": ("shoal.cli.agent:up", "Run a local cluster with a live status table."),
+    "status": ("shoal.cli.status:status", "Check the whole cluster for problems."),
+    "history": ("shoal.cli.history:history", "Show what has happened, from the agent's journal."),
     "members": ("shoal.cli.members:members", "List the members of the cluster."),
     "join": ("shoal.cli.membership:join", "Join the agent to a cluster."),
     "join-token": ("shoal.cli.join_token:join_token", "Create, list and revoke the tokens that new hosts join with."),
@@ -54,6 +56,8 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "version": ("shoal.cli.root:version", "Print the version."),
 }
 """The summaries are repeated here so that `shoal --help` imports no command."""
+LISTINGS = ("members", "tags", "maint")
+"""Commands that list something and take no argument, so that a `list` or `ls` after them can be ignored."""
 
 HELP = """Shoal provides cluster membership, failure detection and service discovery without a central server.
 
@@ -71,7 +75,8 @@ Then list the members:
 
 Most commands connect to a running agent, by default the one on this machine. Use --http to choose another, and --json
 for machine-readable output. On the agent's machine they read its admin token from the data directory; elsewhere, pass
---token or --token-file. `shoal COMMAND --help` lists each command's options and environment variables.
+--token or --token-file. These options can come before or after the command. `shoal COMMAND --help` lists each command's
+options and environment variables.
 
 The exit code is 0 on success, 1 on failure, 2 for a usage error and 130 if the command is interrupted.
 
@@ -94,6 +99,15 @@ class Commands(LazyGroup):
     """The top-level group, which turns exceptions into messages and exit codes."""
 
     table = COMMANDS
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        name, command, args = super().resolve_command(ctx, args)
+        shared, rest = split_shared_options(args)
+        if name in LISTINGS and rest and rest[0] in LIST_WORDS:
+            args = shared + rest[1:]
+        return name, command, args
 
     def invoke(self, ctx: click.Context) -> Any:
         try:

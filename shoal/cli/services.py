@@ -12,6 +12,7 @@ import msgspec
 
 from shoal.cli import output
 from shoal.cli.completion import complete_services
+from shoal.cli.lazy_group import LIST_WORDS
 from shoal.cli.registration import deregister, heartbeat, register
 from shoal.cli.root import Failure
 from shoal.cli.session import Session, agent_command
@@ -133,12 +134,15 @@ class ServicesGroup(click.Group):
         self, info_name: str | None, args: list[str], parent: click.Context | None = None, **extra: Any
     ) -> click.Context:
         name, has_more = self._peek(args, parent)
-        if name not in self.commands or not has_more:
+        if name not in (*self.commands, *LIST_WORDS) or not has_more:
             return super().make_context(info_name, args, parent, **extra)
         position = next(index for index in range(len(args)) if self._peek(args[: index + 1], parent)[0] == name)
+        args = args[:position] + args[position + 1 :]
+        if name in LIST_WORDS:
+            return super().make_context(info_name, args, parent, **extra)
         own = click.Context(self, parent, info_name)
         own.command = click.Command(self.name)  # keeps [NAME] out of the subcommand's usage line
-        return self.commands[name].make_context(name, args[:position] + args[position + 1 :], own, **extra)
+        return self.commands[name].make_context(name, args, own, **extra)
 
     def _peek(self, args: list[str], parent: click.Context | None) -> tuple[str, bool]:
         """Return the first argument, and whether the command line has more than a listing would."""
@@ -168,6 +172,7 @@ def services(session: Session, name: str | None, tags: tuple[str, ...], passing:
 
     An instance's status is the worst status among its own checks and its node's checks, or maintenance. The
     name of a subcommand on its own is the name of a service, so `shoal services register` lists a service's instances.
+    `shoal services list` and `shoal services ls` list all services, unless a service has that name.
 
     On a terminal, --watch redraws the table after each change. In a pipe it prints a line for each changed row, and
     with --json it prints each new list on one line.
@@ -181,6 +186,8 @@ def services(session: Session, name: str | None, tags: tuple[str, ...], passing:
     """
     if name == "":
         raise click.BadParameter("the service name must not be empty", param_hint="NAME")
+    if name in LIST_WORDS and not _is_registered(session, name, retries=watch):
+        name = None
     fetch: Fetch = partial(_fetch_services, session, tags, passing)
     if name is not None:
         fetch = partial(_fetch_instances, session, name, tags, passing)
@@ -192,7 +199,7 @@ def services(session: Session, name: str | None, tags: tuple[str, ...], passing:
         _warn(f"shoal: {PARTIAL}")
     if session.as_json:
         output.print_json(listing.items)
-    if name is not None and not listing.rows and not _fetch_instances(session, name, (), False, None).rows:
+    if name is not None and not listing.rows and not _is_registered(session, name):
         raise Failure(f"no service is named {name!r}: `shoal services` lists them")
     if session.as_json:
         return
@@ -200,6 +207,12 @@ def services(session: Session, name: str | None, tags: tuple[str, ...], passing:
         output.print_table(listing.headings, [row.cells for row in listing.rows])
     else:
         _warn(f"shoal: {listing.empty}")
+
+
+def _is_registered(session: Session, name: str, *, retries: bool = False) -> bool:
+    """Return whether a service has any instance. With `retries`, wait for an agent that is still starting."""
+    fetch = partial(_fetch_instances, session, name, (), False)
+    return bool((next(_follow(fetch, _warn)) if retries else fetch(None)).rows)
 
 
 def _warn(message: str) -> None:

@@ -1,5 +1,6 @@
 """Commands for API tokens: token create, list, revoke."""
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -9,13 +10,16 @@ from shoal.cli.completion import complete_tokens
 from shoal.cli.lazy_group import CommandGroup
 from shoal.cli.output import print_json, print_text
 from shoal.cli.parameter import NEVER, PathParam, read_lifetime_ms
+from shoal.cli.root import Failure
 from shoal.cli.session import Session, agent_command
+from shoal.client.error import RefusedError
 from shoal.client.exchange import segment
 from shoal.client.response import expect
 from shoal.protocol.escape import escape
 
 TOKENS_PATH = "/v1/cluster/tokens"
 CLUSTER_LIFETIME = "90d"
+_ID = re.compile(r"[0-9a-f]{1,16}")
 
 
 @click.group(cls=CommandGroup)
@@ -120,19 +124,46 @@ def list_tokens(session: Session) -> None:
 
 
 @token.command(short_help="Revoke a token.")
-@click.argument("token_id", metavar="ID", shell_complete=complete_tokens)
+@click.argument("token_id", metavar="NAME|ID", shell_complete=complete_tokens)
 @agent_command
 def revoke(session: Session, token_id: str) -> None:
-    """Revoke the token ID immediately and permanently. You cannot revoke the last admin token that never expires.
+    """Revoke a token immediately and permanently. You cannot revoke the last admin token that never expires.
+
+    If several tokens have the name NAME, nothing is revoked, and the error lists their IDs.
 
     A cluster token is revoked on every node. Any agent can do that, without the operator key.
 
     \b
-    Example:
+    Examples:
+      shoal token revoke prometheus
       shoal token revoke 1f2e3d4c5b6a7988
     """
-    response = session.client.send("DELETE", f"{TOKENS_PATH}/{segment(token_id)}")
-    session.report(response, f"token {token_id} is revoked")
+    if not token_id or _ID.fullmatch(token_id):  # `segment` rejects an empty one
+        try:
+            _revoke(session, token_id, token_id)
+        except RefusedError as error:
+            if error.status != 404:  # otherwise it may be a name, such as "db"
+                raise
+        else:
+            return
+    id = _find_id(session, token_id)
+    _revoke(session, id, f"{token_id} ({id})")
+
+
+def _revoke(session: Session, id: str, shown: str) -> None:
+    session.report(session.client.send("DELETE", f"{TOKENS_PATH}/{segment(id)}"), f"token {shown} is revoked")
+
+
+def _find_id(session: Session, name: str) -> str:
+    """Return the ID of the only token with a name. A revoked token counts only if there is no other."""
+    named = [row for row in session.fetch_rows(TOKENS_PATH, "tokens") if row.get("name") == name]
+    found = [row for row in named if not row.get("revoked")] or named[-1:]
+    if not found:  # the name is not quoted, because it may be a secret that was passed by mistake
+        raise Failure("no token has this name or ID: `shoal token list` lists them")
+    if len(found) > 1:
+        choices = ", ".join(f"{row.get('id')} ({_kind(row)}, created {row.get('created_at')})" for row in found)
+        raise Failure(f"{len(found)} tokens are named {name!r}, so none was revoked: pass one of the IDs {choices}")
+    return expect(found[0], str, "a token", "id")
 
 
 def _cells(row: dict[str, Any]) -> list[str]:

@@ -29,7 +29,9 @@ NAMES = {
     "peers revoke ": [ID_1, ID_2],
     "peers delete n1 --without ": [ID_1, ID_2],
     "peers reinstate ": [ID_2],
-    "token revoke ": ["77"],
+    "token revoke ": ["77", "ci"],
+    "--token t token --json revoke c": ["ci"],
+    "--token t me": ["members"],
     "token rev": ["revoke"],
     "me": ["members"],
 }

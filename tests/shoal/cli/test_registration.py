@@ -46,6 +46,25 @@ async def test_service_is_registered_kept_alive_and_removed():
         assert await run("services --json") == []
 
 
+async def test_service_name_in_place_of_an_id_shows_the_ids():
+    async with agent() as (client, run):
+        await client.register("web", 80, id="web-2")
+        for line in ("services deregister web", "services heartbeat web", "maint --enable --service web"):
+            assert "(web-2)" in await run(line, 1)
+        assert [one["status"] for one in await run("services web --json")] == ["passing"]
+
+
+@pytest.mark.parametrize("word", ["list", "ls"])
+async def test_list_shows_all_services_unless_one_has_that_name(word):
+    async with agent() as (client, run):
+        await client.register("web", 80, tags=["v1"])
+        assert await run(f"services {word} --json") == await run("services --json")
+        assert await run(f"--json services {word} web") == await run("services web --json")
+        await client.register(word, 81)
+        assert [one["port"] for one in await run(f"services {word} --json")] == [81]
+        assert await run(f"services {word} --tag v1 --json") == []
+
+
 @pytest.mark.parametrize("name", ["register", "deregister", "heartbeat"])
 async def test_subcommand_name_alone_lists_that_service(name):
     async with agent() as (_, run):

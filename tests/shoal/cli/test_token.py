@@ -128,6 +128,37 @@ def test_token_revoke_deletes(agent: FakeAgent, run: Run) -> None:
     assert json.loads(as_json.stdout) == {"revoked": "1f"}
 
 
+@pytest.mark.parametrize("name", ["ci", "db", "a/b c", ".."])
+@pytest.mark.parametrize("is_cluster", [False, True])
+def test_token_is_revoked_by_name(agent: FakeAgent, run: Run, name: str, is_cluster: bool) -> None:
+    others = [{"id": "2e", "name": name, "cluster": True, "revoked": True}, {"id": "3d", "name": "other"}]
+    agent.answer(f"GET {PATH}", {"tokens": [{"id": "1f", "name": name, "cluster": is_cluster}, *others]})
+    agent.answer(f"DELETE {PATH}/1f", {"revoked": "1f"})
+
+    assert run("token", "revoke", name).stdout == f"token {name} (1f) is revoked\n"
+
+
+def test_ambiguous_name_revokes_nothing(agent: FakeAgent, run: Run) -> None:
+    tokens = [{"id": "1f", "name": "ci", "expired": True}, {"id": "2e", "name": "ci", "cluster": True}]
+    agent.answer(f"GET {PATH}", {"tokens": tokens})
+
+    result = run("token", "revoke", "ci")
+
+    assert result.exit_code == 1
+    assert all(choice in result.stderr for choice in ("1f (local", "2e (cluster"))
+    assert [asked.method for asked in agent.asked] == ["GET"]
+
+
+def test_secret_in_place_of_a_name_is_neither_sent_nor_shown(agent: FakeAgent, run: Run) -> None:
+    agent.answer(f"GET {PATH}", {"tokens": []})
+
+    result = run("token", "revoke", SECRET)
+
+    assert result.exit_code == 1
+    assert SECRET not in result.output
+    assert [asked.path for asked in agent.asked] == [PATH]
+
+
 def test_token_revoke_of_the_last_admin_is_rejected(agent: FakeAgent, run: Run) -> None:
     agent.answer(f"DELETE {PATH}/1f", {"error": "this is the last token with admin", "code": "LAST_ADMIN_TOKEN"}, 409)
 
