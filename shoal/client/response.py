@@ -75,7 +75,8 @@ def _explain_token(url: str, origin: str, status: int, reason: str) -> str:
         scope = _MISSING_SCOPE.search(reason)
         return f"the token {origin} does not have the {scope[0] if scope else 'required'} scope"
     return (
-        f"the agent at {url} does not recognize the token {origin}: pass one that it issued, with --token or --data-dir"
+        f"the agent at {url} does not recognize the token {origin}: it may be expired, revoked or from another agent; "
+        "pass a valid one with --token or --data-dir"
     )
 
 

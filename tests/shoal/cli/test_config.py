@@ -252,3 +252,9 @@ def test_check_warns_about_a_seed_file_in_utf16(run, tmp_path, monkeypatch):
     result = run("config", "check", "--data-dir", "data", *seeds)
     assert (result.exit_code, result.stderr.count("warning")) == (0, 1)
     assert "wide is UTF-16" in result.stderr
+
+
+def test_bad_discovery_name_is_not_called_a_member_name(run) -> None:
+    result = run("config", "check", "--discover", "my cluster")
+    assert result.exit_code != 0
+    assert "'my cluster' is not 1 to 64 letters" in result.stderr

@@ -229,7 +229,8 @@ def test_invalid_token_file_is_never_sent(tmp_path: Path, content: bytes) -> Non
         (401, "this route needs a token: send `Authorization: Bearer TOKEN`", "",
          "requires a token: pass --token, set SHOAL_TOKEN, or pass --data-dir DIR if it is local"),
         (401, "this token is not known here, or has expired", "file",
-         "does not recognize the token in {path}: pass one that it issued, with --token or --data-dir"),
+         "does not recognize the token in {path}: it may be expired, revoked or from another agent; "
+         "pass a valid one with --token or --data-dir"),
         (401, "this token is not known here, or has expired", "flag",
          "does not recognize the token given with --token: "),
         (403, "ACL token not found", "variable", "does not recognize the token in SHOAL_TOKEN: "),
