@@ -33,6 +33,7 @@ from shoal.node.storage.store import RunKey
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import Backpressure, InvalidRequest
 from shoal.protocol.swim.messaging import event as engine
+from shoal.protocol.ulid import MemberId, parse_ulid
 from shoal.protocol.wire.user_event import NO_FILTER, EventFilter
 
 STORE_WAIT_S = 2.0
@@ -272,7 +273,8 @@ class UserEvents:
 
     def _report(self, loss: EventsLost) -> None:
         self.lost_count += loss.count
-        _log.warning("lost %d user events from %s: %s", loss.count, loss.sender, loss.reason)
+        name = self._driver.names.find(MemberId(parse_ulid(loss.sender_id))) if loss.sender_id else ""
+        _log.warning("lost %d user events from %s: %s", loss.count, name or loss.sender, loss.reason)
         self._bus.publish(loss)
 
 
