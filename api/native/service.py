@@ -29,7 +29,7 @@ from shoal.api.http.blocking import (
     require_sync,
 )
 from shoal.api.http.encoding import JsonList, JsonObject
-from shoal.api.http.operation import operation
+from shoal.api.http.operation import Parameter, operation
 from shoal.api.http.request import Query, Request, parse_index
 from shoal.api.http.responses import Problem, Response, quote_input, write_response
 from shoal.api.native.answers import (
@@ -53,6 +53,7 @@ from shoal.protocol.error import InvalidRequest
 LIST_WATCHES: Final = (TopicWatch("services"), TopicWatch("checks"))
 """What the list shows: the instances, and the status of all checks."""
 NODE_WATCHES: Final = (TopicWatch("nodes"), *LIST_WATCHES)
+DETAIL: Final = Parameter("detail", "Also list each node's instances and failing checks.", bool)
 REASONS_MAX: Final = 8
 """Maintenance reasons in the summary of one service."""
 NOTHING: Final = JsonList(())
@@ -96,12 +97,13 @@ class ServiceListRoutes(Handlers):
         index = self._index_when_due(request, watches)
         return self._build(request, watches, index, list_instances(self._facade.catalog, name, wanted, is_passing))
 
-    @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=NodesAnswer)
+    @operation(Scope.SERVICE_READ, DETAIL, INDEX, WAIT, PRETTY, answer=NodesAnswer)
     def nodes(self, request: Request) -> Steps[Response]:
         """Summarize the services and checks of each node, sorted by name."""
         self._access.require(Scope.SERVICE_READ, request)
+        is_detailed = request.query().flag("detail")
         index = self._index_when_due(request, NODE_WATCHES)
-        return self._build(request, NODE_WATCHES, index, list_nodes(self._facade.catalog))
+        return self._build(request, NODE_WATCHES, index, list_nodes(self._facade.catalog, is_detailed))
 
     @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=NodeAnswer)
     def node(self, request: Request, node: str) -> Steps[Response]:
@@ -199,12 +201,23 @@ def list_instances(catalog: CatalogView, name: str, tags: frozenset[str], is_pas
     return {"service": name, "instances": JsonList(instance_answer(one, one.checks) for one in instances)}
 
 
-def list_nodes(catalog: CatalogView) -> Steps[Fields]:
+def list_nodes(catalog: CatalogView, is_detailed: bool) -> Steps[Fields]:
     """Return a summary of every node."""
-    nodes = yield from gather(
-        _node_health(node, len(catalog.services_of(node)), catalog.checks_of(node)) for node in catalog.nodes()
-    )
+    nodes = yield from gather(_node_summary(catalog, node, is_detailed) for node in catalog.nodes())
     return {"nodes": JsonList(nodes)}
+
+
+def _node_summary(catalog: CatalogView, node: CatalogNode, is_detailed: bool) -> NodeHealthAnswer:
+    services, checks = catalog.services_of(node), catalog.checks_of(node)
+    summary = _node_health(node, len(services), checks)
+    if is_detailed:
+        summary["service_names"] = {one.value.id: one.value.name for one in services}
+        summary["failing_checks"] = [
+            {"id": one.check.id, "service_id": one.check.service_id, "status": one.check.status}
+            for one in checks
+            if one.check.status is not CheckStatus.PASSING
+        ]
+    return summary
 
 
 def show_node(catalog: CatalogView, node: CatalogNode) -> Steps[Fields]:

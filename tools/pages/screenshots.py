@@ -48,10 +48,11 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as root, cluster_with_services(Path(root), 8) as cluster, open_browser() as page:
         url = f"{cluster.seed.url}/ui/"
         stage_incidents(cluster)
-        capture(page, f"{url}#timeline?range=1m", "#timeline svg", "timeline", 1030)
+        capture(page, f"{url}#timeline?range=1m", "#timeline .lane", "timeline", 1030)
+        capture(page, url, ".finding", "overview", 860)
         capture(page, f"{url}#members/n4", "#details .story", "members", 700)
         capture(page, f"{url}#services", "[data-service]", "services", 420)
-        capture(page, f"{url}#services/web", ".instance", "service", 760)
+        capture(page, f"{url}#services/web", ".instance", "service", 600)
 
 
 if __name__ == "__main__":

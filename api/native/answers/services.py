@@ -62,6 +62,15 @@ class InstanceAnswer(TypedDict):
     """Null unless the instance or its node is in maintenance, in which case `status` is critical."""
 
 
+class FailingCheckAnswer(TypedDict):
+    """A check that is not passing."""
+
+    id: str
+    service_id: str
+    """Empty for a node check."""
+    status: CheckStatus
+
+
 class NodeHealthAnswer(TypedDict):
     """A summary of one node's services and checks."""
 
@@ -75,6 +84,10 @@ class NodeHealthAnswer(TypedDict):
     """The number of checks that are not passing, not counting maintenance."""
     critical: int
     """How many of the failing checks are critical."""
+    service_names: NotRequired[Mapping[str, str]]
+    """In a list with `?detail=true`, the service name of each instance, by instance ID."""
+    failing_checks: NotRequired[Sequence[FailingCheckAnswer]]
+    """In a list with `?detail=true`, the checks that are not passing, including maintenance."""
 
 
 class NodesAnswer(TypedDict):

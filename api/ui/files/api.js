@@ -28,7 +28,9 @@ export class Refused extends Error {
 
 async function send(path, options = {}) {
   const headers = token ? { Authorization: `Bearer ${token}` } : {};
-  const answer = await fetch(path, { ...options, headers, cache: "no-store", credentials: "omit" });
+  const answer = await fetch(path, { ...options, headers, cache: "no-store", credentials: "omit" }).catch((cause) => {
+    throw new Error("The node is not responding.", { cause });
+  });
   if (answer.ok) return answer;
   const text = await answer.text();
   let message = text;
@@ -41,8 +43,8 @@ async function send(path, options = {}) {
 }
 
 /** Fetch JSON. Throws `Refused` with the node's error message. */
-export async function read(path) {
-  return (await send(path)).json();
+export async function read(path, signal) {
+  return (await send(path, { signal })).json();
 }
 
 /** Send a write request. Throws `Refused` with the node's error message. */

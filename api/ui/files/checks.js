@@ -1,9 +1,24 @@
 // Health checks, as the Services tab and the member panel show them.
 
-import { byName, make, statusMark } from "./dom.js";
+import { byName, counted, make, statusMark } from "./dom.js";
 
 /** From the most to the least urgent. */
 export const HEALTH = ["critical", "warning", "maintenance", "passing"];
+
+/** The health of a whole service, from the most to the least urgent. */
+export const SERVICE_HEALTH = ["down", "degraded", "maintenance", "passing"];
+
+/** Return a service's health as `shoal status` defines it, given the counts of its instances outside maintenance. */
+export function serviceHealth({ passing, warning, critical }) {
+  if (!passing && !warning) return critical ? "down" : "maintenance";
+  return warning || critical ? "degraded" : "passing";
+}
+
+/** Describe a service's instances: 3 passing, 1 critical. */
+export function describeCounts(counts) {
+  return ["passing", "warning", "critical", "maintenance"].filter((status) => counts[status])
+    .map((status) => `${counts[status].toLocaleString()} ${status === "maintenance" ? "in " : ""}${status}`).join(", ");
+}
 
 export const isMaintenance = (check) => check.kind === "maintenance";
 
@@ -22,11 +37,19 @@ export function maintenanceNotices(checks) {
   ));
 }
 
-/** Return a card for each check other than maintenance, failing checks first. */
-export function checkCards(checks) {
+/** Return a card for each check other than maintenance. Passing checks come last, in a disclosure named `key`. */
+export function checkCards(checks, key) {
   const sorted = checks.filter((check) => !isMaintenance(check))
     .sort((one, other) => byHealth(one.status, other.status) || !one.service_id - !other.service_id || byName(one.name, other.name));
-  return make("ul", { class: "checks" }, sorted.map((check) => make(
+  const failing = sorted.filter((check) => check.status !== "passing");
+  const passing = sorted.slice(failing.length);
+  return make("div", { class: "checks" }, failing.length ? cards(failing) : null, passing.length ? make(
+    "details", {}, make("summary", { "data-key": key }, counted(passing.length, "passing check")), cards(passing),
+  ) : null);
+}
+
+function cards(checks) {
+  return make("ul", { class: "checks" }, checks.map((check) => make(
     "li", { class: "check", "data-status": check.status },
     make("div", { class: "heading" }, make("strong", {}, check.name), statusMark(check.status)),
     make("div", { class: "hint" }, [check.service_id ? `Service ${check.service_id}` : "Node check", check.kind.toUpperCase(), check.id].filter(Boolean).join(" · ")),

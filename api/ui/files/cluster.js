@@ -1,7 +1,7 @@
 // The dashboard's model of the cluster: the member list, kept up to date by the event stream.
 
 import { follow, read } from "./api.js";
-import { readTime } from "./dom.js";
+import { readTime } from "./time.js";
 
 const RETRY_MS = 2000;
 const LIST_PAUSE_MS = 1000;
@@ -13,24 +13,20 @@ const SMALL = 100;
 const LARGE = 500;
 /** The maximum redraw rate, regardless of the event rate. */
 const PAINTS_PER_SECOND = 4;
-const HOUR_S = 3600;
-/** Events retained for the timeline. Starting a large cluster produces one per member. */
+/** Events retained until a member list includes them. Starting a large cluster produces one per member. */
 const EVENTS_MAX = 20000;
-/** The latest user events, which the timeline marks and lists. */
+/** The latest user events, which the timeline shows although they are not in the journal. */
 const USER_EVENTS_MAX = 200;
-/** The latest service and check events: as many as the node retains. */
-const CATALOG_EVENTS_MAX = 8192;
 /** The event kinds to request, in order. Services and checks need `service:read`, and user events `event:read`. */
 const KIND_CHOICES = ["member,service,check,user", "member,service,check", "member,user", "member"];
 
 export class Cluster extends EventTarget {
   members = new Map();
-  events = [];
   userEvents = [];
-  catalogEvents = [];
   /** The event kinds that the token may read. */
   kinds = KIND_CHOICES[0].split(",");
   about = {};
+  #events = [];
   #index = 0;
   #paint = 0;
   #shown = { notices: "", at: 0 };
@@ -80,7 +76,8 @@ export class Cluster extends EventTarget {
     this.about = about;
     for (const member of members) member.since = readTime(member.changed_at);
     this.members = new Map(members.map((member) => [member.id, member]));
-    for (const event of this.events) if (event.index > about.index) this.#apply(event); // newer than the list
+    this.#events = this.#events.filter((event) => event.index > about.index);
+    for (const event of this.#events) this.#apply(event);
     const notices = JSON.stringify([about.isolated, about.missing, members.filter((one) => one.restarting_until).map((one) => one.id)]);
     if (!isPoll || notices !== this.#shown.notices || performance.now() - this.#shown.at >= REFRESH_MS) {
       this.#shown = { notices, at: performance.now() };
@@ -105,18 +102,14 @@ export class Cluster extends EventTarget {
     if (kind === "end") return;
     this.#index = event.index;
     event.at = readTime(event.time);
+    if (!kind.startsWith("user-")) this.#tell("transition");
+    else if (this.userEvents.push(event) > USER_EVENTS_MAX) this.userEvents.shift();
     if (!kind.startsWith("member-")) {
-      const [events, limit] = kind.startsWith("user-") ? [this.userEvents, USER_EVENTS_MAX] : [this.catalogEvents, CATALOG_EVENTS_MAX];
-      if (events.push(event) > limit) events.shift();
       this.#changed();
       return;
     }
-    this.events.push(event);
-    if (this.events.length > EVENTS_MAX || this.events[0].at < Date.now() / 1000 - HOUR_S) {
-      const since = Date.now() / 1000 - HOUR_S;
-      this.events = this.events.slice(-EVENTS_MAX).filter((one) => one.at >= since);
-    }
     if (event.index <= this.about.index) return; // the list is newer
+    if (this.#events.push(event) > EVENTS_MAX) this.#events.shift();
     const member = this.#apply(event);
     if (!member || ["member-update", "member-restart", "member-join", "member-failed"].includes(kind)) this.#listSoon();
     this.#changed();

@@ -2,8 +2,9 @@
 
 import { change, read } from "./api.js";
 import { byHealth, checkCards, endpoint, healthOf, isMaintenance, maintenanceNotices } from "./checks.js";
-import { ago, byName, chips, clock, make, readTime, redraw, roundTrip, statusMark, terms } from "./dom.js";
+import { byName, chips, make, redraw, roundTrip, statusMark, terms } from "./dom.js";
 import { link } from "./location.js";
+import { ago, localizeTimes, readTime, timestamp } from "./time.js";
 
 export class DetailsView {
   #place;
@@ -97,7 +98,7 @@ export class DetailsView {
     };
     return this.#changes.offer(enabled
       ? { title: "End maintenance", name: member.name, run, effect: `The services on ${member.name} will be available again.` }
-      : { title: "Start maintenance", name: member.name, run, reason: "Reason", effect: `The services on ${member.name} will be marked critical, so that clients use other instances. The node stays in the cluster.` });
+      : { title: "Start maintenance", name: member.name, run, reason: "Reason", effect: `The services on ${member.name} will be taken out of discovery, so that clients use other instances. The node stays in the cluster.` });
   }
 }
 
@@ -113,7 +114,7 @@ function servicesAndChecks({ instances, error }, checks) {
     ));
   return [
     make("h3", {}, "Services"), rows.length ? make("ul", { class: "offered" }, rows) : hint("No services are registered on this member."),
-    make("h3", {}, "Checks"), checkCards(checks),
+    make("h3", {}, "Checks"), checkCards(checks, "member"),
   ];
 }
 
@@ -121,8 +122,8 @@ function facts(member) {
   const tags = Object.entries(member.tags).map(([key, value]) => `${key}=${value}`);
   return terms([
     ["status", statusMark(member.status)],
-    ...(member.restarting_until && member.status === "alive" ? [["restarting until", clock(readTime(member.restarting_until))]] : []),
-    ["last change", member.since ? `${ago(member.since)} ago` : ""],
+    ...(member.restarting_until && member.status === "alive" ? [["restarting until", timestamp(readTime(member.restarting_until))]] : []),
+    ["last change", member.since ? `${timestamp(member.since)} (${ago(member.since)} ago)` : ""],
     ["address", member.address],
     ["RTT", member.is_local ? "" : roundTrip(member.rtt_s)],
     ["ID", member.id],
@@ -138,7 +139,7 @@ function facts(member) {
 function evidence(story) {
   if (!story.entries.length) return make("p", { class: "hint" }, "No events are recorded for this member.");
   return make("ol", { class: "story" }, story.entries.toReversed().map((entry) => make(
-    "li", {}, make("div", { class: "soft" }, clock(readTime(entry.time)), " ", statusMark(entry.status)), entry.text,
+    "li", {}, make("div", { class: "soft" }, timestamp(readTime(entry.time)), " ", statusMark(entry.status)), localizeTimes(entry.text),
     entry.paths.length ? make("ul", {}, entry.paths.map((path) => make("li", {}, path))) : null,
     entry.awareness ? make("div", { class: "hint" }, `This node was degraded at the time (awareness ${entry.awareness})`) : null,
   )));

@@ -26,14 +26,21 @@ function asNode(child) {
 
 const drawn = new WeakMap();
 
-/** Replace an element's children only if their data has changed, so that a refresh keeps the selection and focus. */
+/**
+ * Replace an element's children only if their data has changed, so that a refresh keeps the selection and focus.
+ * Disclosures with a `data-key` stay open.
+ */
 export function redraw(element, data, build) {
   const key = JSON.stringify(data);
   if (drawn.get(element) === key) return;
   drawn.set(element, key);
-  const href = element.contains(document.activeElement) && document.activeElement.getAttribute("href");
+  const focused = element.contains(document.activeElement) ? document.activeElement : null;
+  const identity = ["data-key", "href"].find((name) => focused?.hasAttribute(name));
+  const successor = (old, name) => element.querySelector(`[${name}="${CSS.escape(old.getAttribute(name))}"]`);
+  const opened = element.querySelectorAll("[open] > summary[data-key]");
   element.replaceChildren(...build().flat().filter(Boolean));
-  if (href) element.querySelector(`[href="${CSS.escape(href)}"]`)?.focus({ preventScroll: true });
+  for (const summary of opened) successor(summary, "data-key")?.parentElement.setAttribute("open", "");
+  if (identity) successor(focused, identity)?.focus({ preventScroll: true });
 }
 
 /** Show a status with its color and shape. */
@@ -75,28 +82,13 @@ export function terms(pairs) {
     .map(([term, value]) => make("div", {}, make("dt", {}, term), make("dd", {}, value)));
 }
 
-/** Parse a timestamp from the API into Unix seconds. */
-export function readTime(moment) {
-  return Date.parse(moment) / 1000;
-}
-
-/** Return how long ago a time was, in one unit: 42 s, 3 min, 2 h, 5 d. */
-export function ago(unixSeconds) {
-  if (!unixSeconds) return "-";
-  const seconds = Math.max(0, Date.now() / 1000 - unixSeconds);
-  for (const [size, unit] of [[86400, "d"], [3600, "h"], [60, "min"]]) {
-    if (seconds >= size) return `${Math.floor(seconds / size)} ${unit}`;
-  }
-  return `${Math.floor(seconds)} s`;
+/** Return a text as children for `make`, with the parts in backticks as code. */
+export function prose(text) {
+  return text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? make("code", {}, part) : part));
 }
 
 /** Format a round-trip time in milliseconds. */
 export function roundTrip(seconds) {
   if (seconds === null || seconds === undefined) return "-";
   return seconds < 0.01 ? `${(seconds * 1000).toFixed(2)} ms` : `${(seconds * 1000).toFixed(0)} ms`;
-}
-
-/** Return the time of day. */
-export function clock(unixSeconds) {
-  return new Date(unixSeconds * 1000).toLocaleTimeString();
 }

@@ -1,4 +1,4 @@
-// The dashboard: five views of one cluster, and the member panel. The URL says what is shown (see location.js).
+// The dashboard: six views of one cluster, and the member panel. The URL says what is shown (see location.js).
 
 import { AccessView } from "./access.js";
 import { useCode, useToken } from "./api.js";
@@ -7,10 +7,12 @@ import { Changes } from "./changes.js";
 import { Cluster } from "./cluster.js";
 import { DetailsView } from "./details.js";
 import { DistancesView } from "./distances.js";
-import { make, redraw, terms } from "./dom.js";
+import { badge, counted, make, redraw, terms } from "./dom.js";
 import { current, go, link } from "./location.js";
 import { MembersView } from "./members.js";
+import { OverviewView } from "./overview.js";
 import { ServicesView } from "./services.js";
+import { Status } from "./status.js";
 import { TimelineView } from "./timeline.js";
 
 const MISSING_SHOWN_MAX = 10;
@@ -18,20 +20,25 @@ const place = (id) => document.getElementById(id);
 const cluster = new Cluster();
 const changes = new Changes(place("change"), logIn);
 const catalog = new Catalog();
+const clusterStatus = new Status();
 const details = new DetailsView(place("details"), cluster, catalog, changes, closePanel);
 const choose = (id) => go(panelLink(id));
 const views = {
+  overview: new OverviewView(place("overview"), clusterStatus, logIn),
   members: new MembersView(place("members"), cluster, catalog, choose),
   services: new ServicesView(place("services"), catalog, (id) => (cluster.members.has(id) ? panelLink(id) : null)),
-  timeline: new TimelineView(place("timeline"), cluster, choose),
+  timeline: new TimelineView(place("timeline"), cluster, logIn),
   distances: new DistancesView(place("distances"), cluster, choose),
-  access: new AccessView(place("access"), cluster, changes, logIn),
+  access: new AccessView(place("access"), cluster, clusterStatus, changes, logIn),
 };
 /** The views whose names in the URL, which match their labels, differ from their IDs. */
 const URL_NAMES = { distances: "latency", access: "security" };
 
+/** Return the view that the URL names. Without one, a member or the member list's filters imply that list. */
 function openView() {
-  return Object.keys(views).find((name) => (URL_NAMES[name] ?? name) === current().tab) ?? "members";
+  const { tab, item, params } = current();
+  const fallback = item || params.has("q") || params.has("sort") ? "members" : "overview";
+  return Object.keys(views).find((name) => (URL_NAMES[name] ?? name) === tab) ?? fallback;
 }
 
 /** Return the ID of the member in the URL: #members/NAME, or ?member=NAME on any other tab. */
@@ -72,6 +79,7 @@ async function render() {
   }
   if (!cluster.about.local_id) return; // not signed in or not loaded yet
   showFacts();
+  showTitle();
   const chosen = chosenMember();
   try {
     await Promise.all([details.render(chosen), name === "members" ? views.members.render(chosen) : views[name].render()]);
@@ -96,7 +104,7 @@ function showFacts() {
     ...terms([
       // Events update the live count at once, but `agreeing` changes only when the list is fetched again.
       ["in sync", `${Math.min(about.agreeing, live)} of ${live}`],
-      ["awareness", about.awareness ? `${about.awareness} (degraded)` : "0 (healthy)"],
+      ["awareness", about.awareness ? `${about.awareness} (probes slowed)` : null],
     ]),
   ]);
   place("partial").hidden = !about.partial;
@@ -106,7 +114,22 @@ function showFacts() {
     `This node is ${about.isolated ? "isolated from" : "not in sync with"} its cluster. Members that are failed or missing here may be running.`,
     missing.length ? ` Missing: ${missing.slice(0, MISSING_SHOWN_MAX).join(", ")}${more}.` : "",
   ]);
-  document.title = about.isolated ? "Isolated: Shoal" : `${counts.failed ? `${counts.failed} failed, ` : ""}${live} live: Shoal`;
+}
+
+function showVerdict() {
+  const { report } = clusterStatus;
+  const problems = report?.findings.length ? `: ${counted(report.findings.length, "problem")}` : "";
+  const text = report ? `${report.verdict}${problems}` : "status unknown";
+  place("verdict").hidden = false;
+  redraw(place("verdict"), text, () => [badge(report?.verdict ?? "unknown", text)]);
+}
+
+/** A hidden page gets no new verdicts, so its title relies on the event stream alone. */
+function showTitle() {
+  const count = (...statuses) => [...cluster.members.values()].filter((member) => statuses.includes(member.status)).length;
+  const verdict = !document.hidden && clusterStatus.report?.verdict;
+  const parts = [verdict, count("failed") && `${count("failed")} failed`, `${count("alive", "suspect")} live`];
+  document.title = `${cluster.about.isolated ? "Isolated" : parts.filter(Boolean).join(", ")}: Shoal`;
 }
 
 function show(name) {
@@ -134,16 +157,34 @@ document.querySelector("nav").addEventListener("keydown", (event) => {
   show(next.getAttribute("aria-controls"));
 });
 
+document.addEventListener("visibilitychange", () => {
+  if (cluster.about.local_id) clusterStatus.poll();
+  render();
+});
+clusterStatus.addEventListener("change", () => {
+  showVerdict();
+  showTitle();
+  views.overview.render();
+  views.access.showProtections();
+});
 cluster.addEventListener("change", render);
+cluster.addEventListener("transition", () => clusterStatus.error?.needsToken || clusterStatus.pollSoon());
 catalog.addEventListener("poll", ({ detail }) => {
   if (openView() === "services" || (openView() === "members" && detail.isChanged)) render();
   else if (cluster.about.local_id) details.render(chosenMember());
 });
 cluster.addEventListener("live", ({ detail }) => {
   if (detail === "live") catalog.poll();
+  refresh();
   place("live").textContent = detail === "live" ? "live" : `${detail}; retrying`;
   place("live").className = detail === "live" ? "is-live" : "is-broken";
 });
+
+/** Read the status and the journal again, after a change of token or connection. */
+function refresh() {
+  clusterStatus.poll();
+  views.timeline.reload();
+}
 
 /** Prompt for a token, and use it for subsequent requests. */
 async function logIn(why) {
@@ -153,6 +194,7 @@ async function logIn(why) {
   await new Promise((resolve) => place("login").addEventListener("close", resolve, { once: true }));
   if (place("login").returnValue === "use") useToken(place("token").value);
   place("token").value = "";
+  if (cluster.about.local_id) refresh();
 }
 
 render();

@@ -1,8 +1,9 @@
 // The member table. Only visible rows are in the DOM, so ten thousand members scroll as smoothly as ten.
 
 import { HEALTH } from "./checks.js";
-import { ago, badge, byName, counted, make, roundTrip, statusMark } from "./dom.js";
+import { badge, byName, counted, make, roundTrip, statusMark } from "./dom.js";
 import { param, setParams } from "./location.js";
+import { ago } from "./time.js";
 
 const ROW_HEIGHT = 38;
 /** Extra rows rendered above and below the viewport, so that fast scrolling shows no gap. */

@@ -1,21 +1,20 @@
 // Round values for the axes of the timeline and the latency map.
 
-const TIME_STEPS_S = [5, 10, 15, 30, 60, 120, 300, 600, 900, 1800];
+import { timestamp, zoneOffset } from "./time.js";
 
-/** Return at most `limit` ticks between two Unix times, each with a label. They are round in the local time zone. */
+const TIME_STEPS_S = [5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, ...[1, 2, 3, 6, 12, 24, 48, 72].map((hours) => hours * 3600)];
+
+/** Return at most `limit` ticks between two Unix times. They are round in the local time zone; midnight shows the date. */
 export function timeTicks(since, until, limit) {
   const step = TIME_STEPS_S.find((one) => (until - since) / one <= limit) ?? TIME_STEPS_S.at(-1);
-  const offset = new Date(until * 1000).getTimezoneOffset() * 60;
+  const offset = zoneOffset(since);
   const ticks = [];
-  for (let at = Math.ceil((since - offset) / step) * step + offset; at <= until; at += step) {
-    ticks.push({ at, label: timeOfDay(at, step < 60) });
+  for (let even = Math.ceil((since + offset) / step) * step - offset; even <= until; even += step) {
+    const at = step > 3600 ? even + offset - zoneOffset(even) : even; // daylight saving time may begin or end
+    const [date, time] = timestamp(at).split(" ");
+    ticks.push({ at, label: time === "00:00:00" ? date.slice(5) : time.slice(0, step < 60 ? 8 : 5) });
   }
   return ticks;
-}
-
-/** Format a Unix time on the 24-hour clock, which keeps tick labels short. */
-export function timeOfDay(unixSeconds, hasSeconds = true) {
-  return new Date(unixSeconds * 1000).toTimeString().slice(0, hasSeconds ? 8 : 5);
 }
 
 /** Round a positive number down to 1, 2 or 5 times a power of ten. */

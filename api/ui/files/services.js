@@ -1,7 +1,7 @@
 // The Services tab: a searchable list, or the instances of the service that the URL names. Failing ones come first.
 
-import { HEALTH, byHealth, checkCards, endpoint, healthOf, maintenanceNotices } from "./checks.js";
-import { badge, byName, chips, counted, make, redraw, statusMark, table, terms } from "./dom.js";
+import { HEALTH, SERVICE_HEALTH, byHealth, checkCards, describeCounts, endpoint, healthOf, maintenanceNotices, serviceHealth } from "./checks.js";
+import { badge, byName, chips, counted, make, redraw, statusMark, table } from "./dom.js";
 import { current, go, link, param, setParams } from "./location.js";
 
 /** Rows and cards drawn at once. The search finds the others. */
@@ -24,16 +24,15 @@ export class ServicesView {
     "aria-label": "Search by name or tag",
     oninput: () => setParams({ q: this.#search.value }),
   });
-  #status = make(
-    "select", { id: "service-status", "aria-label": "Filter by health", onchange: () => setParams({ status: this.#status.value }, { push: true }) },
-    make("option", { value: "" }, "Any health"), HEALTH.map((status) => make("option", {}, status)),
-  );
+  #health = filter("health", "Filter by service health", "Any health", SERVICE_HEALTH);
+  #status = filter("status", "Filter by instance status", "Any instance", HEALTH);
+  #summary = make("span", { class: "chips summary" });
 
   /** `memberLink` returns the href that opens a member's panel, or null for a node that is not a member. */
   constructor(place, catalog, memberLink) {
     this.#catalog = catalog;
     this.#memberLink = memberLink;
-    place.append(this.#title, make("div", { class: "tools" }, this.#search, this.#status, this.#count), this.#body);
+    place.append(this.#title, make("div", { class: "tools" }, this.#search, this.#health, this.#status, this.#count), this.#body);
   }
 
   async render() {
@@ -41,6 +40,7 @@ export class ServicesView {
     const name = current().item;
     if (this.#search.value !== param("q")) this.#search.value = param("q");
     this.#status.value = HEALTH.includes(param("status")) ? param("status") : "";
+    this.#health.value = SERVICE_HEALTH.includes(param("health")) ? param("health") : "";
     const response = await (name ? this.#catalog.instances(name) : this.#catalog.services()).catch((error) => ({ error: error.message }));
     if (href !== location.hash) return;
 
@@ -50,10 +50,11 @@ export class ServicesView {
     this.#name = name;
     this.#search.placeholder = this.#search.ariaLabel = name ? "Search instances" : "Search by name or tag";
     this.#title.hidden = !name;
+    this.#health.hidden = !!name;
     this.#body.classList.toggle("cards", !!name);
-    redraw(this.#title, name, () => [make("a", { href: this.#list.href }, "Services"), make("span", { class: "soft" }, "/"), make("h2", { tabindex: "-1" }, name)]);
+    redraw(this.#title, name, () => [make("a", { href: this.#list.href }, "Services"), make("span", { class: "soft" }, "/"), make("h2", { tabindex: "-1" }, name), this.#summary]);
     redraw(this.#body, [href, { ...response, index: 0 }], () => {
-      this.#count.textContent = "";
+      this.#count.textContent = this.#summary.textContent = "";
       if (response.error) return [empty(response.error)];
       return [
         response.partial ? make("p", { class: "notice" }, "This node is not in sync with its cluster, so this list may be incomplete.") : null,
@@ -61,7 +62,7 @@ export class ServicesView {
       ].flat();
     });
     if (isNewPage) this.#body.scrollTop = name ? 0 : this.#list.top;
-    if (isNewPage && name && !param("member")) this.#title.lastChild.focus();
+    if (isNewPage && name && !param("member")) this.#title.querySelector("h2").focus();
   }
 
   #services(services) {
@@ -70,17 +71,20 @@ export class ServicesView {
     }
     const rows = services.map((service) => {
       const counts = { ...service, critical: service.critical - service.maintenance };
-      return { ...counts, health: HEALTH.find((status) => counts[status]) };
+      return { ...counts, health: serviceHealth(counts) };
     });
     const status = this.#status.value;
     const found = rows
-      .filter((row) => (!status || (status === "passing" ? row.health === status : row[status])) && matches([row.name, ...row.tags]))
-      .sort((one, other) => byHealth(one.health, other.health) || byName(one.name, other.name));
+      .filter((row) => !status || (status === "passing" ? row.passing === row.instances : row[status]))
+      .filter((row) => [row.health, ""].includes(this.#health.value) && matches([row.name, ...row.tags]))
+      .sort((one, other) => rank(one) - rank(other) || !one.critical - !other.critical || byName(one.name, other.name));
     return this.#results(found, rows.length, "service", SERVICES_MAX, (shown) => table(["Service", "Health", "Instances", "Tags"], shown.map(serviceRow)));
   }
 
   #instances(instances) {
     if (!instances.length) return empty(`No instances of ${this.#name} are registered.`);
+    const counts = Object.fromEntries(HEALTH.map((status) => [status, instances.filter((one) => healthOf(one) === status).length]));
+    this.#summary.append(badge(serviceHealth(counts)), make("span", { class: "soft" }, describeCounts(counts)));
     const status = this.#status.value;
     const found = instances
       .filter((one) => (!status || healthOf(one) === status) && matches([one.id, one.node, endpoint(one), ...one.tags, ...pairs(one.meta)]))
@@ -103,16 +107,21 @@ export class ServicesView {
       make(
         "div", {},
         make("div", { class: "heading" }, make("h3", {}, instance.id), badge(healthOf(instance))),
-        make("dl", { class: "fields" }, terms([
-          ["node", href ? make("a", { href }, instance.node) : instance.node],
-          ["address", endpoint(instance)],
-          ["tags", instance.tags.length ? chips(instance.tags) : null],
-          ["meta", pairs(instance.meta).length ? chips(pairs(instance.meta)) : null],
-        ])),
+        make("div", { class: "where" }, endpoint(instance), " on ", href ? make("a", { href }, instance.node) : instance.node),
       ),
-      make("div", {}, maintenanceNotices(instance.checks), checkCards(instance.checks)),
+      make(
+        "div", {}, chips([...instance.tags, ...pairs(instance.meta)]),
+        maintenanceNotices(instance.checks), checkCards(instance.checks, `${instance.node}/${instance.id}`),
+      ),
     );
   }
+}
+
+function filter(name, label, any, values) {
+  return make(
+    "select", { id: `service-${name}`, "aria-label": label, onchange: (event) => setParams({ [name]: event.target.value }, { push: true }) },
+    make("option", { value: "" }, any), values.map((value) => make("option", {}, value)),
+  );
 }
 
 function serviceRow(service) {
@@ -122,10 +131,8 @@ function serviceRow(service) {
   return make(
     "tr", { "data-service": service.name, onclick: (event) => event.target.closest("a") || go(href) },
     make("th", { scope: "row" }, make("a", { href }, service.name)),
-    make("td", {}, make("div", { class: "chips" }, HEALTH.filter((status) => service[status]).map(
-      (status) => (status === "passing" ? statusMark : badge)(status, `${service[status]} ${status}`),
-    ), reasons ? make("span", { class: "hint reason" }, reasons) : null)),
-    make("td", {}, service.instances),
+    make("td", {}, (service.health === "passing" ? statusMark : badge)(service.health)),
+    make("td", {}, describeCounts(service), reasons ? make("div", { class: "hint reason" }, reasons) : null),
     make("td", {}, chips([...service.tags.slice(0, TAGS_MAX), ...(more > 0 ? [`+${more}`] : [])])),
   );
 }
@@ -136,5 +143,6 @@ function matches(texts) {
   return param("q").toLowerCase().split(/\s+/).every((word) => text.includes(word));
 }
 
+const rank = (service) => SERVICE_HEALTH.indexOf(service.health);
 const pairs = (meta) => Object.entries(meta).map(([key, value]) => `${key}=${value}`);
 const empty = (...content) => make("p", { class: "empty" }, content);

@@ -1,119 +1,240 @@
-// The timeline: a lane for each member and service that changed, above a list of the events.
+// The timeline: a lane for each member and service that changed, above a list of the journal's entries.
 // Statuses differ in height, pattern and lightness as well as in hue, so they do not depend on color vision.
 
-import { draw, make } from "./dom.js";
-import { describeAll, isRedundant, memberLanes, serviceLanes } from "./lanes.js";
+import { draw, make, redraw } from "./dom.js";
+import { Journal } from "./journal.js";
+import { memberLanes, serviceLanes } from "./lanes.js";
 import { current, link, param, setParams } from "./location.js";
-import { timeOfDay, timeTicks } from "./scales.js";
+import { describeAll } from "./rows.js";
+import { timeTicks } from "./scales.js";
+import { localizeTimes, readTime, timestamp } from "./time.js";
 
-const RANGES = { "1m": [60, "Last minute"], "5m": [300, "Last 5 minutes"], "15m": [900, "Last 15 minutes"], "1h": [3600, "Last hour"] };
+const RANGES = {
+  "1m": [60, "1 minute"], "5m": [300, "5 minutes"], "15m": [900, "15 minutes"], "1h": [3600, "1 hour"],
+  "6h": [21600, "6 hours"], "12h": [43200, "12 hours"], "24h": [86400, "24 hours"], "7d": [604800, "7 days"],
+};
 const DEFAULT_RANGE = "5m";
-const KINDS = { "": "All events", member: "Members", service: "Services", check: "Checks", user: "User events" };
-const SCOPES = { service: "service:read", user: "event:read" };
+const KINDS = {
+  "": "All events", member: "Members", service: "Services", check: "Checks", user: "User events", admin: "Admin actions", agent: "This node",
+};
+/** The pause between reads of the journal: at least this long, and a multiple of the time that the last read took. */
+const PAUSE_MS = 1000;
+const BACKOFF_FACTOR = 3;
 /** Per group. The filter finds the rest. */
 const LANES_MAX = 200;
 const ROWS_MAX = 200;
 const LANE_PX = 26;
+const CHARACTER_PX = 6;
 const TICK_SPACING_PX = 76;
 /** The minimum share of the chart's width for the tracks; the names take the rest. */
 const TRACK_SHARE = 0.68;
 /** Keeps a suspicion of half a second visible in a range of an hour. */
 const BAR_PERCENT_MIN = 0.4;
-const BAR_PX = { alive: 6, passing: 6, left: 2, suspect: 16, warning: 16, failed: 16, critical: 16 };
+const BAR_PX = { alive: 6, passing: 6, left: 2, suspect: 16, warning: 16, degraded: 16, failed: 16, critical: 16, down: 16, maintenance: 10, unrecorded: 16 };
 const MARKS = { register: "M0-6 6 5H-6Z", deregister: "M0 4 4-3.5H-4Z", update: "M-4-4H4V4H-4Z", user: "M0-7 7 0 0 7-7 0Z" };
 const LEGEND = {
-  alive: "Alive or passing", suspect: "Suspect or warning", failed: "Failed or critical", left: "Left",
-  register: "Registered", deregister: "Deregistered", update: "Updated", user: "User event",
+  alive: "Alive or passing", suspect: "Suspect or degraded", failed: "Failed or down", maintenance: "Maintenance", left: "Left",
+  unrecorded: "Not recorded", register: "Registered", deregister: "Deregistered", update: "Updated", user: "User event",
 };
 
 export class TimelineView {
   #place;
   #cluster;
+  #logIn;
+  #journal = new Journal();
+  /** The start of the time range that has been read. */
+  #loadedSince = Infinity;
+  #error = "";
+  #isLoading = false;
+  #isDue = false;
+  #isInvalid = false;
   #search = make("input", {
     type: "search", "aria-label": "Filter events", placeholder: "Filter by member, service or event",
     oninput: (event) => setParams({ q: event.target.value }),
   });
   #kind = select("kind", "Event kind", Object.entries(KINDS));
   #range = select("range", "Time range", Object.entries(RANGES).map(([key, [, label]]) => [key, label]));
-  #note = make("p", { class: "chart-note" });
+  #earlier = make("button", { id: "timeline-earlier", class: "offer", onclick: () => this.#shift(-1) }, "Earlier");
+  #later = make("button", { class: "offer", onclick: () => this.#shift(1) }, "Later");
+  #now = make("button", { class: "offer", onclick: () => setParams({ until: null }, { push: true }) }, "Now");
+  #note = make("p", { class: "chart-note" }, make("span"), make(
+    "button", { hidden: true, onclick: () => this.#logIn("Viewing admin actions requires an admin token.") }, "Sign in to see admin actions",
+  ));
   #chart = make("div", { class: "chart-frame lanes", tabindex: "0", role: "group", "aria-label": "Status over time" });
   #list = make("div", { class: "chart-frame event-list", tabindex: "0", role: "group", "aria-label": "Events" });
 
-  constructor(place, cluster) {
+  /** `logIn` prompts for a token. */
+  constructor(place, cluster, logIn) {
+    this.#logIn = logIn;
     this.#place = place;
     this.#cluster = cluster;
     place.append(
-      stripes(), make("div", { class: "tools" }, this.#search, this.#kind, this.#range),
+      stripes(), make("div", { class: "tools" }, this.#search, this.#kind, this.#range, make("div", { class: "chips" }, this.#earlier, this.#later, this.#now)),
       make("ul", { class: "chart-legend", "aria-label": "Legend" }, Object.entries(LEGEND).map(([name, label]) => make("li", {}, symbol(name), label))),
       this.#note, this.#chart, this.#list,
     );
-    addEventListener("resize", () => place.hidden || this.render());
+    addEventListener("resize", () => place.hidden || this.#draw());
   }
 
   render() {
-    const { events, catalogEvents, userEvents, members, kinds } = this.#cluster;
-    const range = this.#range.value = Object.hasOwn(RANGES, param("range")) ? param("range") : DEFAULT_RANGE;
+    this.#draw();
+    this.#load();
+  }
+
+  /** Read the whole time range again. */
+  reload() {
+    this.#isInvalid = true;
+    this.#load();
+  }
+
+  /** Update the journal and redraw. Calls that arrive in the meantime lead to one more update. */
+  async #load() {
+    this.#isDue = true;
+    if (this.#isLoading) return;
+    this.#isLoading = true;
+    while (this.#isDue && !this.#place.hidden && !document.hidden) {
+      const started = performance.now();
+      const { since } = timeRange();
+      if (this.#isInvalid) this.#journal.invalidate();
+      this.#isDue = this.#isInvalid = false;
+      try {
+        await this.#journal.update(since);
+        [this.#loadedSince, this.#error] = [since, ""];
+      } catch (error) {
+        this.#error = error.message;
+      }
+      if (!this.#place.hidden) this.#draw();
+      await new Promise((resolve) => setTimeout(resolve, Math.max(PAUSE_MS, BACKOFF_FACTOR * (performance.now() - started))));
+    }
+    this.#isLoading = false;
+  }
+
+  #shift(direction) {
+    const { since, until } = timeRange();
+    setParams({ until: untilParam(until + direction * (until - since)) }, { push: true });
+  }
+
+  #draw() {
+    const journal = this.#journal;
     const kind = this.#kind.value = Object.hasOwn(KINDS, param("kind")) ? param("kind") : "";
     if (this.#search.value !== param("q")) this.#search.value = param("q");
     const query = param("q").trim().toLowerCase();
-    const all = describeAll([...events, ...catalogEvents, ...userEvents]);
-    const until = Math.max(Date.now() / 1000, all.at(-1)?.event.at ?? 0); // the node's clock may be ahead of ours
-    const since = until - RANGES[range][0];
+    const all = describeAll(journal.feeds.flatMap((feed) => feed.entries), this.#cluster.userEvents);
+    const { name, since, until, isLive } = timeRange(all.at(-1)?.event.at);
+    this.#range.value = name;
+    this.#later.disabled = this.#now.disabled = isLive;
+    this.#drawNote(since, until, kind);
+    if (since < this.#loadedSince) {
+      this.#chart.hidden = true;
+      redraw(this.#list, this.#error, () => [make("p", { class: "chart-empty" }, this.#error || "Loading…")]);
+      return;
+    }
 
-    const matches = (row) => row.event.at >= since && !isRedundant(row) && (!kind || row.kind === kind)
+    const isInRange = ({ event }) => (event.end ?? event.at) >= since && event.at <= until;
+    const matches = (row) => isInRange(row) && (!kind || row.kind === kind)
       && `${row.subject} ${row.what} ${row.detail}`.toLowerCase().includes(query);
     const isShown = (lane) => (!kind && lane.name.toLowerCase().includes(query)) || lane.rows.some(matches);
+    const gaps = all.filter((row) => row.event.until && isInRange(row))
+      .map(({ event, subject, what }) => ({ from: event.at, to: event.end, label: `${subject} ${what}`, text: `${subject} was ${what} from ${timestamp(event.at)} to ${timestamp(event.end)}` }));
+    const group = (title, build, state, { wholeSince }) => [
+      title, build(all, state, { since, until, wholeSince }).filter(isShown),
+      wholeSince > since ? [{ from: since, to: wholeSince, label: "no records", text: `No records before ${timestamp(wholeSince)}` }, ...gaps] : gaps,
+    ];
     const groups = [
-      ["Members", memberLanes(all, members, since, until).filter(isShown)],
-      ["Services and checks", serviceLanes(all, since, until).filter(isShown)],
+      group("Members", memberLanes, this.#cluster.members, journal.members),
+      group("Services", serviceLanes, journal.nodes, journal.catalog),
     ].filter(([, lanes]) => lanes.length);
 
-    const missing = Object.keys(SCOPES).filter((one) => !kinds.includes(one)).map((one) => SCOPES[one]);
-    this.#note.textContent = missing.length ? `Some events are hidden because this token lacks ${missing.join(" and ")}.` : "";
-    const focused = this.#place.contains(document.activeElement) && document.activeElement.dataset.key;
+    const focused = this.#chart.contains(document.activeElement) && document.activeElement.dataset.key;
     this.#chart.hidden = !groups.length;
     this.#drawChart(groups, since, until);
     this.#drawList(all.filter(matches), query || kind);
-    if (focused) this.#place.querySelector(`[data-key="${CSS.escape(focused)}"]`)?.focus({ preventScroll: true });
+    if (focused) this.#chart.querySelector(`[data-key="${CSS.escape(focused)}"]`)?.focus({ preventScroll: true });
+  }
+
+  /** Give the time range, and every reason why events in it may be missing. */
+  #drawNote(since, until, kind) {
+    const { members, catalog, actions, feeds } = this.#journal;
+    const missing = [catalog.isDenied && "service:read", !this.#cluster.kinds.includes("user") && "event:read"].filter(Boolean);
+    const sentences = [
+      `${timestamp(since)} to ${timestamp(until)}.`,
+      members.wholeSince > since && !members.isTruncated && `The journal begins at ${timestamp(members.wholeSince)}.`,
+      feeds.some((feed) => feed.isTruncated && feed.wholeSince > since) && "There are too many events to load; shoal history lists the earlier ones.",
+      members.failure && `The journal cannot be written: ${members.failure}.`,
+      missing.length && `Some events are hidden because this token lacks ${missing.join(" and ")}.`,
+      this.#error && `Cannot read the journal. ${this.#error}`,
+    ];
+    this.#note.firstChild.textContent = `${sentences.filter(Boolean).join(" ")} `;
+    this.#note.lastChild.hidden = !actions.isDenied || !["", "admin"].includes(kind);
   }
 
   #drawChart(groups, since, until) {
-    const percent = (time) => (100 * (Math.max(time, since) - since)) / (until - since);
-    const ticks = timeTicks(since, until, (this.#chart.clientWidth * TRACK_SHARE) / TICK_SPACING_PX);
+    const percent = (time) => (100 * (Math.min(Math.max(time, since), until) - since)) / (until - since);
+    const trackPx = this.#chart.clientWidth * TRACK_SHARE;
+    const ticks = timeTicks(since, until, trackPx / TICK_SPACING_PX);
+    const gapLabel = ({ from, to, label }) => ((percent(to) - percent(from)) / 100 * trackPx < label.length * CHARACTER_PX ? null : draw(
+      "text", { class: "gap-label", x: `${(percent(from) + percent(to)) / 2}%`, y: 14 }, label,
+    ));
     const grid = () => ticks.map(({ at }) => draw("line", { class: "grid", x1: `${percent(at)}%`, x2: `${percent(at)}%`, y2: "100%" }));
     this.#chart.replaceChildren(
       make("div", { class: "lane lane-axis" }, make("span", {}, "Local time"), draw(
         "svg", { height: LANE_PX, "aria-hidden": "true" },
         ticks.map(({ at, label }) => draw("text", { class: "tick", x: `${percent(at)}%`, y: 17 }, label)),
       )),
-      ...groups.flatMap(([title, lanes]) => [
-        make("div", { class: "lane lane-group" }, title, make("span", {}, counted(lanes.length, LANES_MAX))),
+      ...groups.flatMap(([title, lanes, gaps]) => [
+        make(
+          "div", { class: "lane lane-group" }, make("div", {}, title, " ", make("span", {}, counted(lanes.length, LANES_MAX))),
+          draw("svg", { height: 16, "aria-hidden": "true" }, gaps.map(gapLabel)),
+        ),
         ...lanes.slice(0, LANES_MAX).map((lane) => make(
           "div", { class: "lane" },
           make("a", { href: laneLink(lane), title: lane.name, "data-key": lane.id }, lane.name),
-          draw("svg", { height: LANE_PX, role: "img", "aria-label": summarize(lane) }, grid(), track(lane, percent)),
+          draw("svg", { height: LANE_PX, role: "img", "aria-label": summarize(lane) }, grid(), track(lane, gaps, percent)),
         )),
       ]),
     );
   }
 
   #drawList(rows, isFiltered) {
-    if (!rows.length) {
-      this.#list.replaceChildren(make("p", { class: "chart-empty" }, `No ${isFiltered ? "matching " : ""}events in this time range.`));
-      return;
-    }
-    const titles = ["Time", "Subject", "Event", "Details"];
-    this.#list.replaceChildren(make(
+    const shown = rows.slice(-ROWS_MAX).reverse();
+    redraw(this.#list, [shown, rows.length, location.hash], () => [rows.length ? make(
       "table", {},
-      rows.length > ROWS_MAX ? make("caption", {}, `The latest ${counted(rows.length, ROWS_MAX)} events. Filter to see others.`) : null,
-      make("thead", {}, make("tr", {}, titles.map((title) => make("th", { scope: "col" }, title)))),
-      make("tbody", {}, rows.slice(-ROWS_MAX).reverse().map((row) => make(
-        "tr", { "data-kind": row.kind },
-        make("td", {}, timeOfDay(row.event.at)), make("td", { title: row.subject }, row.subject),
-        make("td", { title: row.what }, symbol(row.symbol), row.what), make("td", { title: row.detail }, row.detail),
-      ))),
-    ));
+      rows.length > ROWS_MAX ? make("caption", {}, `The latest ${counted(rows.length, ROWS_MAX)} events. Filter or change the time range to see others.`) : null,
+      make("thead", {}, make("tr", {}, ["Time", "Subject", "Event", "Details"].map((title) => make("th", { scope: "col" }, title)))),
+      make("tbody", {}, shown.map(eventRow)),
+    ) : make("p", { class: "chart-empty" }, `No ${isFiltered ? "matching " : ""}events in this time range.`)]);
   }
+}
+
+/** Return the time range in the URL. A live one reaches the `latest` event, since the node's clock may be ahead. */
+function timeRange(latest = 0) {
+  const name = Object.hasOwn(RANGES, param("range")) ? param("range") : DEFAULT_RANGE;
+  const end = readTime(param("until"));
+  const isLive = !(end > 0 && end < Date.now() / 1000);
+  const until = isLive ? Math.max(Date.now() / 1000, latest) : end;
+  return { name, since: until - RANGES[name][0], until, isLive };
+}
+
+function untilParam(time) {
+  return time < Date.now() / 1000 ? new Date(time * 1000).toISOString().replace(/\.\d+/, "") : null;
+}
+
+function timelineLink(changes) {
+  return link("timeline", "", { ...Object.fromEntries(current().params), ...changes });
+}
+
+function eventRow(row) {
+  const { at, evidence } = row.event;
+  const around = timelineLink({ range: DEFAULT_RANGE, until: untilParam(at + RANGES[DEFAULT_RANGE][0] / 2) });
+  return make(
+    "tr", { "data-kind": row.kind },
+    make("td", {}, make("a", { href: around, title: "Show the minutes around this event" }, timestamp(at))),
+    make("td", { title: row.subject }, row.subject), make("td", { title: row.what }, symbol(row.symbol), row.what),
+    make("td", {}, evidence?.length ? make(
+      "details", {}, make("summary", { "data-key": `${at} ${row.subject}` }, row.detail),
+      make("ul", {}, evidence.map((line) => make("li", {}, localizeTimes(line)))),
+    ) : row.detail),
+  );
 }
 
 function select(name, label, options) {
@@ -130,7 +251,7 @@ function counted(count, limit) {
 /** Link to a service's page, or to a member's panel next to the timeline. */
 function laneLink(lane) {
   if (lane.service) return link("services", lane.service);
-  return link("timeline", "", { ...Object.fromEntries(current().params), member: lane.node ?? lane.id });
+  return timelineLink({ member: lane.node ?? lane.id });
 }
 
 function summarize(lane) {
@@ -138,21 +259,25 @@ function summarize(lane) {
 }
 
 /** Draw a lane's bars and marks. Positions are percentages, so they follow the width of the window. */
-function track(lane, percent) {
-  const bars = lane.bars.map(({ status, from, to, detail }) => draw(
-    "rect", {
-      class: `span ${status}`, x: `${percent(from)}%`, width: `${Math.max(BAR_PERCENT_MIN, percent(to) - percent(from))}%`,
-      y: (LANE_PX - BAR_PX[status]) / 2, height: BAR_PX[status], rx: 2,
-    },
-    draw("title", {}, `${lane.name}: ${status} from ${timeOfDay(from)}${detail ? `\n${detail}` : ""}`),
+function track(lane, gaps, percent) {
+  const extent = (from, to) => ({ x: `${percent(from)}%`, width: `${Math.max(BAR_PERCENT_MIN, percent(to) - percent(from))}%` });
+  // A flapping check has thousands of bars, most of which would cover the same pixels.
+  const visible = new Map(lane.bars.map((bar) => [[bar.status, ...[bar.from, bar.to].map((at) => Math.round(percent(at) * 4))].join(), bar]));
+  const bars = [...visible.values()].map(({ status, from, to, detail, hasStart }) => draw(
+    "rect", { class: `span ${status}`, ...extent(from, to), y: (LANE_PX - BAR_PX[status]) / 2, height: BAR_PX[status], rx: 2 },
+    draw("title", {}, `${lane.name}: ${status}`, hasStart ? ` from ${timestamp(from)}` : "", to < Infinity ? ` until ${timestamp(to)}` : "", detail && `\n${detail}`),
+  ));
+  // Gaps have no minimum width, which could hide a short outage. Their outline keeps them visible.
+  const covers = gaps.map(({ from, to, text }) => draw(
+    "rect", { class: "span unrecorded", x: `${percent(from)}%`, width: `${Math.max(0, percent(to) - percent(from))}%`, height: LANE_PX }, draw("title", {}, text),
   ));
   // Identical marks at one position would only hide each other.
   const distinct = new Map(lane.marks.map((row) => [`${row.symbol} ${Math.round(percent(row.event.at) * 4)}`, row]));
   const marks = [...distinct.values()].map((row) => draw(
     "svg", { x: `${percent(row.event.at)}%`, y: LANE_PX / 2 },
-    mark(row.symbol, draw("title", {}, `${row.subject} ${row.what} at ${timeOfDay(row.event.at)}\n${row.detail}`)),
+    mark(row.symbol, draw("title", {}, `${row.subject} ${row.what} at ${timestamp(row.event.at)}\n${row.detail}`)),
   ));
-  return [...bars, ...marks];
+  return [...bars, ...covers, ...marks];
 }
 
 function mark(name, title) {
@@ -166,7 +291,7 @@ function symbol(name) {
   return draw("svg", { class: "symbol", viewBox: "-8 -8 16 16", width: 16, height: 16, "aria-hidden": "true" }, shape);
 }
 
-/** Define the pattern that fills suspect and warning bars. */
+/** Define the pattern that fills suspect, warning and degraded bars. */
 function stripes() {
   return draw("svg", { class: "chart-defs", "aria-hidden": "true" }, draw(
     "pattern", { id: "stripes", width: 6, height: 6, patternUnits: "userSpaceOnUse", patternTransform: "rotate(45)" },

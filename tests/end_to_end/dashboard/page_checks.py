@@ -1,10 +1,42 @@
-"""Accessibility checks and hostile input for the dashboard."""
+"""Interactions, accessibility checks and hostile input for the dashboard."""
 
 from tests.support import ROOT
 from tests.support.browser import Page
 
 AXE = ROOT / ".clients" / "npm-axe" / "node_modules" / "axe-core" / "axe.min.js"
 HOSTILE = "<img src=x onerror=alert(1)>"
+
+
+def expect(page: Page, selector: str, texts: list[str]) -> None:
+    """Wait until the visible elements that match a selector have these texts."""
+    visible = f"[...document.querySelectorAll({selector!r})].filter((one) => one.checkVisibility())"
+    page.wait(f"JSON.stringify({visible}.map((one) => one.textContent)) === JSON.stringify({texts!r})")
+
+
+def click(page: Page, selector: str) -> None:
+    """Click an element once it exists."""
+    page.wait(f"!!document.querySelector({selector!r})")
+    page.evaluate(f"document.querySelector({selector!r}).click()")
+
+
+def enter(page: Page, id: str, text: str) -> None:
+    """Type into a field."""
+    page.evaluate(f"document.getElementById({id!r}).focus()")
+    page.call("Input.insertText", text=text)
+
+
+def reload(page: Page) -> None:
+    """Reload, and wait for the new document."""
+    page.evaluate("window.isOld = true")
+    page.call("Page.reload")
+    page.wait("!window.isOld && document.readyState === 'complete'")
+
+
+def sign_in(page: Page, token: str) -> None:
+    """Enter a token once the dashboard asks for one."""
+    page.wait("document.getElementById('login').open")
+    enter(page, "token", token)
+    click(page, "#login button")
 
 
 def violations(page: Page) -> list[str]:

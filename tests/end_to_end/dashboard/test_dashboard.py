@@ -45,7 +45,7 @@ def test_dashboard_updates_live(page: Page, tmp_path: Path) -> None:
     """Tags are rendered as text, and no other host is contacted."""
     with running_cluster(tmp_path, 5) as cluster:
         assert cluster.seed.ask("PUT", "/v1/cluster/tags", body={"set": {"note": HOSTILE}}).status == 200
-        page.open(f"{cluster.seed.url}/ui/")
+        page.open(f"{cluster.seed.url}/ui/#members")
         page.wait(f"{ROWS}.length === 5")
         assert page.evaluate(f"{ROWS}.some((row) => row.innerText.includes({HOSTILE!r}))")
         assert not page.evaluate("document.querySelectorAll('main img').length")
@@ -70,7 +70,7 @@ def test_dashboard_needs_no_deprecated_field(page: Page, tmp_path: Path) -> None
     script = page.call("Page.addScriptToEvaluateOnNewDocument", source=WITHOUT % names)["identifier"]
     try:
         with running_cluster(tmp_path, 3) as cluster:
-            page.open(f"{cluster.seed.url}/ui/")
+            page.open(f"{cluster.seed.url}/ui/#members")
             page.wait(f"{ROWS}.length === 3")
             assert page.evaluate(f"{ROWS}.every((row) => /^[0-9]+ s$/.test(row.children[2].innerText))")
             cluster.agent("n3").kill()
@@ -91,7 +91,7 @@ def test_dashboard_requires_a_token_with_acl(page: Page, tmp_path: Path) -> None
     agent = cluster.make("n1")
     try:
         agent.start()
-        page.open(f"{agent.url}/ui/")
+        page.open(f"{agent.url}/ui/#members")
         page.wait("document.getElementById('login').open")
         assert page.evaluate(f"{ROWS}.length") == 0
         page.evaluate(f"document.getElementById('token').value = '{agent.token}'")
@@ -100,7 +100,7 @@ def test_dashboard_requires_a_token_with_acl(page: Page, tmp_path: Path) -> None
         address = agent.shoal("ui").stdout.strip()
         page.open("about:blank")
         page.open(address)
-        page.wait(f"{ROWS}.length === 1")
+        page.wait("document.getElementById('verdict').innerText === 'healthy'")
         assert page.evaluate("location.href") == f"{agent.url}/ui/"
         page.evaluate("document.getElementById('tab-access').click()")
         page.wait(f"!!{_button('access', 'Sign in')}")
@@ -133,7 +133,7 @@ def test_dashboard_changes_require_typed_confirmation_and_an_admin_token(page: P
             page.evaluate(TYPE.format(name=name))
             page.evaluate("document.querySelector('#change form').requestSubmit()")
 
-        page.open(f"{seed.url}/ui/")
+        page.open(f"{seed.url}/ui/#members")
         page.wait(f"{ROWS}.length === 3")
         page.evaluate(f"{ROWS}.find((row) => row.innerText.startsWith('n1')).click()")
         open_change("details", "Start maintenance")
@@ -173,7 +173,7 @@ def test_dashboard_is_accessible(page: Page, tmp_path: Path, is_dark: bool) -> N
     with running_cluster(tmp_path, 3) as cluster:
         cluster.agent("n3").kill()
         for width in (1200, 360):
-            page.open(f"{cluster.seed.url}/ui/", width=width, is_dark=is_dark)
+            page.open(f"{cluster.seed.url}/ui/#members", width=width, is_dark=is_dark)
             page.wait(f"{ROWS}.length === 3 && {ROWS}[0].innerText.includes('failed')")
             assert violations(page) == []
             page.evaluate(f"{ROWS}[0].click()")
@@ -182,7 +182,7 @@ def test_dashboard_is_accessible(page: Page, tmp_path: Path, is_dark: bool) -> N
             page.evaluate(f"{_button('details', 'Revoke')}.click()")
             assert violations(page) == []
             page.evaluate("document.getElementById('change').close()")
-            for name in ("services", "timeline", "distances", "access"):
+            for name in ("overview", "services", "timeline", "distances", "access"):
                 page.evaluate(f"document.getElementById('tab-{name}').click()")
                 page.wait(f"document.getElementById('{name}').innerText.length > 0")
                 assert violations(page) == [], name
@@ -203,7 +203,7 @@ def test_closing_the_dashboard_frees_its_event_stream(page: Page, tmp_path: Path
             connection.request("GET", "/v1/cluster/events")
             return connection.getresponse().status
 
-        page.open(f"{cluster.seed.url}/ui/")
+        page.open(f"{cluster.seed.url}/ui/#members")
         page.wait("document.getElementById('live').innerText.includes('live')")
         assert [open_stream() for _ in range(STREAMS_MAX)] == [200] * (STREAMS_MAX - 1) + [429]
         page.open("about:blank")
@@ -213,12 +213,13 @@ def test_closing_the_dashboard_frees_its_event_stream(page: Page, tmp_path: Path
 def test_restarting_and_missing_members_are_shown(page: Page, tmp_path: Path) -> None:
     """No event marks an announcement, so the dashboard has to poll within the grace period."""
     with running_cluster(tmp_path, 3, "--stop-grace", "8s") as cluster:
-        page.open(f"{cluster.seed.url}/ui/")
+        page.open(f"{cluster.seed.url}/ui/#members")
         page.wait(f"{ROWS}.length === 3")
         cluster.agent("n3").send_signal(signal.SIGTERM)
         page.wait(f"{ROWS}.some((row) => row.innerText.includes('restarting'))")
         for agent in cluster.agents:
             agent.kill()
         cluster.seed.start()
-        page.open(f"{cluster.seed.url}/ui/")
+        page.open("about:blank")
+        page.open(f"{cluster.seed.url}/ui/#members")
         page.wait("document.getElementById('partial').innerText.includes('Missing: n2')")

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from shoal.simulations.processes.cluster import Cluster, running_cluster
-from tests.end_to_end.dashboard.page_checks import AXE, HOSTILE, violations
+from tests.end_to_end.dashboard.page_checks import AXE, HOSTILE, click, enter, expect, reload, violations
 from tests.support.browser import CHROMIUM, Page, open_browser
 from tests.support.sample_services import REASON, REFUSED, cluster_with_services, consul, register, report
 
@@ -40,31 +40,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield running
 
 
-def expect(page: Page, selector: str, texts: list[str]) -> None:
-    """Wait until the visible elements that match a selector have these texts."""
-    visible = f"[...document.querySelectorAll({selector!r})].filter((one) => one.checkVisibility())"
-    page.wait(f"JSON.stringify({visible}.map((one) => one.textContent)) === JSON.stringify({texts!r})")
-
-
-def click(page: Page, selector: str) -> None:
-    """Click an element once it exists."""
-    page.wait(f"!!document.querySelector({selector!r})")
-    page.evaluate(f"document.querySelector({selector!r}).click()")
-
-
-def enter(page: Page, id: str, text: str) -> None:
-    """Type into a field."""
-    page.evaluate(f"document.getElementById({id!r}).focus()")
-    page.call("Input.insertText", text=text)
-
-
-def reload(page: Page) -> None:
-    """Reload, and wait for the new document."""
-    page.evaluate("window.isOld = true")
-    page.call("Page.reload")
-    page.wait("!window.isOld && document.readyState === 'complete'")
-
-
 SERVICES = "[data-service] th"
 INSTANCES = ".instance h3"
 MEMBERS = "tr[data-id] td:first-child"
@@ -74,11 +49,15 @@ def test_failing_services_instances_and_checks_come_first(page: Page, cluster: C
     """The list leads to a service's instances, with their tags, metadata and check output."""
     page.open(f"{cluster.seed.url}/ui/#services")
     expect(page, SERVICES, ["web", "search", "cache", "api", "postgres"])
+    expect(page, "[data-service] .status", ["degraded", "degraded", "maintenance", "passing", "passing"])
     assert REASON in page.evaluate("document.querySelector('[data-service=cache]').innerText")
     click(page, "[data-service=web]")
     expect(page, INSTANCES, ["web-n2", "web-n1", "web-n3"])
-    expect(page, ".instance:first-child .check strong", ["Readiness", "Certificate", "Serf Health Status"])
-    expect(page, ".instance:first-child .check:first-child pre", [REFUSED])
+    expect(page, ".check strong", ["Readiness"])
+    click(page, ".instance:first-child summary")
+    enter(page, "service-search", "web")  # a redraw leaves the passing checks open
+    expect(page, ".check strong", ["Readiness", "Certificate", "Serf Health Status"])
+    expect(page, ".instance:first-child [data-status=critical] pre", [REFUSED])
     expect(page, ".instance:first-child .chip", ["http", "canary", "team=shop", "version=2.4.1"])
 
 
@@ -98,7 +77,7 @@ def test_member_shows_its_services_checks_and_maintenance(page: Page, cluster: C
 
 def test_reload_and_back_restore_the_view(page: Page, cluster: Cluster) -> None:
     """The tab, service, member, filters and sort order are all in the URL."""
-    page.open(f"{cluster.seed.url}/ui/")
+    page.open(f"{cluster.seed.url}/ui/#members")
     click(page, "#members th:first-child button")
     click(page, "#members th:first-child button")
     expect(page, MEMBERS, ["n3", "n2", "n1 (this node)"])
@@ -109,7 +88,7 @@ def test_reload_and_back_restore_the_view(page: Page, cluster: Cluster) -> None:
     expect(page, INSTANCES, ["web-n2", "web-n1", "web-n3"])
     enter(page, "service-search", "stable")
     expect(page, INSTANCES, ["web-n1", "web-n3"])
-    click(page, ".instance dd a")
+    click(page, ".instance .where a")
     reload(page)
     expect(page, INSTANCES, ["web-n1", "web-n3"])
     expect(page, "#details h2", ["n1"])
@@ -125,8 +104,10 @@ def test_reload_and_back_restore_the_view(page: Page, cluster: Cluster) -> None:
 def test_deep_links(page: Page, cluster: Cluster) -> None:
     """Each tab has a URL, and one that names nothing or is malformed leaves the dashboard usable."""
     for fragment, selector, texts in [
-        *((name.lower(), "[aria-selected=true]", [name]) for name in ("Timeline", "Latency", "Security")),
+        *((name.lower(), "[aria-selected=true]", [name]) for name in ("Overview", "Timeline", "Latency", "Security")),
         ("services?status=maintenance", SERVICES, ["cache"]),
+        ("services?health=degraded", SERVICES, ["web", "search"]),
+        ("services?status=critical", SERVICES, ["web"]),
         ("services/nothing%", "#services h2", ["nothing%"]),
         ("services/web?status=critical", INSTANCES, ["web-n2"]),
         ("members/nobody", "#details h2", ["nobody"]),
@@ -173,7 +154,7 @@ def test_deep_link_survives_signing_in(page: Page, tmp_path: Path) -> None:
         reload(page)
         page.wait("document.getElementById('login').open")
         page.open(cluster.seed.shoal("ui").stdout.strip())
-        expect(page, MEMBERS, ["n1 (this node)"])
+        expect(page, "#verdict", ["healthy"])
         assert page.evaluate("location.hash") == ""
 
 
@@ -193,7 +174,7 @@ def test_maintenance_does_not_make_a_member_critical(page: Page, tmp_path: Path)
     with running_cluster(tmp_path, 1, "--consul-http", "127.0.0.1:0") as cluster:
         register(cluster.seed, "web", 80)
         consul(cluster.seed).send("PUT", "/v1/agent/service/maintenance/web-n1", {"enable": "true"})
-        page.open(f"{cluster.seed.url}/ui/")
+        page.open(f"{cluster.seed.url}/ui/#members")
         page.wait("!!document.querySelector('tr[data-id] .maintenance')")
         report(cluster.seed, "", "Disk", "warning", "87% full")
         page.wait("!!document.querySelector('tr[data-id] .warning')")

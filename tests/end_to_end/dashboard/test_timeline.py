@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.simulations.processes.cluster import Cluster
+from shoal.simulations.processes.cluster import Cluster, running_cluster
 from tests.support.browser import CHROMIUM, Page, open_browser
 from tests.support.consul_cluster import CONSUL, put, wait_catalog
 
@@ -70,18 +70,19 @@ def open_timeline(page: Page, url: str, width: int = 1280) -> None:
 def test_timeline_shows_every_kind_of_event(page: Page, cluster: Cluster) -> None:
     """Events from before the page was opened are shown, later ones appear live, and payloads are text."""
     open_timeline(page, cluster.seed.url)
-    page.wait(f"{KINDS}.join() === 'check,member,service,user'")
+    page.wait(f"{KINDS}.join() === 'agent,check,member,service,user'")
     assert page.evaluate(LANES) == ["db", "n1", "n2", "web"]
     assert "<b>v2</b>" in page.evaluate("document.querySelector('#timeline tr[data-kind=user]').innerText")
-    critical = "document.querySelectorAll('#timeline .lane .critical').length"
-    page.wait(f"{critical} === 1")  # db, because its node has failed
+    down = "document.querySelectorAll('#timeline .lane:has(.down)').length"
+    page.wait(f"{down} === 1")  # db, because its node has failed
     put(cluster.seed, "agent/check/fail/service:web")
-    page.wait(f"{critical} === 2")
+    page.wait(f"{down} === 2")
     put(cluster.seed, "agent/service/deregister/web")
     page.wait("document.querySelector('#timeline .lane .is-deregister') !== null")
     assert page.evaluate(LANES) == ["db", "n1", "n2", "web"]
     fill = "getComputedStyle(document.querySelector('#timeline .span.{}')).fill"
-    assert len({page.evaluate(fill.format(status)) for status in ("alive", "suspect", "failed", "left")}) == 4
+    statuses = ("alive", "suspect", "failed", "left", "maintenance", "unrecorded")
+    assert len({page.evaluate(fill.format(status)) for status in statuses}) == len(statuses)
 
 
 def test_timeline_filters_come_from_the_url(page: Page, cluster: Cluster) -> None:
@@ -107,7 +108,7 @@ def test_timeline_shows_only_events_within_the_token_scopes(page: Page, tmp_path
         cluster.start(2)
         client = cluster.seed.client()
         client.fire("deploy")
-        for scopes, kinds in ((["node:read"], "member"), (["node:read", "event:read"], "member,user")):
+        for scopes, kinds in ((["node:read"], "agent,member"), (["node:read", "event:read"], "agent,member,user")):
             token = client.create_token(f"scopes-{len(scopes)}", scopes)["token"]
             open_timeline(page, cluster.seed.url)
             page.wait("document.getElementById('login').open")
@@ -117,6 +118,16 @@ def test_timeline_shows_only_events_within_the_token_scopes(page: Page, tmp_path
             assert "service:read" in page.evaluate("document.getElementById('timeline').innerText")
     finally:
         cluster.take_down()
+
+
+def test_timeline_reads_every_page_of_the_journal_once(page: Page, tmp_path: Path) -> None:
+    """A page has 1,000 entries, and an update overlaps with what is already loaded."""
+    with running_cluster(tmp_path, 1, *CONSUL) as cluster:
+        page.open(f"{cluster.seed.url}/ui/#timeline?kind=check")
+        for names, total in ((range(21), "1,050"), (["last"], "1,100")):
+            for name in names:
+                put(cluster.seed, "agent/service/register", {"Name": f"s{name}", "Checks": [{"TTL": "1h"}] * 50})
+            page.wait(f"document.querySelector('#timeline caption')?.innerText.includes('of {total} ')")
 
 
 @pytest.mark.parametrize("has_coordinates", ["true", "false"])

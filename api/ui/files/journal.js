@@ -1,0 +1,83 @@
+// A copy of the recent part of this node's journal, and the current state of the catalog that it leads up to.
+
+import { read } from "./api.js";
+import { readTime } from "./time.js";
+
+const PAGE_SIZE = 1000;
+/** Per feed, so that a flapping check cannot push out member events. Every redraw goes through all entries. */
+const ENTRIES_MAX = 10000;
+/** Entries can be backdated, so an update rereads everything. A feed longer than a page does that only this often. */
+const REREAD_MS = 60000;
+
+export class Journal {
+  members = new Feed("member", "agent");
+  catalog = new Feed("service", "check");
+  actions = new Feed("admin");
+  feeds = [this.members, this.catalog, this.actions];
+  /** Every node with its instances and failing checks. */
+  nodes = [];
+  /** The kinds that the token may read. */
+  #allowed = null;
+
+  /** Fetch the entries from `since` on that are still missing. Calls must not overlap. */
+  async update(since) {
+    if (!this.#allowed) {
+      this.#allowed = (await read("/v1/cluster/journal?limit=1")).kinds;
+      for (const feed of this.feeds) feed.restart(this.#allowed);
+    }
+    const { nodes } = this.catalog.isDenied ? { nodes: [] } : await read("/v1/cluster/nodes?detail=true").catch(() => this);
+    for (const feed of this.feeds) await feed.update(since);
+    this.nodes = nodes;
+  }
+
+  /** Make the next update read everything again, as is necessary after a restart or with another token. */
+  invalidate() {
+    this.#allowed = null;
+  }
+}
+
+/** The entries of the kinds that one scope grants access to. */
+class Feed {
+  /** Oldest first, each with `at` and `end` in Unix seconds. They differ only for a period without records. */
+  entries = [];
+  /** No entry is missing from this time on. */
+  wholeSince = 0;
+  isTruncated = false;
+  isDenied = false;
+  failure = "";
+  #kinds;
+  #since = Infinity;
+  #rereadAt = 0;
+
+  constructor(...kinds) {
+    this.#kinds = kinds;
+  }
+
+  restart(allowed) {
+    this.#since = Infinity;
+    this.isDenied = !allowed.includes(this.#kinds[0]);
+    if (this.isDenied) this.entries = [];
+  }
+
+  async update(since) {
+    if (this.isDenied) return;
+    const isIncremental = since >= this.#since && this.entries.length > PAGE_SIZE && performance.now() < this.#rereadAt;
+    const held = isIncremental ? this.entries.filter((entry) => entry.end >= since) : [];
+    const from = Math.floor(held.length ? Math.min(held.at(-1).at, Date.now() / 1000) : since);
+    const query = new URLSearchParams({ kind: this.#kinds.join(), since: new Date(from * 1000).toISOString(), limit: PAGE_SIZE });
+    const fetched = [];
+    let page;
+    do {
+      page = await read(`/v1/cluster/journal?${query}`);
+      fetched.push(...page.entries.map((entry) => ({ ...entry, at: readTime(entry.time), end: readTime(entry.until ?? entry.time) })));
+      query.set("cursor", page.next);
+    } while (page.next && fetched.length < ENTRIES_MAX);
+    this.entries = [...held.filter((entry) => entry.end < from), ...fetched.reverse()]
+      .sort((one, other) => one.at - other.at).slice(-ENTRIES_MAX);
+    this.isTruncated = this.entries.length === ENTRIES_MAX;
+    this.wholeSince = this.isTruncated ? this.entries[0].at : readTime(page.whole_since);
+    this.failure = page.failure;
+    this.#since = since;
+    if (!isIncremental) this.#rereadAt = performance.now() + REREAD_MS;
+  }
+}
