@@ -53,6 +53,8 @@ class StopSequence:
             self.republish(now)
             targets.update(membership.sample_live(context.rng, STOP_FANOUT, frozenset((context.own_id,))))
             targets.update(filter(membership.is_available, self._watches.watchers))
+            if not targets and context.timers.deadline(Timer.RETRY) is not None:  # restarted, and not yet synced
+                self._local.greet_contacts()
         self._pending_count += len(targets)
         if not self.under_way:
             context.emit(RestartAnnounced())

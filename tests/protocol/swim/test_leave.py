@@ -135,6 +135,15 @@ def test_leave_before_the_first_sync_reaches_former_peers() -> None:
     assert LeaveEnded() in engine.handle_packet(0.0, PEER.id, ack.packet)
 
 
+def test_restart_announced_before_the_first_sync_reaches_former_peers():
+    engine = restarted()
+    peer = started(PEER, None, engine.local.record)
+    (notice,) = only(Send, engine.announce_restart(0.0, 10))
+    assert notice.introduce
+    peer.handle_introduced(0.0, ME.id, notice.packet, engine.local.record, b"")
+    assert peer.restarts.deadline(ME.id) is not None
+
+
 def test_leave_gives_up_on_silent_former_peers_after_one_retry() -> None:
     engine = restarted()
     effects = engine.leave(0.0) + advance(engine, 2 * engine.context.settings.probe_timeout_s)
