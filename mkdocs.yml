@@ -54,6 +54,8 @@ nav:
       - Packages and containers: deploy.md
       - Services and health checks: services.md
       - DNS: dns.md
+      - Cluster status: status.md
+      - History: history.md
       - Dashboard: dashboard.md
       - Events, queries and messages: events.md
       - Event handlers: handlers.md

@@ -122,3 +122,52 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejected a reload and is still using its previous configuration"
           runbook: "The log names the error. Fix it and send the agent SIGHUP. Do not restart first: the agent may not start with this configuration."
+      - alert: ShoalNotJoined
+        expr: shoal_finding{kind="not-joined"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is running but is not a member of its cluster"
+          runbook: "`shoal status` on that node gives the reason. Join it through a live member with `shoal join ADDRESS`, or stop it."
+      - alert: ShoalMemberFlapping
+        expr: max by (job, cluster) (shoal_finding{kind="member-flapping"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A member keeps going down"
+          runbook: "`shoal status` names the member, and `shoal history NODE` shows each outage. Check for a crash loop, overload or an unstable link."
+      - alert: ShoalAddressUnreachable
+        expr: max_over_time(shoal_finding{kind="address-unreachable"}[2m]) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is unreachable at its advertised address"
+          runbook: "Correct its `--advertise` address, or allow incoming UDP and TCP on the gossip port."
+      - alert: ShoalPathFaulty
+        expr: max by (job, cluster, kind) (shoal_finding{kind=~"udp-blocked|small-mtu"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The network drops datagrams between members ({{ $labels.kind }})"
+          runbook: "`shoal status` names the members. Allow UDP payloads of 1,400 bytes on the gossip port, in both directions."
+      - alert: ShoalJournalNotStored
+        expr: shoal_finding{kind="disk-failing"} == 1 unless on (job, cluster, instance) shoal_state_stored == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its journal"
+          runbook: "The disk is probably almost full; `shoal status` shows the error. The node keeps running, but its history will have a gap."
+      - alert: ShoalWebhookBacklog
+        expr: shoal_finding{kind="webhook-backlog"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a backlog of undelivered events"
+          runbook: "`shoal status` names the handler, and the log has the error. Check the receiver: events are dropped once the queue is full."
+      - alert: ShoalTokenExpires
+        expr: max by (job, cluster) (shoal_finding{kind="token-expiring"}) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "An API token is about to expire"
+          runbook: "`shoal status` names the token and its node. Replace it with `shoal token create`, and remove the old one with `shoal token revoke`."

@@ -87,3 +87,91 @@ tests:
       - {expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 4m, exp_samples: [{value: 0}]}
       - {expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 6m, exp_samples: [{value: 0}]}
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[8m]) or vector(0)', eval_time: 8m, exp_samples: [{value: 0}]}
+
+  # Each lasting finding raises one alert, and a brief one on another node raises none
+  - interval: 15s
+    input_series:
+      - {series: 'shoal_finding{job="shoal", instance="a", kind="not-joined"}', values: '0x40 1x300'}
+      - {series: 'shoal_finding{job="shoal", instance="b", kind="not-joined"}', values: '0x20 1 0x319'}
+      - {series: 'shoal_finding{job="shoal", instance="a", kind="member-flapping"}', values: '0x40 1x300'}
+      - {series: 'shoal_finding{job="shoal", instance="b", kind="member-flapping"}', values: '0x20 1 0x319'}
+      - {series: 'shoal_finding{job="shoal", instance="a", kind="address-unreachable"}', values: '0x40 1x300'}
+      - {series: 'shoal_finding{job="shoal", instance="b", kind="address-unreachable"}', values: '0x20 1 0x319'}
+      - {series: 'shoal_finding{job="shoal", instance="a", kind="udp-blocked"}', values: '0x40 1x300'}
+      - {series: 'shoal_finding{job="shoal", instance="b", kind="udp-blocked"}', values: '0x20 1 0x319'}
+      - {series: 'shoal_finding{job="shoal", instance="a", kind="disk-failing"}', values: '0x40 1x300'}
+      - {series: 'shoal_finding{job="shoal", instance="b", kind="disk-failing"}', values: '0x20 1 0x319'}
+      - {series: 'shoal_finding{job="shoal", instance="a", kind="webhook-backlog"}', values: '0x40 1x300'}
+      - {series: 'shoal_finding{job="shoal", instance="b", kind="webhook-backlog"}', values: '0x20 1 0x319'}
+      - {series: 'shoal_finding{job="shoal", instance="a", kind="token-expiring"}', values: '0x40 1x300'}
+      - {series: 'shoal_finding{job="shoal", instance="b", kind="token-expiring"}', values: '0x20 1 0x319'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: ShoalNotJoined, exp_alerts: []}
+      - eval_time: 80m
+        alertname: ShoalNotJoined
+        exp_alerts:
+          - exp_labels: {job: shoal, instance: a, kind: not-joined, severity: critical}
+            exp_annotations:
+              summary: "a is running but is not a member of its cluster"
+              runbook: >-
+                `shoal status` on that node gives the reason. Join it through a live member with `shoal join ADDRESS`,
+                or stop it.
+      - {eval_time: 6m, alertname: ShoalMemberFlapping, exp_alerts: []}
+      - eval_time: 80m
+        alertname: ShoalMemberFlapping
+        exp_alerts:
+          - exp_labels: {job: shoal, severity: warning}
+            exp_annotations:
+              summary: "A member keeps going down"
+              runbook: >-
+                `shoal status` names the member, and `shoal history NODE` shows each outage. Check for a crash loop,
+                overload or an unstable link.
+      - {eval_time: 6m, alertname: ShoalAddressUnreachable, exp_alerts: []}
+      - eval_time: 80m
+        alertname: ShoalAddressUnreachable
+        exp_alerts:
+          - exp_labels: {job: shoal, instance: a, kind: address-unreachable, severity: warning}
+            exp_annotations:
+              summary: "a is unreachable at its advertised address"
+              runbook: >-
+                Correct its `--advertise` address, or allow incoming UDP and TCP on the gossip port.
+      - {eval_time: 6m, alertname: ShoalPathFaulty, exp_alerts: []}
+      - eval_time: 80m
+        alertname: ShoalPathFaulty
+        exp_alerts:
+          - exp_labels: {job: shoal, kind: udp-blocked, severity: warning}
+            exp_annotations:
+              summary: "The network drops datagrams between members (udp-blocked)"
+              runbook: >-
+                `shoal status` names the members. Allow UDP payloads of 1,400 bytes on the gossip port, in both
+                directions.
+      - {eval_time: 6m, alertname: ShoalJournalNotStored, exp_alerts: []}
+      - eval_time: 80m
+        alertname: ShoalJournalNotStored
+        exp_alerts:
+          - exp_labels: {job: shoal, instance: a, kind: disk-failing, severity: warning}
+            exp_annotations:
+              summary: "a cannot write its journal"
+              runbook: >-
+                The disk is probably almost full; `shoal status` shows the error. The node keeps running, but its
+                history will have a gap.
+      - {eval_time: 6m, alertname: ShoalWebhookBacklog, exp_alerts: []}
+      - eval_time: 80m
+        alertname: ShoalWebhookBacklog
+        exp_alerts:
+          - exp_labels: {job: shoal, instance: a, kind: webhook-backlog, severity: warning}
+            exp_annotations:
+              summary: "a has a backlog of undelivered events"
+              runbook: >-
+                `shoal status` names the handler, and the log has the error. Check the receiver: events are dropped once
+                the queue is full.
+      - {eval_time: 6m, alertname: ShoalTokenExpires, exp_alerts: []}
+      - eval_time: 80m
+        alertname: ShoalTokenExpires
+        exp_alerts:
+          - exp_labels: {job: shoal, severity: warning}
+            exp_annotations:
+              summary: "An API token is about to expire"
+              runbook: >-
+                `shoal status` names the token and its node. Replace it with `shoal token create`, and remove the old
+                one with `shoal token revoke`.

@@ -4,6 +4,7 @@ A query finishes on this node at the first response, when all of its responders 
 none. A query that its responders ignore expires, and the asker reports this node as unfinished.
 """
 
+from collections.abc import Callable
 from typing import Self
 
 from shoal.node.messaging.mailbox import Mailbox
@@ -123,6 +124,8 @@ class Responders:
     def __init__(self, driver: Driver) -> None:
         self.driver = driver
         self.responders: dict[Responder, None] = {}
+        self.built_in: dict[str, Callable[[], bytes]] = {}
+        """Functions that answer reserved queries immediately, by query name."""
         self.overflow_count = 0
         self._last_id = 0
         driver.subscribe(self._on_received, QueryReceived)
@@ -145,6 +148,9 @@ class Responders:
         self.driver.perform(self.driver.engine.respond(self.driver.now, received.asker, received.id, payload))
 
     def _on_received(self, received: QueryReceived) -> None:
+        if (answer := self.built_in.get(received.name)) is not None:
+            self.finish(received, answer())
+            return
         names = (received.name,) if received.name.startswith(RESERVED_QUERY_PREFIX) else (received.name, None)
         responders = [responder for responder in self.responders if responder.name in names]
         if not responders:

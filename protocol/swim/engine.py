@@ -395,6 +395,12 @@ class Engine(Components):
         self.unicast.respond(now, asker, id, payload)
         return self.context.drain()
 
+    def verify_path(self, now: float, id: MemberId) -> list[Effect]:
+        """Test whether full-size datagrams reach a member. The result appears in `faulty_paths`."""
+        self.check_stall(now)
+        self.datagram_check.verify(now, id)
+        return self.context.drain()
+
     def cancel_query(self, now: float, id: int) -> list[Effect]:
         """End one of this node's queries as if it had timed out. Do nothing if it has already ended."""
         self.check_stall(now)

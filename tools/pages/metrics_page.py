@@ -7,6 +7,7 @@ from pathlib import Path
 
 import trio
 
+from shoal.api.facade import Facade
 from shoal.api.facade.metrics import (
     DnsStats,
     HandlerStats,
@@ -120,6 +121,7 @@ async def all_metrics(directory: Path) -> tuple[Metric, ...]:
         handlers = measure_handlers({"example": HandlerStats()})
         return (
             *measure(node),
+            Facade(node).status.measure(),
             *measure_certificate(0.0),
             *handlers,
             *measure_dns(DnsStats()),

@@ -38,6 +38,8 @@ from shoal.protocol.ulid import MemberId
 PINGS_EACH = 3
 CHECKS_MAX = 8
 """Concurrent checks. Further members are checked after their next probe or their next loss."""
+VERIFICATIONS_MAX = 64
+"""Concurrent pings of `verify`, which must leave room for the failure detector's."""
 PAUSE_S = 60.0
 """Minimum time between two reports that the same member is still reachable only over TCP."""
 
@@ -90,9 +92,20 @@ class DatagramCheck:
         self._tested_at: dict[MemberId, float] = {}
         """When each member's last size test or recheck began."""
         self._distrusted_until: dict[MemberId, float] = {}
+        self._verifying_count = 0
 
     def __len__(self) -> int:
         return len(self._underway)
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether the verdict on some path is pending."""
+        return bool(self._underway or self._verifying_count)
+
+    @property
+    def can_verify(self) -> bool:
+        """Whether there is capacity for another call to `verify`."""
+        return self._verifying_count < VERIFICATIONS_MAX and not self._pinger.is_busy
 
     def is_distrusted(self, now: float, id: MemberId) -> bool:
         """Return whether the path to a member is known or suspected to drop datagrams."""
@@ -144,6 +157,21 @@ class DatagramCheck:
                 self._run_round(now, check)
             else:  # large pings could be aimed at a third party
                 self._ask(now, check)
+
+    def verify(self, now: float, id: MemberId) -> None:
+        """Send one full-size ping on an operator's request, and start a size test if it gets lost."""
+
+        def done(at: float, answered: bool) -> None:
+            self._verifying_count -= 1
+            if not answered:
+                self.doubt(at, id)
+            elif id in self._context.paths:
+                self._trust(at, id)
+
+        address = self._context.address(id)
+        if address and self.can_verify and self._may_check(id) and self._gossip.proofs.is_proven(id, address):
+            self._verifying_count += 1
+            self._pinger.ask(now, id, self._round_s(id) / 2, done, padding=self._full_padding(id))
 
     def _may_check(self, id: MemberId) -> bool:
         context = self._context

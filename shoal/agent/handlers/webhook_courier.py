@@ -94,6 +94,7 @@ class Courier:
         except DeliveryFailed as error:
             stats.failed += 1
             stats.last_error = str(error)
+            stats.is_retrying = not error.is_final
             if error.is_final:
                 _log.error("handler %s dropped delivery %s because the receiver rejected it: %s", name, id, error)
                 stats.dropped += 1
@@ -108,5 +109,6 @@ class Courier:
         if self._backoff_s:
             _log.info("handler %s has resumed delivery", name)
         stats.succeeded += 1
+        stats.is_retrying = False
         self._backoff_s = 0.0
         return True

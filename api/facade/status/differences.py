@@ -1,0 +1,64 @@
+"""Versions, settings and clocks that should agree on all members."""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from statistics import median_high, median_low
+from typing import Final
+
+from shoal.api.facade.members import MemberView
+from shoal.api.facade.status.finding import Finding, Kind, describe_duration, list_names
+from shoal.api.facade.status.report import Report
+
+SKEW_MAX_S: Final = 2.0
+"""Far more than NTP leaves, and enough to misorder the events in two members' histories."""
+VALUES_SHOWN_MAX: Final = 3
+
+
+def compare(kind: Kind, what: str, values: Mapping[str, str], expected: str = "") -> Iterator[Finding]:
+    """Yield a finding unless all members, given by name, have the same value.
+
+    By default the most common value is the expected one, and the first wins a tie.
+    """
+    holders: defaultdict[str, list[str]] = defaultdict(list)
+    for name, value in values.items():
+        holders[value].append(name)
+    if len(holders) > 1:
+        common, *odd = sorted(holders, key=lambda value: (value != expected, -len(holders[value])))
+        shown = [f"{value} on {list_names(holders[value])}" for value in (*odd[:VALUES_SHOWN_MAX], common)]
+        names = tuple(sorted(name for value in odd for name in holders[value]))
+        yield Finding(kind, f"{what} differ: {'; '.join(shown)}.", names)
+
+
+def compare_versions(members: Sequence[MemberView], outdated: set[str]) -> Iterator[Finding]:
+    """Find the members that are behind the newest version. `outdated` has the IDs of those that cannot report."""
+    versions = {one.name: one.version + (" (too old to report)" if one.id in outdated else "") for one in members}
+    current = {one.version for one in members if one.id not in outdated}
+    newest = max(sorted(current), key=lambda version: list(map(int, re.findall("[0-9]+", version))), default="")
+    return compare(Kind.VERSIONS_DIFFER, "Versions", versions, newest)
+
+
+def compare_settings(reports: Mapping[str, Report]) -> Iterator[Finding]:
+    """Compare the reports of members, given by name."""
+    profiles = list(compare(Kind.PROFILES_DIFFER, "Profiles", {name: one.profile for name, one in reports.items()}))
+    yield from profiles
+    odd = {name for finding in profiles for name in finding.members}  # the profile sets the default grace periods
+    periods = {
+        name: f"restart grace {one.restart_grace_s:g} s and host timeout {one.host_timeout_s:g} s"
+        for name, one in reports.items()
+        if name not in odd
+    }
+    yield from compare(Kind.GRACE_PERIODS_DIFFER, "Grace periods", periods)
+    keys = {name: one.operator_key or "none" for name, one in reports.items()}
+    yield from compare(Kind.OPERATOR_KEYS_DIFFER, "Operator keys", keys)
+
+
+def compare_clocks(offsets: Mapping[str, tuple[float, float]]) -> Iterator[Finding]:
+    """Compare each clock with the median. Offsets are ranges, so that a slow response is never mistaken for skew."""
+    # With an even number of clocks, take the median that is closer to this node's.
+    least, most = (min(median_low(ends), median_high(ends), key=abs) for ends in zip(*offsets.values(), strict=True))
+    for name, (low, high) in sorted(offsets.items()):
+        for skew_s, direction in ((low - most, "ahead of"), (least - high, "behind")):
+            if skew_s > SKEW_MAX_S:
+                summary = f"The clock of {name} is {describe_duration(skew_s)} {direction} the cluster's."
+                yield Finding(Kind.CLOCK_SKEW, summary, (name,))

@@ -1,0 +1,128 @@
+"""The kinds of problem, with their severity and advice."""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+NAMES_SHOWN_MAX: Final = 5
+"""Names in one sentence. A finding's `members` and `services` are always complete."""
+SAME_KIND_MAX: Final = 3
+"""More findings of one kind are merged into one, so that they do not push the others off the screen."""
+
+
+class Kind(StrEnum):
+    """What is wrong. The values appear in the API, in reports and as metric labels."""
+
+    ISOLATED = "isolated"
+    NOT_JOINED = "not-joined"
+    MEMBER_FAILED = "member-failed"
+    MEMBER_FLAPPING = "member-flapping"
+    MEMBER_UNRESPONSIVE = "member-unresponsive"
+    ADDRESS_UNREACHABLE = "address-unreachable"
+    UDP_BLOCKED = "udp-blocked"
+    SMALL_MTU = "small-mtu"
+    CLOCK_SKEW = "clock-skew"
+    SERVICE_DOWN = "service-down"
+    SERVICE_DEGRADED = "service-degraded"
+    NODE_CHECK_FAILING = "node-check-failing"
+    VERSIONS_DIFFER = "versions-differ"
+    PROFILES_DIFFER = "profiles-differ"
+    GRACE_PERIODS_DIFFER = "grace-periods-differ"
+    OPERATOR_KEYS_DIFFER = "operator-keys-differ"
+    ROTATION_UNFINISHED = "rotation-unfinished"
+    TIMERS_LATE = "timers-late"
+    DISK_FAILING = "disk-failing"
+    WEBHOOK_BACKLOG = "webhook-backlog"
+    RELOAD_REJECTED = "reload-rejected"
+    CERTIFICATE_EXPIRING = "certificate-expiring"
+    TOKEN_EXPIRING = "token-expiring"
+    LICENSE_EXPIRING = "license-expiring"
+
+
+ADVICE: Final[dict[str, str]] = {
+    Kind.ISOLATED: "Check its network and firewall. If its peers are gone for good, `shoal force-leave` each of them.",
+    Kind.NOT_JOINED: "See `shoal logs` for details, and join through a live member with `shoal join ADDRESS`.",
+    Kind.MEMBER_FAILED: "See `shoal explain {member}`. Restart it, or remove it with `shoal force-leave {member}`.",
+    Kind.MEMBER_FLAPPING: "See `shoal history {member}`, and check for a crash loop, overload or an unstable link.",
+    Kind.MEMBER_UNRESPONSIVE: "Try again in a few seconds. If it persists, see `shoal explain {member}`.",
+    Kind.ADDRESS_UNREACHABLE: "Correct its `--advertise` address, or allow incoming UDP and TCP on the gossip port.",
+    Kind.UDP_BLOCKED: "Allow UDP on the gossip port in both directions.",
+    Kind.SMALL_MTU: "Allow UDP payloads of 1,400 bytes: raise the MTU to 1,448, or let IP fragments through.",
+    Kind.CLOCK_SKEW: "Synchronize the clocks with NTP. Expiry dates and the times in the history depend on them.",
+    Kind.SERVICE_DOWN: "Run `shoal services {service}` to see the failing checks.",
+    Kind.SERVICE_DEGRADED: "Run `shoal services {service}` to see the failing checks.",
+    Kind.NODE_CHECK_FAILING: "See `shoal history {member}`. A node check counts for every service on its node.",
+    Kind.VERSIONS_DIFFER: "Finish the upgrade, one member at a time.",
+    Kind.PROFILES_DIFFER: "Set the same `--profile` on all members, and restart those that change.",
+    Kind.GRACE_PERIODS_DIFFER: "Set the same `--restart-grace` and `--host-timeout` on all members.",
+    Kind.OPERATOR_KEYS_DIFFER: "Set the same `--revocation-operator-key` on all members before you change any keys.",
+    Kind.ROTATION_UNFINISHED: "See `shoal keys list`, and finish with `shoal keys use` and `shoal keys retire`.",
+    Kind.TIMERS_LATE: "Raise the node's CPU quota, or move other work off its host.",
+    Kind.DISK_FAILING: "Free up space or repair the disk. The node then recovers by itself.",
+    Kind.WEBHOOK_BACKLOG: "Check the receiver. `shoal logs` on that member shows the error.",
+    Kind.RELOAD_REJECTED: "Run `shoal reload` on that member to see the error, and fix it before the next restart.",
+    Kind.CERTIFICATE_EXPIRING: "Replace the certificate and key files, and run `shoal reload` on that member.",
+    Kind.TOKEN_EXPIRING: "Replace it with `shoal token create`, and remove the old one with `shoal token revoke`.",
+    Kind.LICENSE_EXPIRING: "Run `shoal license apply FILE` with the renewed license on every member.",
+}
+UNKNOWN_ADVICE: Final = "Run `shoal status` on that member, which has a newer version."
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One problem. Members and services are given by name."""
+
+    kind: str
+    """A `Kind`, unless a member with a newer version reported it."""
+    summary: str
+    members: tuple[str, ...] = ()
+    services: tuple[str, ...] = ()
+    is_critical: bool = False
+
+    @property
+    def advice(self) -> str:
+        """What to do, with commands in backticks."""
+        template = ADVICE.get(self.kind, UNKNOWN_ADVICE)
+        return template.format(member=_argument(self.members), service=_argument(self.services))
+
+
+def _argument(names: tuple[str, ...]) -> str:
+    """Return the only name if it can be pasted into a shell as it is, and otherwise a placeholder."""
+    is_plain = len(names) == 1 and names[0][:1].isalnum() and all(one.isalnum() or one in "-_.~" for one in names[0])
+    return names[0] if is_plain else "NAME"
+
+
+def list_names(names: Iterable[str]) -> str:
+    """Join names for a sentence, as in "a, b and c" or "a, b, c, d and 7 more"."""
+    shown = sorted(names)
+    if len(shown) > NAMES_SHOWN_MAX:
+        shown[NAMES_SHOWN_MAX - 1 :] = [f"{len(shown) - NAMES_SHOWN_MAX + 1:,} more"]
+    return " and ".join(filter(None, (", ".join(shown[:-1]), *shown[-1:])))
+
+
+def describe_duration(seconds: float) -> str:
+    """Round a duration to one unit."""
+    for unit, size_s in (("days", 86_400), ("h", 3_600), ("min", 60)):
+        if seconds >= 2 * size_s:
+            return f"{seconds / size_s:.0f} {unit}"
+    return f"{max(seconds, 0):.0f} s"
+
+
+def condense(findings: Iterable[Finding]) -> list[Finding]:
+    """Apply `SAME_KIND_MAX`, and put the critical findings first."""
+    by_kind: defaultdict[str, list[Finding]] = defaultdict(list)
+    for finding in sorted(findings, key=lambda one: not one.is_critical):
+        by_kind[finding.kind].append(finding)
+    merged = [one for same in by_kind.values() for one in (same if len(same) <= SAME_KIND_MAX else [_merge(same)])]
+    return sorted(merged, key=lambda one: not one.is_critical)
+
+
+def _merge(findings: list[Finding]) -> Finding:
+    first, *rest = findings
+    members = sorted({name for one in findings for name in one.members})
+    services = sorted({name for one in findings for name in one.services})
+    others = list_names({name for one in rest for name in one.services or one.members})
+    summary = f"{first.summary} There are {len(rest):,} similar problems with {others}."
+    return Finding(first.kind, summary, tuple(members), tuple(services), first.is_critical)

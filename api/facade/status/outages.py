@@ -1,0 +1,76 @@
+"""Follows member events to notice members that keep going down, or that run where nobody can reach them."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from shoal.node.events.bus import STATUS_CHANGES
+from shoal.node.node import Node
+from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import Change, ChangeKind
+from shoal.protocol.ulid import MemberId, format_ulid
+
+FLAP_WINDOW_S: Final = 600.0
+FLAPS_MIN: Final = 3
+"""Failures and crashes within the window. Announced restarts and refuted suspicions do not count."""
+REFUTATION_INTERVALS: Final = 60
+"""For this many probe intervals, a refutation is taken as a sign that the member is running."""
+REFUTATIONS_MIN: Final = 3
+"""Needed to doubt an address that has worked before. For one that never has, a single refutation is enough."""
+
+DOWN: Final = (Status.SUSPECT, Status.FAILED)
+
+
+@dataclass(slots=True)
+class _History:
+    """A member's latest troubles at one address. Times are on the engine's clock, oldest first."""
+
+    last: Change
+    outages: tuple[float, ...] = ()
+    refutations: tuple[float, ...] = ()
+    """By its current process."""
+
+
+class Outages:
+    """Keeps one small entry for each listed member that has ever been suspected."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._histories: dict[MemberId, _History] = {}
+        node.event_log.subscribe(self._record, *STATUS_CHANGES)
+
+    def _record(self, change: Change) -> None:
+        member, history = self._node.membership.get(change.id), self._histories.pop(change.id, None)
+        if member is None or change.status is Status.LEFT:
+            return
+        if history is None or history.last.address != change.address:
+            if change.status not in DOWN:
+                return
+            history = _History(change)
+        before, history.last = history.last, change
+        self._histories[change.id] = history
+        has_restarted = before.incarnation < member.record.begun
+        if change.kind is ChangeKind.FAILED or (has_restarted and before.status is Status.SUSPECT):
+            history.outages = (*history.outages, change.at)[-FLAPS_MIN:]
+        if has_restarted:
+            history.refutations = ()
+        elif before.status in DOWN and change.status is Status.ALIVE:
+            history.refutations = (*history.refutations, change.at)[-REFUTATIONS_MIN:]
+
+    def flapping(self) -> set[str]:
+        """Return the IDs of the members that keep going down."""
+        since = self._node.driver.now - FLAP_WINDOW_S
+        histories = self._histories.items()
+        return {format_ulid(id) for id, one in histories if len(one.outages) == FLAPS_MIN and one.outages[0] >= since}
+
+    def unreachable(self) -> Iterator[str]:
+        """Yield the IDs of the members that refute suspicions, but apparently cannot be reached."""
+        engine = self._node.engine
+        since = self._node.driver.now - REFUTATION_INTERVALS * engine.context.settings.probe_interval_s
+        for id, history in self._histories.items():
+            if history.refutations and history.refutations[-1] >= since:
+                times = engine.context.times.find(id)
+                was_paused = times is not None and times.resumed_at >= since
+                is_repeated = len(history.refutations) == REFUTATIONS_MIN and history.refutations[0] >= since
+                if (is_repeated and not was_paused) or not engine.gossip.proofs.is_proven(id, history.last.address):
+                    yield format_ulid(id)

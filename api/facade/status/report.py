@@ -1,0 +1,56 @@
+"""What a member says about itself. It is a msgpack map, so that later versions can add keys."""
+
+from typing import Annotated, Final
+
+import msgspec
+
+from shoal.protocol.error import MalformedMessage
+
+TEXT_LENGTH_MAX: Final = 300
+PROBLEMS_MAX: Final = 32
+PATHS_MAX: Final = 32
+"""Enough to tell which end is at fault. The members at the other ends report the rest."""
+SECONDS_MAX: Final = 1e12
+
+Text = Annotated[str, msgspec.Meta(max_length=TEXT_LENGTH_MAX)]
+Seconds = Annotated[float, msgspec.Meta(ge=0, le=SECONDS_MAX)]
+
+
+class Problem(msgspec.Struct, frozen=True):
+    """A problem that a node found on itself. Equal problems of several members become one finding."""
+
+    kind: Text
+    text: Text
+    """A clause that does not name the member."""
+    is_critical: bool = False
+
+
+class Report(msgspec.Struct, frozen=True):
+    """A member's response to the status query."""
+
+    time: Seconds
+    profile: Text
+    restart_grace_s: Seconds
+    host_timeout_s: Seconds
+    stop_grace_s: Seconds
+    operator_key: Text
+    """The public key, or an empty string."""
+    paths: Annotated[dict[Text, Text], msgspec.Meta(max_length=PATHS_MAX)] = {}
+    """The `PathCondition` of each faulty path, by member ID."""
+    problems: Annotated[tuple[Problem, ...], msgspec.Meta(max_length=PROBLEMS_MAX)] = ()
+
+    def has(self, kind: str) -> bool:
+        """Return whether the member has a problem of this kind."""
+        return any(problem.kind == kind for problem in self.problems)
+
+    def encode(self) -> bytes:
+        """Return the payload of a response."""
+        return msgspec.msgpack.encode(self)
+
+
+def decode_report(payload: bytes) -> Report:
+    """Decode a response, or raise MalformedMessage."""
+    try:
+        return msgspec.msgpack.decode(payload, type=Report)
+    except (msgspec.DecodeError, ValueError, RecursionError) as error:
+        raise MalformedMessage(f"invalid status report: {error}") from None

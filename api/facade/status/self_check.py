@@ -1,0 +1,101 @@
+"""The problems that a node can see on its own. Reading them sends nothing and does not touch the disk."""
+
+import time
+from collections.abc import Iterator
+from itertools import chain, islice
+from typing import TYPE_CHECKING, Final
+
+from shoal.api.facade.status.finding import Kind
+from shoal.api.facade.status.report import PATHS_MAX, PROBLEMS_MAX, TEXT_LENGTH_MAX, Problem, Report
+from shoal.node.cluster.license import WARN_BEFORE_S as LICENSE_NOTICE_S
+from shoal.node.cluster.operator_key import operator_key
+from shoal.node.node import Node
+from shoal.node.transport.driver import VERY_LATE_S
+from shoal.protocol.license.signing_key import format_public_key
+from shoal.protocol.license.utc_time import DAY_S
+from shoal.protocol.path_condition import PathCondition
+from shoal.protocol.status import Status
+from shoal.protocol.swim.detector.suspicion import host_timeout_s, restart_grace_s
+from shoal.protocol.ulid import format_ulid
+
+if TYPE_CHECKING:
+    from shoal.api.facade.facade import Facade
+
+NOTICE_S: Final = 14 * DAY_S
+"""How long before its expiry a certificate or token is reported."""
+TOKEN_NOTICE_SHARE: Final = 1 / 3
+"""A token is reported only in this last part of its life, so that a new one is never a problem."""
+TEMPORARY_TOKEN_S: Final = DAY_S
+"""Tokens that last this long or less, such as the dashboard's, are meant to expire."""
+BACKLOG_MIN: Final = 1_000
+"""Queued events that make a backlog even though deliveries succeed."""
+
+OWN_KINDS: Final = (
+    Kind.ISOLATED, Kind.NOT_JOINED, Kind.ADDRESS_UNREACHABLE, Kind.ROTATION_UNFINISHED, Kind.TIMERS_LATE,
+    Kind.DISK_FAILING, Kind.WEBHOOK_BACKLOG, Kind.RELOAD_REJECTED, Kind.CERTIFICATE_EXPIRING, Kind.TOKEN_EXPIRING,
+    Kind.LICENSE_EXPIRING,
+)  # fmt: skip
+
+
+def check_self(node: Node, facade: "Facade") -> Report:
+    """Return this node's report."""
+    now, settings, key = time.time(), node.engine.context.settings, operator_key(node.config)
+    problems = chain(_membership(node, facade), _operation(node, facade), _expiries(facade, now))
+    return Report(
+        time=now,
+        profile=settings.profile,
+        restart_grace_s=restart_grace_s(settings),
+        host_timeout_s=host_timeout_s(settings),
+        stop_grace_s=node.config.stop_grace,
+        operator_key="" if key is None else format_public_key(key),
+        paths={format_ulid(id): path.value for id, path in islice(node.engine.faulty_paths.items(), PATHS_MAX)},
+        problems=tuple(islice(problems, PROBLEMS_MAX)),
+    )
+
+
+def _problem(kind: Kind, text: str, *, is_critical: bool = False) -> Problem:
+    encodable = text.encode(errors="replace").decode()  # a file name need not be valid Unicode
+    return Problem(kind.value, encodable[:TEXT_LENGTH_MAX], is_critical)
+
+
+def _membership(node: Node, facade: "Facade") -> Iterator[Problem]:
+    if facade.away_reason:
+        yield _problem(Kind.NOT_JOINED, facade.away_reason, is_critical=True)
+    elif node.is_isolated:
+        yield _problem(Kind.ISOLATED, "isolated from the cluster, whose state is unknown", is_critical=True)
+    elif node.unjoined_reason and not any(one.status is Status.FAILED for one in facade.members.all()):
+        yield _problem(Kind.NOT_JOINED, node.unjoined_reason, is_critical=True)
+    elif node.address_watch.seems_unreachable and PathCondition.TCP_ONLY in node.engine.faulty_paths.values():
+        yield _problem(Kind.ADDRESS_UNREACHABLE, f"unreachable at its advertised address, {node.address}")
+
+
+def _operation(node: Node, facade: "Facade") -> Iterator[Problem]:
+    if failure := node.storage_failure or node.journal_failure:
+        yield _problem(Kind.DISK_FAILING, failure, is_critical=bool(node.storage_failure))
+    if node.driver.is_often_late:
+        yield _problem(Kind.TIMERS_LATE, f"timers keep firing more than {VERY_LATE_S * 1000:.0f} ms late")
+    if not node.is_reloaded:
+        yield _problem(Kind.RELOAD_REJECTED, "the last configuration reload was rejected")
+    if len(node.driver.keyring.key_ids) > 1:
+        yield _problem(Kind.ROTATION_UNFINISHED, "a key rotation is unfinished, so several cluster keys are valid")
+    for name, stats in facade.handler_stats.items():
+        if stats.queued >= (1 if stats.is_retrying else BACKLOG_MIN):
+            yield _problem(Kind.WEBHOOK_BACKLOG, f"handler {name} has a backlog of undelivered events")
+
+
+def _expiries(facade: "Facade", now: float) -> Iterator[Problem]:
+    def check(kind: Kind, what: str, at: float | None, notice_s: float) -> Iterator[Problem]:
+        if at is not None and at - now <= notice_s:
+            day = time.strftime("%Y-%m-%d", time.gmtime(at))
+            yield _problem(kind, f"{what} {'expires' if now < at else 'expired'} on {day}", is_critical=now >= at)
+
+    yield from check(Kind.CERTIFICATE_EXPIRING, "the HTTPS certificate", facade.certificate_expires_at, NOTICE_S)
+    license = facade.licensing.current()
+    if license is not None and license.expires_at_ms is not None:
+        yield from check(Kind.LICENSE_EXPIRING, "the license", license.expires_at_ms / 1000, LICENSE_NOTICE_S)
+    for token in facade.tokens.list():
+        stored = token.stored
+        life_s = 0 if stored.expires_at is None else round(stored.expires_at - stored.created_at)
+        if life_s > TEMPORARY_TOKEN_S and not token.is_revoked and not token.has_expired(now):
+            what = f"{'cluster ' if token.is_cluster else ''}token {stored.name or token.id}"
+            yield from check(Kind.TOKEN_EXPIRING, what, stored.expires_at, min(NOTICE_S, life_s * TOKEN_NOTICE_SHARE))

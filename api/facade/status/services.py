@@ -1,0 +1,98 @@
+"""Services with failing instances.
+
+Instances in maintenance do not count. An instance that fails because of its node, which has failed or has a failing
+check, is a consequence of the node's finding and does not get another one.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from typing import Literal
+
+from shoal.api.facade.catalog import CatalogView
+from shoal.api.facade.service_health import NodeChecks, worst_status
+from shoal.api.facade.status.finding import Finding, Kind, list_names
+from shoal.node.runtime.scheduler import Steps
+from shoal.protocol.catalog.check import CheckStatus
+
+ServiceState = Literal["passing", "degraded", "down", "maintenance"]
+NODE_CAUSES = (Kind.MEMBER_FAILED, Kind.MEMBER_FLAPPING, Kind.ADDRESS_UNREACHABLE, Kind.NODE_CHECK_FAILING)
+
+
+@dataclass(slots=True)
+class _Tally:
+    statuses: Counter[CheckStatus] = field(default_factory=Counter)
+    failing_on: set[str] = field(default_factory=set)
+    """The live nodes on which an instance's own checks are not passing."""
+
+    @property
+    def state(self) -> ServiceState:
+        total = self.statuses.total()
+        if not total:
+            return "maintenance"
+        if self.statuses[CheckStatus.PASSING] == total:
+            return "passing"
+        return "down" if self.statuses[CheckStatus.CRITICAL] == total else "degraded"
+
+
+class ServiceHealth:
+    """The health of all services. It is empty until `read` has run."""
+
+    def __init__(self) -> None:
+        self.in_maintenance: set[str] = set()
+        """Nodes, and instances as "SERVICE on NODE"."""
+        self._tallies: defaultdict[str, _Tally] = defaultdict(_Tally)
+        self._affected: defaultdict[str, set[str]] = defaultdict(set)
+        """The services on each node that is failing as a whole."""
+        self._node_checks: defaultdict[str, set[str]] = defaultdict(set)
+        """The nodes on which a node check is failing, by the check's name."""
+
+    def read(self, catalog: CatalogView) -> Steps[None]:
+        """Count the instances in a catalog."""
+        for node in catalog.nodes():
+            services, checks = catalog.services_of(node), NodeChecks(catalog.checks_of(node))
+            failing = [one.check for one in checks.of_node if one.check.status is not CheckStatus.PASSING]
+            if checks.node_maintenance:
+                self.in_maintenance.add(node.name)
+            elif not node.is_failed:
+                for check in failing:
+                    self._node_checks[check.name or check.id].add(node.name)
+            yield
+            for service in (listed.value for listed in services):
+                tally = self._tallies[service.name]
+                if not checks.maintenance(service):
+                    tally.statuses[checks.status(service)] += 1
+                    if failing:
+                        self._affected[node.name].add(service.name)
+                    if not node.is_failed and worst_status(checks.of_service(service)) is not CheckStatus.PASSING:
+                        tally.failing_on.add(node.name)
+                elif not checks.node_maintenance:
+                    self.in_maintenance.add(f"{service.name} on {node.name}")
+                yield
+
+    def counts(self) -> Counter[ServiceState]:
+        """Count the services in each state."""
+        return Counter(tally.state for tally in self._tallies.values())
+
+    def findings(self) -> Iterator[Finding]:
+        """Yield the failing node checks, and the services whose own checks are failing."""
+        for name, nodes in sorted(self._node_checks.items()):
+            summary = f"Node check {name} is not passing on {list_names(nodes)}."
+            yield Finding(Kind.NODE_CHECK_FAILING, summary, tuple(sorted(nodes)))
+        for name in sorted(name for name, tally in self._tallies.items() if tally.failing_on):
+            tally = self._tallies[name]
+            passing, is_down = tally.statuses[CheckStatus.PASSING], tally.state == "down"
+            share = f"{passing} of {tally.statuses.total()} instances passing" if passing else "no passing instance"
+            summary = f"Service {name} has {share}: see its checks on {list_names(tally.failing_on)}."
+            kind = Kind.SERVICE_DOWN if is_down else Kind.SERVICE_DEGRADED
+            yield Finding(kind, summary, tuple(sorted(tally.failing_on)), (name,), is_down)
+
+    def add_consequences(self, finding: Finding) -> Finding:
+        """Add the services that a finding about nodes affects. It becomes critical if one of them is down."""
+        affected = {name for node in finding.members for name in self._affected.get(node, ())}
+        if finding.kind not in NODE_CAUSES or not affected:
+            return finding
+        down = {name for name in affected if self._tallies[name].state == "down"}
+        states = (("down", down), ("degraded", affected - down))
+        summary = finding.summary + "".join(f" Services {state}: {list_names(of)}." for state, of in states if of)
+        return replace(finding, summary=summary, services=tuple(sorted(affected)), is_critical=bool(down))

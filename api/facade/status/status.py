@@ -1,0 +1,124 @@
+"""Combines the members' reports with this node's own view into a verdict."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Literal
+
+from shoal.api.facade.members import MemberView
+from shoal.api.facade.metrics import Metric, Sample
+from shoal.api.facade.status.differences import compare, compare_clocks, compare_settings, compare_versions
+from shoal.api.facade.status.finding import Finding, Kind, condense, list_names
+from shoal.api.facade.status.outages import Outages
+from shoal.api.facade.status.reachability import PATH_FAULTS, diagnose_members
+from shoal.api.facade.status.report import Problem, Report
+from shoal.api.facade.status.self_check import OWN_KINDS, check_self
+from shoal.api.facade.status.services import ServiceHealth, ServiceState
+from shoal.api.facade.status.survey import Surveyor
+from shoal.node.node import Node
+from shoal.node.runtime.scheduler import Steps, gather
+from shoal.protocol.status import Status
+
+if TYPE_CHECKING:
+    from shoal.api.facade.facade import Facade
+
+
+@dataclass(frozen=True, slots=True)
+class Assessment:
+    """The cluster's health at one moment. Members are given by name."""
+
+    members: Counter[Status]
+    services: Counter[ServiceState]
+    findings: Sequence[Finding]
+    notes: Sequence[str]
+    """Conditions that are worth knowing, but are not problems."""
+    responded_count: int
+    unresponsive: Sequence[str]
+    outdated: Sequence[str]
+
+    @property
+    def verdict(self) -> Literal["healthy", "degraded", "critical"]:
+        """The summary in one word."""
+        if not self.findings:
+            return "healthy"
+        return "critical" if any(finding.is_critical for finding in self.findings) else "degraded"
+
+
+class ClusterStatus:
+    """The cluster's health. Call `survey.refresh` before `assess`."""
+
+    def __init__(self, node: Node, facade: "Facade") -> None:
+        self._node = node
+        self._facade = facade
+        self._check_self = partial(check_self, node, facade)
+        self._outages = Outages(node)
+        self.survey = Surveyor(node, self._check_self)
+
+    def assess(self, *, with_services: bool = True) -> Steps[Assessment]:
+        """Find the problems. Only the other members' reports come from the cache."""
+        facade, survey, own = self._facade, self.survey.latest, self._check_self()
+        members = yield from gather(facade.members.all())
+        services = ServiceHealth()
+        if with_services:
+            yield from services.read(facade.catalog)
+
+        names, own_id = {member.id: member.name for member in members}, facade.members.local_id
+        live = [member for member in members if member.serf_status is Status.ALIVE]
+        asked = [one for one in live if survey.asked.get(one.id) == one.begun and not one.is_local]
+        reports = {one.id: survey.reports[one.id] for one in asked if one.id in survey.reports} | {own_id: own}
+        outdated = survey.outdated & {one.id for one in asked}
+        silent = {one.id for one in asked if one.restarting_until is None} - reports.keys() - outdated
+        by_name = {names[id]: reports[id] for id in sorted(reports)}  # oldest first, so that all nodes break ties alike
+        yield
+
+        findings = list(_merge_problems(by_name))
+        if not own.has(Kind.ISOLATED):  # otherwise everything else seems to be down
+            unexplained = set() if own.has(Kind.ADDRESS_UNREACHABLE) else silent
+            findings += diagnose_members(members, reports, unexplained, self._outages)
+            findings += yield from gather(services.findings())
+        yield
+        offsets = {names[id]: (0.0, 0.0) if id == own_id else survey.offsets[id] for id in reports}
+        findings += compare_clocks(offsets)
+        findings += compare_versions(live, outdated)
+        findings += compare_settings(by_name)
+        return Assessment(
+            members=Counter(member.status for member in members),
+            services=services.counts(),
+            findings=condense((yield from gather(map(services.add_consequences, findings)))),
+            notes=list(self._notes(live, by_name, services)),
+            responded_count=len(reports),
+            unresponsive=sorted(names[id] for id in silent),
+            outdated=sorted(names[id] for id in outdated),
+        )
+
+    def _notes(self, live: list[MemberView], reports: Mapping[str, Report], services: ServiceHealth) -> Iterator[str]:
+        if self._node.is_partial and not self._node.is_isolated:
+            yield "This node is not in sync with the cluster yet, so its view may be incomplete."
+        if services.in_maintenance:
+            yield f"In maintenance: {list_names(services.in_maintenance)}."
+        if restarting := [member.name for member in live if member.restarting_until is not None]:
+            yield f"Restarting: {list_names(restarting)}."
+        # Each member announces its own stop grace period, so a difference does no harm.
+        periods = {name: f"{report.stop_grace_s:g} s" for name, report in reports.items()}
+        yield from (one.summary for one in compare(Kind.GRACE_PERIODS_DIFFER, "Stop grace periods", periods))
+
+    def measure(self) -> Metric:
+        """Return the findings that need no survey as a metric."""
+        own = self._check_self()
+        found = {kind: own.has(kind) for kind in OWN_KINDS}
+        for condition, (kind, _) in PATH_FAULTS.items():
+            found[kind] = condition in own.paths.values() and not found[Kind.ADDRESS_UNREACHABLE]
+        found[Kind.MEMBER_FLAPPING] = bool(self._outages.flapping().difference(self._outages.unreachable()))
+        samples = tuple(Sample(float(is_found), {"kind": kind.value}) for kind, is_found in found.items())
+        return Metric("shoal_finding", "1 for each problem that this node has found, by kind.", "gauge", samples)
+
+
+def _merge_problems(reports: Mapping[str, Report]) -> Iterator[Finding]:
+    reporters: defaultdict[Problem, set[str]] = defaultdict(set)
+    for name, report in reports.items():
+        for problem in report.problems:
+            reporters[problem].add(name)
+    for problem, names in reporters.items():
+        summary = f"{list_names(names)}: {problem.text}."
+        yield Finding(problem.kind, summary, tuple(sorted(names)), is_critical=problem.is_critical)

@@ -1,0 +1,109 @@
+"""Collects the members' reports with one query, and caches them.
+
+Each member that responds also gets one full-size ping. An idle cluster sends only small datagrams, so nothing else
+would reveal a small MTU.
+"""
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from math import inf
+from typing import Final
+
+import trio
+
+from shoal.api.facade.status.report import Report, decode_report
+from shoal.node.messaging.responding import RESERVED_QUERY_PREFIX
+from shoal.node.messaging.values import QueryResponse, QuerySummary, identify
+from shoal.node.node import Node
+from shoal.protocol.error import MalformedMessage
+from shoal.protocol.ulid import MemberId, parse_ulid
+
+QUERY_NAME: Final = f"{RESERVED_QUERY_PREFIX}shoal_status"
+"""Older members hide this prefix from their handlers, and decline the query."""
+TIMEOUT_S: Final = 1.5
+TIMEOUT_PER_MEMBER_S: Final = 0.001
+TIMEOUT_S_MAX: Final = 8.0
+"""The timeout grows with the cluster and the probe timeout, but stays below the client's."""
+CACHE_S: Final = 5.0
+CACHE_PER_MEMBER_S: Final = 0.1
+"""Even if every node is polled constantly, a member gets at most ten of these queries per second."""
+POLL_S: Final = 0.02
+
+
+def cache_time_s(member_count: int) -> float:
+    """Return how long the reports of this many members are reused."""
+    return max(CACHE_S, CACHE_PER_MEMBER_S * member_count)
+
+
+@dataclass(slots=True)
+class Survey:
+    """The outcome of one query, by member ID."""
+
+    asked: dict[str, int] = field(default_factory=dict)
+    """The incarnation at which each member's process had started. The outcome says nothing about a later process."""
+    reports: dict[str, Report] = field(default_factory=dict)
+    offsets: dict[str, tuple[float, float]] = field(default_factory=dict)
+    """The least and the most seconds by which a member's clock can be ahead of this node's."""
+    outdated: set[str] = field(default_factory=set)
+    """Members whose version cannot report."""
+
+
+class Surveyor:
+    """Answers other members' surveys, and runs this node's."""
+
+    def __init__(self, node: Node, report: Callable[[], Report]) -> None:
+        self.latest = Survey()
+        self._node = node
+        self._fresh_until = -inf
+        self._lock = trio.Lock()
+        node.messaging.responders.built_in[QUERY_NAME] = lambda: report().encode()
+
+    @property
+    def is_stale(self) -> bool:
+        """Whether `refresh` would ask the members again."""
+        return trio.current_time() >= self._fresh_until
+
+    async def refresh(self) -> None:
+        """Update `latest` if it is stale. Concurrent callers share one query.
+
+        Raises:
+            TooManyQueries: this node cannot start another query.
+        """
+        async with self._lock:
+            if self.is_stale:
+                with trio.CancelScope(shield=True):  # or clients that hang up would bypass the cache
+                    self.latest = await self._ask()
+                self._fresh_until = trio.current_time() + cache_time_s(len(self.latest.asked))
+
+    async def _ask(self) -> Survey:
+        node, survey, ids = self._node, Survey(), {}
+        for member in node.membership:
+            if member.is_live:
+                name, id = identify(node.membership, member.id)
+                ids[name], survey.asked[id] = id, member.record.begun
+        needed_s = max(TIMEOUT_S, TIMEOUT_PER_MEMBER_S * len(ids), node.engine.context.settings.probe_timeout_s)
+        timeout_s, sent_at = min(needed_s, TIMEOUT_S_MAX), time.time()
+        # The outer limit only applies if the engine has stopped, or has postponed its timers after a stall.
+        with trio.move_on_after(TIMEOUT_S_MAX + 1), node.query(QUERY_NAME, timeout=timeout_s) as results:
+            deadline, unverified = trio.current_time() + timeout_s, []
+            async for result in results:
+                if isinstance(result, QueryResponse):
+                    unverified.append(result.member_id)
+                    self._verify_paths(unverified)
+                    with suppress(MalformedMessage):  # the member then counts as unresponsive
+                        report = survey.reports[result.member_id] = decode_report(result.payload)
+                        survey.offsets[result.member_id] = (report.time - time.time(), report.time - sent_at)
+                elif isinstance(result, QuerySummary):
+                    survey.outdated = {ids[name] for name in (*result.declined, *result.unsupported)}
+            while (unverified or node.engine.datagram_check.is_busy) and trio.current_time() < deadline:
+                self._verify_paths(unverified)
+                await trio.sleep(POLL_S)
+        return survey
+
+    def _verify_paths(self, ids: list[str]) -> None:
+        """Remove as many members from the list as the engine can ping now."""
+        driver = self._node.driver
+        while ids and driver.engine.datagram_check.can_verify:
+            driver.perform(driver.engine.verify_path(driver.now, MemberId(parse_ulid(ids.pop()))))

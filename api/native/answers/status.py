@@ -1,0 +1,52 @@
+"""The cluster's health."""
+
+from collections.abc import Mapping, Sequence
+from typing import Literal, TypedDict
+
+from shoal.api.native.answers.times import Moment
+
+
+class FindingAnswer(TypedDict):
+    """One problem."""
+
+    kind: str
+    """For example `member-failed`. Later versions may add kinds."""
+    severity: Literal["critical", "warning"]
+    summary: str
+    members: Sequence[str]
+    """The names of all members concerned."""
+    services: Sequence[str]
+    advice: str
+    """What to do, with commands in backticks."""
+
+
+class ProtectionAnswer(TypedDict):
+    """Which protections the responding node has turned on."""
+
+    acl: bool
+    tls: bool
+    operator_key: bool
+
+
+class StatusAnswer(TypedDict):
+    """The cluster's health, as one node sees it."""
+
+    verdict: Literal["healthy", "degraded", "critical"]
+    """`healthy` if there are no findings, and `critical` if any of them is."""
+    time: Moment
+    node: str
+    members: Mapping[str, int]
+    """How many are `alive`, `suspect`, `failed` and `left`."""
+    services: Mapping[str, int]
+    """How many are `passing`, `degraded`, `down` and in `maintenance`."""
+    findings: Sequence[FindingAnswer]
+    """Critical ones first."""
+    notes: Sequence[str]
+    """Conditions that are not problems, such as maintenance."""
+    asked: int
+    """The live members that were asked for a report, including this node."""
+    responded: int
+    unresponsive: Sequence[str]
+    outdated: Sequence[str]
+    """Members whose version is too old to report."""
+    security: ProtectionAnswer

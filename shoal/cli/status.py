@@ -1,0 +1,61 @@
+"""`shoal status`: the cluster's health on one screen."""
+
+from collections.abc import Mapping
+
+import click
+
+from shoal.api.native.answers import StatusAnswer
+from shoal.cli.output import paint_status, print_json, print_pairs, print_text
+from shoal.cli.root import EXIT_FAILED
+from shoal.cli.session import Session, agent_command
+from shoal.client.typed import convert
+from shoal.protocol.escape import escape
+
+VERDICT_COLORS = {"healthy": "green", "degraded": "yellow", "critical": "red"}
+INDENT = len("critical  ")
+
+
+@click.command()
+@agent_command
+def status(session: Session) -> None:
+    """Check the whole cluster, and show each problem and what to do about it.
+
+    The exit code is 0 if there is no problem, and 1 otherwise. To check only the agent, use `shoal health`.
+
+    \b
+    Examples:
+      shoal status
+      shoal status --json | jq -r '.findings[].summary'
+    """
+    received = session.client.get("/v1/cluster/status")
+    answer = convert(received, StatusAnswer)
+    if session.as_json:
+        print_json(received)
+    else:
+        _print_status(answer)
+    if answer["findings"]:
+        click.get_current_context().exit(EXIT_FAILED)
+
+
+def _print_status(answer: StatusAnswer) -> None:
+    count, verdict = len(answer["findings"]), answer["verdict"]
+    problems = f"{count or 'no'} problem{'' if count == 1 else 's'}"
+    painted = click.style(verdict, fg=VERDICT_COLORS[verdict], bold=True)
+    print_text(f"The cluster is {painted}: {escape(answer['node'])} found {problems}.")
+    missing = {"did not respond": len(answer["unresponsive"]), "too old to report": len(answer["outdated"])}
+    rows = (
+        ("Members", _counts(answer["members"])),
+        ("Services", _counts(answer["services"]).replace("maintenance", "in maintenance")),
+        ("Reports", _counts({"received": answer["responded"], **missing})),
+        *(("Note", note) for note in answer["notes"]),
+    )
+    print_pairs(rows)
+    if count:
+        click.echo()
+    for finding in answer["findings"]:
+        print_text(paint_status(finding["severity"].ljust(INDENT)) + escape(finding["summary"]), INDENT)
+        print_text(" " * INDENT + escape(finding["advice"]), 0)
+
+
+def _counts(counts: Mapping[str, int]) -> str:
+    return ", ".join(f"{count:,} {name}" for name, count in counts.items() if count) or "none"

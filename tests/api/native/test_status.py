@@ -1,0 +1,166 @@
+"""GET /v1/cluster/status: services, isolation, missing reports and the cache."""
+
+import time
+from contextlib import suppress
+from random import Random
+
+import pytest
+import trio
+from msgspec.structs import replace
+
+from shoal.api.facade.status.report import Problem, Report, decode_report
+from shoal.api.facade.status.survey import CACHE_S, QUERY_NAME
+from shoal.api.facade.tokens import Scope
+from shoal.protocol.catalog.check import Check, CheckStatus, maintenance_check
+from shoal.protocol.error import MalformedMessage
+from shoal.protocol.status import Status
+from tests.api.http_client import fetch, fetch_app, make_app
+from tests.api.memory_node import MemoryNode, member_id, remote_service, token_of
+from tests.node.cut_off import lose
+
+PATH = "/v1/cluster/status"
+HEALTHY = Report(0, "lan", 3, 4, 10, "")
+
+
+def reporting(skew_s=0, **changes):
+    return lambda *_: replace(HEALTHY, time=time.time() + skew_s, **changes).encode()
+
+
+@pytest.fixture
+async def view():
+    view = MemoryNode(5)
+    view.remote_responders = dict.fromkeys(range(2, 6), reporting())
+    return view
+
+
+def offer(view, node, status, name="web"):
+    view.add_remote(node, remote_service(name), Check(name, name, CheckStatus(status), service_id=name))
+
+
+async def findings(view):
+    found = (await fetch(view, "GET", PATH)).json["findings"]
+    return [(one["kind"], one["severity"], *one["members"], *one["services"]) for one in found]
+
+
+@pytest.mark.parametrize(
+    ("statuses", "expected"),
+    [
+        (("passing", "passing"), []),
+        (("passing", "critical"), [("service-degraded", "warning", "n3", "web")]),
+        (("warning", "passing"), [("service-degraded", "warning", "n2", "web")]),
+        (("critical", "critical"), [("service-down", "critical", "n2", "n3", "web")]),
+    ],
+)
+async def test_service_health(view, statuses, expected):
+    for node, status in zip(("n2", "n3"), statuses, strict=True):
+        offer(view, node, status)
+    assert await findings(view) == expected
+
+
+@pytest.mark.parametrize("service_id", [None, "web"])
+async def test_maintenance_is_a_note(view, service_id):
+    offer(view, "n2", "critical")
+    view.add_remote("n2", None, maintenance_check(service_id, "upgrade"))
+    status = (await fetch(view, "GET", PATH)).json
+    assert (status["verdict"], status["services"]["maintenance"]) == ("healthy", 1)
+    assert "n2" in status["notes"][0]
+    offer(view, "n3", "critical")
+    assert await findings(view) == [("service-down", "critical", "n3", "web")]
+
+
+async def test_dead_rack_is_one_finding_with_its_services(view):
+    offer(view, "n2", "passing")
+    offer(view, "n3", "passing")
+    view.set_status(2, Status.FAILED)
+    assert await findings(view) == [("member-failed", "warning", "n2", "web")]
+    view.set_status(3, Status.FAILED)
+    assert await findings(view) == [("member-failed", "critical", "n2", "n3", "web")]
+
+
+async def test_node_check_is_one_finding_with_its_services(view):
+    offer(view, "n2", "passing")
+    offer(view, "n2", "passing", "db")
+    view.add_remote("n2", None, Check("disk", "disk"))
+    assert await findings(view) == [("node-check-failing", "critical", "n2", "db", "web")]
+
+
+async def test_many_problems_of_one_kind_are_merged(view):
+    names = [f"service-{number:02}" for number in range(40)]
+    for name in names:
+        offer(view, "n2", "critical", name)
+    assert await findings(view) == [("service-down", "critical", "n2", *names)]
+
+
+async def test_isolated_node_blames_nobody_else(view):
+    offer(view, "n2", "passing")
+    lose(view, 2, 3, 4, 5)
+    assert await findings(view) == [("isolated", "critical", "n1")]
+
+
+async def test_members_without_a_report_are_named(view, autojump_clock, nursery):
+    async def expire():
+        await trio.sleep(1)
+        view.expire_queries()
+
+    view.remote_responders |= {2: None, 3: lambda *_: None, 4: lambda *_: b"junk", 5: None}
+    view.change_member(5, stop_grace_s=60)
+    nursery.start_soon(expire)
+    status = (await fetch(view, "GET", PATH)).json
+    assert (status["unresponsive"], status["outdated"]) == (["n2", "n4"], ["n3"])
+    assert await findings(view) == [
+        ("member-unresponsive", "warning", "n2", "n4"),
+        ("versions-differ", "warning", "n3"),
+    ]
+
+
+async def test_own_clock_can_be_the_wrong_one(view):
+    view.remote_responders = dict.fromkeys(range(2, 6), reporting(skew_s=300))
+    assert await findings(view) == [("clock-skew", "warning", "n1")]
+
+
+async def test_single_faulty_path_concerns_both_ends(view):
+    view.remote_responders[2] = reporting(paths={member_id(3): "tcp_only", member_id(77): "tcp_only"})
+    assert await findings(view) == [("udp-blocked", "warning", "n2", "n3")]
+
+
+async def test_problem_of_a_newer_version_is_shown(view):
+    view.remote_responders[2] = reporting(problems=(Problem("new-kind", "something else"),))
+    assert await findings(view) == [("new-kind", "warning", "n2")]
+
+
+async def test_polling_clients_share_one_query(view, autojump_clock):
+    app, counters = make_app(view), view.node.engine.counters.unicast
+    for count in (1, 2):
+        async with trio.open_nursery() as nursery:
+            for _ in range(10):
+                nursery.start_soon(fetch_app, app, "GET", PATH)
+        await fetch_app(app, "GET", PATH)
+        assert counters.queries_started == count
+        await trio.sleep(CACHE_S)
+
+
+async def test_query_is_hidden_from_the_applications_responders(view):
+    with view.messaging.respond() as queries:
+        view.ask(2, QUERY_NAME, b"")
+        assert not queries.pending
+    assert decode_report(view.responses[0][1]).profile == "lan"
+
+
+async def test_services_need_their_scope(view):
+    offer(view, "n2", "critical")
+    headers = {"Authorization": f"Bearer {token_of(Scope.NODE_READ)}"}
+    response = await fetch_app(make_app(view, acl=True), "GET", PATH, headers=headers)
+    assert "web" not in response.text
+    assert "service:read" in response.json["notes"][0]
+
+
+def test_damaged_report_raises_only_malformed_message():
+    valid, rng = reporting(paths={"a": "tcp_only"}, problems=(Problem("kind", "text"),))(), Random(1)
+    for size in range(len(valid)):
+        with pytest.raises(MalformedMessage):
+            decode_report(valid[:size])
+    for _ in range(3_000):
+        damaged = bytearray(valid)
+        damaged[rng.randrange(len(valid))] = rng.randrange(256)
+        with suppress(MalformedMessage):
+            assert decode_report(bytes(damaged)).time >= 0

@@ -1,0 +1,21 @@
+"""`shoal status` names a released agent as too old to report, and does not disturb it."""
+
+import pytest
+
+from shoal import Config, open_node
+from tests.api.http_client import fetch
+from tests.support.polling import until
+
+pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
+
+
+@pytest.mark.parametrize("released", ["9033d749", "cb140179"], indirect=True)
+async def test_released_agent_is_named_as_outdated(old, tmp_path):
+    key_file = old.data_dir / "cluster.key"
+    config = Config.lan(name="new", data_dir=tmp_path / "new", bind="127.0.0.1:0", key_file=key_file, join=[old.gossip])
+    async with open_node(config) as node:
+        await until(lambda: len(node.members()) == 2 and not node.is_partial)
+        status = (await fetch(node.facade, "GET", "/v1/cluster/status")).json
+    assert (status["outdated"], status["unresponsive"]) == (["old"], [])
+    assert [one["members"] for one in status["findings"] if one["kind"] == "versions-differ"] == [["old"]]
+    assert old.drops("malformed") == 0

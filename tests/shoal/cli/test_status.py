@@ -1,0 +1,31 @@
+"""`shoal status`: its output and exit code."""
+
+import json
+
+import pytest
+import trio
+
+from shoal.protocol.status import Status
+from tests.api.http_client import fetch
+from tests.api.memory_node import MemoryNode
+
+
+async def status_with(member_status):
+    view = MemoryNode(2)
+    view.set_status(2, member_status)
+    return (await fetch(view, "GET", "/v1/cluster/status")).json
+
+
+@pytest.mark.parametrize(
+    ("member_status", "code", "words"),
+    [(Status.LEFT, 0, ["healthy", "1 alive, 1 left"]), (Status.FAILED, 1, ["degraded", "shoal force-leave n2"])],
+)
+def test_exit_code_follows_the_findings(agent, run, member_status, code, words):
+    answer = trio.run(status_with, member_status) | {"node": "n1\x1b[2J"}
+    agent.answer("GET /v1/cluster/status", answer)
+    text, as_json = run("status"), run("status", "--json")
+    assert (text.exit_code, as_json.exit_code) == (code, code)
+    assert all(word in text.stdout for word in words)
+    assert "[2J" in text.stdout
+    assert "\x1b" not in text.stdout
+    assert json.loads(as_json.stdout) == answer
