@@ -15,6 +15,8 @@ COMMANDS = {
     "scale": ("shoal.benchmarks.scale.command:command", "Measure how cost and detection time grow with cluster size."),
     "http": ("shoal.benchmarks.http.command:command", "Measure HTTP throughput and failure detection under load."),
     "dns": ("shoal.benchmarks.dns.command:command", "Compare the cost of DNS queries with Consul's."),
+    "journal": ("shoal.benchmarks.journal:command", "Measure searches of a full journal."),
+    "status": ("shoal.benchmarks.status:command", "Measure how long `shoal status` takes in a real cluster."),
     "startup": ("shoal.benchmarks.startup:command", "Compare startup and HTTP costs with an earlier release."),
     "micro": ("shoal.benchmarks.micro.command:command", "Measure individual components of a node."),
     "check": ("shoal.benchmarks.check.command:command", "Check for performance regressions against a baseline."),

@@ -37,6 +37,10 @@ from shoal.node.deprecation import warn_deprecated
 from shoal.node.effect_log import log_effects
 from shoal.node.events.bus import STATUS_CHANGES, EventBus
 from shoal.node.events.event import ChangeBatch, parse_kinds
+from shoal.node.journal.entry import Retention
+from shoal.node.journal.file import JournalFile
+from shoal.node.journal.journal import Journal
+from shoal.node.journal.recorder import Recorder
 from shoal.node.messaging.messaging import Messaging
 from shoal.node.process import log
 from shoal.node.services.catalog import Catalog
@@ -45,6 +49,7 @@ from shoal.node.services.external_registry import ExternalRegistry
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.services.split_facts import SplitFacts
 from shoal.node.storage.external import ExternalStore
+from shoal.node.storage.new_files import JOURNAL_NAME
 from shoal.node.storage.state import PersistEffect, State
 from shoal.node.storage.tokens import TokenStore
 from shoal.node.transport.address_watch import AddressWatch
@@ -68,7 +73,7 @@ from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.large_values import require_large_values
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
-from shoal.protocol.ulid import MemberId
+from shoal.protocol.ulid import MemberId, format_ulid
 
 LIVE_AFTER_S = 5.0
 """How long the engine's timer may be overdue before `/livez` fails."""
@@ -90,6 +95,7 @@ class Node:
         services: Registers and deregisters this node's services and checks.
         catalog: The services and checks of the whole cluster.
         event_log: The event bus. Most programs use `changes` instead.
+        history: The journal on disk, which `shoal history` reads.
         fire, subscribe: Fire and receive user events. These and the next four are the methods of `messaging`.
         query, respond: Ask members, and answer their queries.
         send, messages: Send and receive direct messages.
@@ -155,12 +161,24 @@ class Node:
         flush = partial(state.flush, "the peer is in the cluster")
         self.inviter = Inviter(driver, self.caller, self.dialer, self.revoker, events, flush)
         self.join_tokens = JoinTokens(driver, state.store, self._describe_cluster)
+        self._create_journal()
         streams.join_secrets, streams.redeem = self.join_tokens.secrets, self.join_tokens.redeem
         self.follow_log_level()
+
+    def _create_journal(self) -> None:
+        store, name = self._state.store, self.config.name
+        file = JournalFile(store.path.with_name(JOURNAL_NAME), name, store.is_in_place)
+        self.history = Journal(file, name, lambda: Retention(self.config.journal_max_age, self.config.journal_max_size))
+        self._recorder = Recorder(self.history, self.driver, self.presence.roster, self.catalog_sync, self.unix_time)
+        self.event_log.taps.append(self._recorder.handle_event)
+        self.services.on_edit = self._recorder.handle_edit
+        self.join_tokens.record_action = self.history.record_action
 
     def run_components(self, nursery: trio.Nursery) -> None:
         """Start the tasks that need a running transport. `open_node` calls this for you."""
         nursery.start_soon(self.messaging.events.run)
+        nursery.start_soon(self.history.run)
+        nursery.start_soon(self._recorder.run)
         nursery.start_soon(self.keyring.run)
         nursery.start_soon(self.revoker.run)
         nursery.start_soon(self.cluster_tokens.run)
@@ -180,7 +198,7 @@ class Node:
         on_effect, on_event = self.driver.subscribe, self.event_log.subscribe
         on_effect(self.event_log.handle_changed, Changed)
         on_effect(self.event_log.notify_members_changed, MembersChanged)
-        on_event(log.log_change)
+        on_event(lambda change: log.log_change(change, self.driver.names.find))
         log_effects(self.driver)
 
         on_effect(self._persist, *get_args(PersistEffect))
@@ -344,6 +362,11 @@ class Node:
         return self._state.store.failure_count
 
     @property
+    def journal_failure(self) -> str:
+        """Why writes to the journal are failing, or an empty string if they succeed."""
+        return self.history.failure
+
+    @property
     def tokens(self) -> TokenStore:
         """The access tokens for this node's HTTP APIs."""
         return self._state.tokens
@@ -376,7 +399,10 @@ class Node:
         Raises:
             StoreError: if the node joined but could not record it, so it may not rejoin after a restart.
         """
-        return await self.presence.join(addresses, timeout_s)
+        attempts = await self.presence.join(addresses, timeout_s)
+        if joined := [text for text, one in zip(addresses, attempts, strict=True) if one.joined and not one.was_live]:
+            self.history.record_action("join", self.config.name, f"joined through {', '.join(joined)}", is_routine=True)
+        return attempts
 
     @property
     def stored_seeds(self) -> list[str]:
@@ -391,6 +417,7 @@ class Node:
         """Store a new list of seeds and try them immediately."""
         await self._state.store.save_seeds(seeds)
         self.seeds.replace(seeds)
+        self.history.record_action("seeds-replace", self.config.name, "got a new list of seeds", is_routine=True)
 
     async def run_seeds(self, *, is_interactive: bool = False) -> None:
         """Keep joining through the seeds until canceled. `open_node` runs this for you.
@@ -415,6 +442,8 @@ class Node:
             stay: Keep running, so that `join` can bring the node back. Otherwise `ending` is set.
             why: The reason to write to the log.
         """
+        if not self.is_leaving:
+            self.history.record_action("leave", self.config.name, "left the cluster")
         await self.presence.announce_leave(stay=stay, why=why)
         try:
             await self._state.flush("this node has left")
@@ -445,7 +474,11 @@ class Node:
         Returns:
             False if there is no such member.
         """
-        return await self.presence.force_leave(node, prune=prune)
+        found = self.presence.roster.find(node)
+        name, id = (node, "") if found is None else (found.member.name, format_ulid(found.member.id))
+        if is_known := await self.presence.force_leave(node, prune=prune):
+            self.history.record_action("force-leave", name, "was pruned" if prune else "was forced to leave", id=id)
+        return is_known
 
     # --- tags and published values --------------------------------------------------------------
 
@@ -468,8 +501,12 @@ class Node:
                 an older release. Nothing is changed.
             StoreError: if the tags cannot be stored. Nothing is changed.
         """
+        before = self.tags()
         await self._tags.change(changed, deleted)
-        return self.tags()
+        tags = self.tags()
+        if keys := ", ".join(key for key in sorted({*changed, *deleted}) if before.get(key) != tags.get(key)):
+            self.history.record_action("tags-change", self.config.name, f"had tags changed: {keys}", is_routine=True)
+        return tags
 
     def prepare_tags(self, configured: Mapping[str, str], *, is_reload: bool = False) -> Callable[[], None]:
         """Validate a new set of configured tags. Changes made with `set_tags` still override them.

@@ -49,7 +49,10 @@ class ExternalNodes:
             bodies[_key(name, Part.SERVICE, service.id)] = service.encode()
         for key in bodies:
             key.encode()  # rejects a key that cannot be published before anything is stored
+        is_new = any(not self._entries.body(key) for key in bodies)  # monitors repeat this call as a heartbeat
         await self._node.external.save(bodies)
+        if is_new:
+            self._record("register", name, service.id if service else ", ".join(check.id for check in checks))
 
     async def deregister(self, node: str, *, service_id: str = "", check_id: str = "") -> bool:
         """Remove a service with its checks, a check, or the whole node; False if it does not exist.
@@ -70,7 +73,13 @@ class ExternalNodes:
             removed = standing
         removed = sorted(removed, key=lambda key: list(Part).index(key.part))[:TOMBSTONES_MAX]
         await self._node.external.save(dict.fromkeys(removed, b""))
+        if removed:
+            self._record("deregister", node, service_id or check_id)
         return bool(removed)
+
+    def _record(self, verb: str, node: str, id: str) -> None:
+        text = f"had {id} {verb}ed in the catalog" if id else f"was {verb}ed as an external node"
+        self._node.history.record_action(f"{verb}-external", node, text, id=id, is_routine=True)
 
     async def place(self, node: str, coordinate: Coordinate) -> bool:
         """Set the coordinate of an external node; False if it does not exist."""

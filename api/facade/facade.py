@@ -22,6 +22,7 @@ from shoal.api.facade.metrics import (
 )
 from shoal.api.facade.peers import Peers
 from shoal.api.facade.stats import read_stats
+from shoal.api.facade.status.status import ClusterStatus
 from shoal.api.facade.tokens import Tokens
 from shoal.node.config.config import Config
 from shoal.node.node import Node
@@ -70,11 +71,13 @@ class Facade:
         """The services and checks that are registered on this node."""
         self.catalog = CatalogView(node)
         self.external = ExternalNodes(node)
-        self.tokens = Tokens(node.tokens, node.cluster_tokens)
+        self.tokens = Tokens(node.tokens, node.history, node.cluster_tokens)
         self.join_tokens = node.join_tokens
         self.licensing = Licensing(node)
         self.events = node.event_log
         """The event bus: the history of member, service and check changes, and waiting for the next."""
+        self.journal = node.history
+        """The history on disk."""
         self.messaging = node.messaging
         """User events, queries and direct messages."""
         self.cluster_id = format_ulid(node.driver.keyring.cluster_id)
@@ -91,6 +94,7 @@ class Facade:
         """Empty unless the program attaches it, as the agent does."""
         self.handler_stats: dict[str, HandlerStats] = {}
         """By handler name. Set by the agent's dispatcher."""
+        self.status = ClusterStatus(node, self)
 
     @property
     def generation(self) -> int:
@@ -146,7 +150,8 @@ class Facade:
     def metrics(self) -> tuple[Metric, ...]:
         """Collect the node's metrics."""
         certificate = measure_certificate(self.certificate_expires_at)
-        return (*measure(self._node), *certificate, *measure_handlers(self.handler_stats), *measure_dns(self.dns_stats))
+        optional = (*certificate, *measure_handlers(self.handler_stats), *measure_dns(self.dns_stats))
+        return (*measure(self._node), self.status.measure(), *optional)
 
     async def reload(self) -> ReloadReport:
         """Read the configuration again, and apply the settings that can change at run time."""

@@ -55,6 +55,7 @@ class Keys:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._keys = node.keyring
+        self._record = node.history.record_action
 
     def list(self) -> tuple[KeyView, ...]:
         """Return the keys, oldest first."""
@@ -62,7 +63,9 @@ class Keys:
 
     async def add(self, key: bytes | None) -> KeyView:
         """Add a key of 32 bytes, or a random one."""
-        return self._view(await self._keys.add(key))
+        added = self._view(await self._keys.add(key))
+        self._record("key-add", added.id, "was added as a cluster key")
+        return added
 
     async def use(self, key_id: str, force: bool) -> KeyView | None:
         """Make a key primary; None if this node does not have it."""
@@ -70,6 +73,7 @@ class Keys:
         if found is None:
             return None
         await self._keys.use(found, force=force)
+        self._record("key-use", found.hex(), "became the primary cluster key")
         return self._view(found)
 
     async def retire(self, key_id: str, force: bool) -> bool:
@@ -77,6 +81,7 @@ class Keys:
         found = self._find(key_id)
         if found is not None:
             await self._keys.retire(found, force=force)
+            self._record("key-retire", found.hex(), "was retired as a cluster key")
         return found is not None
 
     async def confirm(self, timeout_s: float) -> int:
@@ -85,7 +90,9 @@ class Keys:
 
     async def apply_statement(self, statement: bytes, force: bool) -> KeyView | str:
         """Apply a change signed with the operator key; return the key, or its ID if the change retired it."""
-        key_id = (await self._keys.apply_statement(statement, force=force)).key_id
+        change = await self._keys.apply_statement(statement, force=force)
+        key_id, verb = change.key_id, change.step.name.lower()
+        self._record(f"key-{verb}", key_id.hex(), f"had a key change applied that the operator signed: {verb}")
         return self._view(key_id) if key_id in self._keys.keyring.key_ids else key_id.hex()
 
     async def rotate(self, statements: Sequence[bytes]) -> Rotation:
@@ -99,6 +106,7 @@ class Keys:
         """
         self._node.revoker.check_active()
         done = await self._keys.rotate([self._keys.open_change(raw) for raw in statements])
+        self._record("key-rotate", done.key_id.hex(), "became the cluster key in a rotation")
         retired, added = (tuple(key_id.hex() for key_id in ids) for ids in (done.retired, done.added))
         return Rotation(done.key_id.hex(), retired, added, *map(self._names, (done.missing, done.away, done.left_out)))
 

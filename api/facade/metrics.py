@@ -64,6 +64,8 @@ class HandlerStats:
     dropped: int = 0
     """Events that were given up on, for example because the queue was full."""
     last_error: str = ""
+    is_retrying: bool = False
+    """Whether the latest delivery failed and is to be repeated."""
 
 
 @dataclass(slots=True)
@@ -427,6 +429,13 @@ def _storage(node: Node) -> tuple[Metric, ...]:
             not node.storage_failure,
         ),
         _counter("shoal_state_failures_total", "Failed writes to the data directory.", node.storage_failure_count),
+        _gauge("shoal_journal_stored", "1 if the node can write its journal, otherwise 0.", not node.journal_failure),
+        _counter("shoal_journal_failures_total", "Failed writes to the journal.", node.history.failure_count),
+        _counter(
+            "shoal_journal_dropped_total",
+            "Journal entries that were dropped because too many were waiting to be written.",
+            node.history.dropped_count,
+        ),
         _gauge(
             "shoal_config_reloaded",
             "0 if the last configuration reload was rejected, otherwise 1.",

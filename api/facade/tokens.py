@@ -1,12 +1,14 @@
 """Tokens, scopes and the access check that all listeners share."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from enum import Enum
 from typing import Final
 
 from shoal.api.facade.errors import MissingScope, MissingToken, UnknownToken
 from shoal.node.cluster.cluster_tokens import ClusterTokens
 from shoal.node.config.suggestion import describe_unknown
+from shoal.node.journal.actions import current_requester
+from shoal.node.journal.journal import Journal
 from shoal.node.storage.tokens import ADMIN_SCOPE, HeldToken, TokenStore
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.license import cluster_token
@@ -38,8 +40,9 @@ ALWAYS_ENFORCED: Final = frozenset({Scope.ADMIN, Scope.PEERS_READ, Scope.PEERS_W
 class Tokens:
     """The tokens of this node and of its cluster. A secret is returned once, when its token is created."""
 
-    def __init__(self, store: TokenStore, cluster: ClusterTokens | None = None) -> None:
+    def __init__(self, store: TokenStore, journal: Journal, cluster: ClusterTokens | None = None) -> None:
         self._store = store
+        self._record = journal.record_action
         self._cluster = cluster
 
     def authorize(self, secret: str, scope: Scope) -> str:
@@ -50,14 +53,30 @@ class Tokens:
         """
         if not secret:
             raise MissingToken("a token is required")
-        token = self._find(secret) if len(secret) <= TOKEN_LENGTH_MAX and secret.isascii() else None
+        token = self._find(secret)
         if token is None:
             raise UnknownToken("the token is unknown or has expired")
         if scope.value not in token.stored.scopes and ADMIN_SCOPE not in token.stored.scopes:
             raise MissingScope(f"the token lacks the scope {scope.value}")
+        if requester := current_requester():
+            requester.find_token = lambda: token
         return token.id
 
+    def attribute(self, read_secret: Callable[[], str]) -> None:
+        """Let the journal name the token of a request that needs none, if it has a valid one anyway."""
+
+        def find() -> HeldToken | None:
+            try:
+                return self._find(read_secret())
+            except InvalidRequest:
+                return None
+
+        if requester := current_requester():
+            requester.find_token = find
+
     def _find(self, secret: str) -> HeldToken | None:
+        if not 0 < len(secret) <= TOKEN_LENGTH_MAX or not secret.isascii():
+            return None
         if self._cluster is not None and secret.startswith(cluster_token.TOKEN_PREFIX):
             return self._cluster.find(secret)
         return self._store.find(secret)
@@ -70,7 +89,9 @@ class Tokens:
     async def create(self, name: str, scopes: Sequence[str], expires_in_s: float | None) -> tuple[str, HeldToken]:
         """Create a token, and return its secret and the token."""
         _check_scopes(scopes)
-        return await self._store.create(name, scopes, expires_in_s)
+        secret, token = await self._store.create(name, scopes, expires_in_s)
+        self._record("token-create", name, f"was created as a token for {', '.join(scopes)}", id=token.id)
+        return secret, token
 
     async def register(self, raw_grant: bytes) -> HeldToken:
         """Announce a cluster token, given the grant that the operator signed. Raises as `ClusterTokens.register`."""
@@ -81,7 +102,10 @@ class Tokens:
         except MalformedMessage as error:
             raise InvalidRequest(f"not the grant of a cluster token: {error}") from None
         _check_scopes(grant.scopes)
-        return await self._cluster.register(grant)
+        token = await self._cluster.register(grant)
+        text = f"was created as a cluster token for {', '.join(grant.scopes)}"
+        self._record("token-create", token.stored.name, text, id=token.id)
+        return token
 
     async def revoke(self, id: str) -> bool:
         """Revoke a token, a cluster token on every node; False if it does not exist.
@@ -89,7 +113,11 @@ class Tokens:
         Raises:
             LastAdminToken: it is the only admin token that never expires.
         """
-        return await self._store.revoke(id) or (self._cluster is not None and await self._cluster.revoke(id))
+        name = next((token.stored.name for token in self.list() if token.id == id), id)
+        is_revoked = await self._store.revoke(id) or (self._cluster is not None and await self._cluster.revoke(id))
+        if is_revoked:
+            self._record("token-revoke", name, "was revoked as a token", id=id)
+        return is_revoked
 
 
 def _check_scopes(scopes: Sequence[str]) -> None:

@@ -145,8 +145,13 @@ class Access:
 
         return is_allowed
 
+    def attribute(self, request: Request) -> None:
+        """Let the journal name a request's token without requiring one."""
+        self._tokens.attribute(lambda: request.token(self._read_token))
+
     def _authorize(self, scope: Scope, request: Request) -> str:
         if not self.enforces and scope not in ALWAYS_ENFORCED:
+            self.attribute(request)
             return ""
         return self._tokens.authorize(request.token(self._read_token), scope)
 
@@ -155,3 +160,5 @@ def require_join(request: Request, access: Access, facade: Facade) -> None:
     """Check access to Nomad's join, which is open as in Nomad unless it is protected or would reverse a leave."""
     if access.protects_join or facade.is_leaving:
         access.require(Scope.AGENT_WRITE, request)
+    else:
+        access.attribute(request)

@@ -27,6 +27,7 @@ from typing import Any, Final
 
 import trio
 
+from shoal.api.facade.journal import requested_via
 from shoal.api.http.errors import as_problem
 from shoal.api.http.request import Request
 from shoal.api.http.responses import INTERNAL_ERROR, Problem, Response, quote_input
@@ -143,7 +144,9 @@ class HandlerRunner:
         async with self._slots:
             await yield_if_busy()  # decoding the largest body takes a tenth of a second
             request.remote_slots = self._remote_slots
-            response: Response = await request.call(handler)
+            client = request.scope.get("client")
+            with requested_via(f"{request.method} {request.rule}", client[0] if client else ""):
+                response: Response = await request.call(handler)
             return response
 
     async def _wait(self, request: Request, pending: MustWait, disconnect: Trigger) -> bool:

@@ -12,6 +12,7 @@ User events (`?kind=user`) can be selected by `?name=`. Reports of lost events a
 unknown. `?replay=true` goes back further than index 0, to events from before this node joined or restarted.
 """
 
+import re
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from datetime import datetime
@@ -128,10 +129,11 @@ class EventRoutes(Handlers):
         return write_response(JsonObject(fields.items()), query.is_pretty)
 
 
-def read_moment(text: str) -> float:
-    """Parse an RFC 3339 time with its zone, or an age such as `1h30m`, into Unix time."""
+def read_moment(text: str, name: str = "since") -> float:
+    """Parse an RFC 3339 time with its zone, or an age such as `1h30m` or `2d`, into Unix time."""
     try:
-        return time.time() - parse_duration(text) / SECOND
+        hours = re.sub(r"^([0-9]{1,5})d", lambda days: f"{int(days[1]) * 24}h", text)  # Go's durations have no days
+        return time.time() - parse_duration(hours) / SECOND
     except ValueError:
         pass
     try:
@@ -141,7 +143,7 @@ def read_moment(text: str) -> float:
     except (ValueError, OverflowError):
         pass
     raise InvalidRequest(
-        f"since: invalid time {quote_input(text)}: use a timestamp (2026-11-21T02:28:23Z) or an age (15m)"
+        f"{name}: invalid time {quote_input(text)}: use a timestamp (2026-11-21T02:28:23Z) or an age (15m)"
     )
 
 

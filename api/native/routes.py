@@ -13,6 +13,7 @@ from shoal.api.native.cluster import ClusterRoutes
 from shoal.api.native.diagnostics import DiagnosticRoutes
 from shoal.api.native.event import EventRoutes
 from shoal.api.native.join_token import JoinTokenRoutes
+from shoal.api.native.journal import JournalRoutes
 from shoal.api.native.key import KeyRoutes
 from shoal.api.native.license import LicenseRoutes
 from shoal.api.native.lookup import LookupRoutes
@@ -21,6 +22,7 @@ from shoal.api.native.registration import RegistrationRoutes
 from shoal.api.native.revocation import RevocationRoutes
 from shoal.api.native.service import ServiceListRoutes
 from shoal.api.native.sign_in import SignInRoutes
+from shoal.api.native.status import StatusRoutes
 from shoal.api.native.targets import TargetRoutes
 from shoal.api.native.token import TokenRoutes
 
@@ -44,6 +46,7 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
     join_tokens = JoinTokenRoutes(facade, access)
     routes = (
         ("/v1/cluster/identity", GET_HEAD, cluster.identity),
+        ("/v1/cluster/status", GET_HEAD, StatusRoutes(facade, access).status),
         ("/v1/cluster/members", GET_HEAD, cluster.members),
         ("/v1/cluster/explain/<path:node>", GET_HEAD, cluster.explain),
         ("/v1/cluster/rtt", GET_HEAD, lookup.rtt),
@@ -59,6 +62,7 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         ("/v1/cluster/tags", PUT, cluster.tags),
         ("/v1/cluster/events", GET_HEAD, write_if(_is_new_subscriber, events.stream)),
         ("/v1/cluster/history", GET_HEAD, events.history),
+        ("/v1/cluster/journal", GET_HEAD, JournalRoutes(facade, access).search),
         ("/v1/cluster/user-events", GET_HEAD, messaging.recent),
         ("/v1/cluster/user-events", POST, messaging.fire),
         ("/v1/cluster/queries", GET_HEAD, messaging.receive_queries),

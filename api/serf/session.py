@@ -12,6 +12,7 @@ import trio
 
 from shoal.api.facade import Facade
 from shoal.api.facade.errors import Backpressure, InvalidRequest, StoreError, TooManyQueries
+from shoal.api.facade.journal import requested_via
 from shoal.api.facade.log import LogHistory
 from shoal.api.serf import cluster, keys
 from shoal.api.serf.cluster import Rejected
@@ -146,7 +147,8 @@ class _Session:
             return True
         error_body = COMMANDS[name].error_body if name in COMMANDS else None
         try:
-            await self._handlers[name](seq, request)
+            with requested_via(f"Serf RPC {name}"):
+                await self._handlers[name](seq, request)
         except Rejected as error:
             await self._connection.send(seq, error.body or error_body, str(error))
             return not error.closes

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from textwrap import fill
 
-from shoal.benchmarks import startup
+from shoal.benchmarks import journal, startup
 from shoal.benchmarks.compare.row import FAULTS, ROWS, Row
 from shoal.benchmarks.dns import measure as dns
 from shoal.benchmarks.report.parts import NODE_COUNT, PARTS, PRODUCTS
@@ -227,6 +227,13 @@ def _dns(part: PartResult) -> Table:
     return table
 
 
+def _journal(part: PartResult) -> Table:
+    table = Table(part, ["", "Shoal"])
+    for label, unit in (dict.fromkeys(journal.SEARCHES, "ms") | {journal.FILE_SIZE: "MiB"}).items():
+        table.rows.append([label, table.cell(label, label, unit, with_range=True)])
+    return table
+
+
 def _micro(part: PartResult) -> Table:
     table = Table(part, ["Operation", "Cost"])
     for pattern, template, unit in MICRO:
@@ -286,6 +293,7 @@ def _tables(results: Results) -> dict[str, Table]:
         "routes": _routes,
         "load": lambda part: _by_group(part, {key: LOADS[key] for key in part.groups()}, LOAD),
         "dns": _dns,
+        "journal": _journal,
         "micro": _micro,
     }
     return {name: make(results[name]) for name, make in makers.items() if name in results}

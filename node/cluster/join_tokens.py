@@ -59,6 +59,8 @@ class JoinTokens:
         """`describe_cluster` returns the license and the settings for a `Handover`."""
         self._driver = driver
         self._store = store
+        self.record_action: Callable[[str, str, str], None] = lambda *_: None
+        """Called with an event, a name and a description for the journal."""
         self._describe_cluster = describe_cluster
         self._tokens = {token.id: token for token in store.load_join_tokens()}
         self._lock = trio.Lock()
@@ -102,6 +104,7 @@ class JoinTokens:
             stored = StoredJoinToken(token.id, secret, address, now, now + expires_in_s, uses)
             await self._save(stored)
         _log.info("join token %s was created: uses=%d", token.id, uses)
+        self.record_action("join-token-create", token.id, f"was created as a join token (uses: {uses})")
         return encode_join_token(token), stored
 
     async def revoke(self, id: str) -> bool:
@@ -111,6 +114,7 @@ class JoinTokens:
                 return False
             await self._save(replace(token, is_revoked=True))
         _log.info("join token %s was revoked", id)
+        self.record_action("join-token-revoke", id, "was revoked as a join token")
         return True
 
     async def redeem(self, peer: PeerHello) -> bytes:
@@ -129,6 +133,8 @@ class JoinTokens:
                     await self._save(replace(token, used_by=token.used_by | {member: peer.name}))
                 except StoreError:
                     rejection = Rejection.NOT_STORED
+                else:
+                    self.record_action("join-token-use", peer.name, f"used join token {id} from {peer.address.host}")
         if rejection is not None:
             _log.warning("rejected join token %s from %s (%s): %s", id, peer.name, peer.address.host, rejection.value)
             return encode_handover(rejection)

@@ -150,6 +150,8 @@ class Given(TypedDict, total=False):
     metrics_per_member: bool
     enable_script_checks: bool
     event_handlers: list[str] | tuple[str, ...]
+    journal_max_age: str | float
+    journal_max_size: int
     log_level: LogLevel
     log_json: bool
     leave_on_terminate: bool
@@ -306,6 +308,13 @@ class Config:
         "Shell command or URL that the agent runs for events, as [FILTER=]SCRIPT, for example "
         "user:deploy=./deploy.sh. Repeatable; in the variable, write one per line. See `shoal handlers`.",
         flag_name="event_handler", is_reloaded=True)] = ()
+    journal_max_age: Annotated[float, Setting(Kind.DURATION,
+        "How long to keep the entries that `shoal history` shows.", "7d", is_reloaded=True)] = 7 * DAY_S
+    """Seconds."""
+    journal_max_size: Annotated[int, Setting(Kind.SIZE,
+        "Disk space for `shoal history`. Each kind of entry has its own share, and drops its oldest entries first.",
+        is_reloaded=True)] = 32 << 20
+    """Bytes."""
     log_level: Annotated[LogLevel, Setting(Kind.LEVEL,
         "Minimum level to log: debug, info, warning or error.", is_reloaded=True)] = "info"
     log_json: Annotated[bool, Setting(Kind.FLAG,

@@ -92,6 +92,7 @@ _METAVARS = {
     Kind.TAGS: "KEY=VALUE",
     Kind.DURATION: "TIME",
     Kind.GRACE: "TIME",
+    Kind.SIZE: "SIZE",
     Kind.DOMAINS: "DOMAIN",
     Kind.TTL: "TIME",
     Kind.TTLS: "SERVICE=TIME",

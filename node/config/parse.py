@@ -19,6 +19,7 @@ from shoal.node.config.schema import (
     DEFAULT_HTTP_PORT,
     DEFAULT_RPC_PORT,
     MANY,
+    MIB,
     OFF,
     Kind,
     Setting,
@@ -38,7 +39,7 @@ from shoal.node.config.text import (
 from shoal.protocol.address import Address, canonical_host, split_host_port
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.version import PROTOCOL
-from shoal.protocol.wire.statement import TAG_COUNT_MAX, check_display_name, check_name, check_tags
+from shoal.protocol.wire.statement import NAME_PATTERN, TAG_COUNT_MAX, check_display_name, check_name, check_tags
 
 SEEDS_MAX = 64
 """Every seed is dialed until one responds. Most clusters need three."""
@@ -60,6 +61,7 @@ GRACE_MAX_S = 600.0
 _TRUE = frozenset({"1", "t", "true", "yes", "on"})
 _FALSE = frozenset({"0", "f", "false", "no", "off"})
 _PATTERNS = {
+    Kind.NAME: NAME_PATTERN,
     Kind.PLACE: re.compile(r"[A-Za-z0-9_-]{1,64}\Z"),
     Kind.PROFILE: re.compile(r"(lan|wan|local)\Z"),
     Kind.HTTP_SERVER: re.compile(r"(h11|hypercorn)\Z"),
@@ -69,6 +71,8 @@ _HOST = re.compile(r"(\*\.)?[A-Za-z0-9]([A-Za-z0-9.-]{0,252})\Z")
 _DOMAIN = re.compile(r"[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*\Z")
 _DURATION = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)(ms|s|m|h|d)")
 _UNITS_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0}
+_SIZE = re.compile(r"(\d{1,10}(?:\.\d{1,9})?) ?(?:([kmg])i?)?b?")
+_SIZE_UNITS = {None: 1, "k": 1 << 10, "m": MIB, "g": 1 << 30}
 _INTERFACE_ALIAS = re.compile(r"[\w.-]+:([\w.-]+:\d+)")
 """An interface such as eth0:1, with a port. An IPv6 address with only two colons has them side by side."""
 _PORTS = {
@@ -199,6 +203,10 @@ def _read_matching(setting: Setting, text: str) -> str:
     if not _PATTERNS[setting.kind].match(text):
         raise ValueError(f"{quote_value(text)} is not {setting.kind.value}")
     return text
+
+
+def _read_name(setting: Setting, text: str) -> str:
+    return check_name(text) if setting.key == "name" else _read_matching(setting, text)
 
 
 def _read_bind(setting: Setting, text: str) -> Address:
@@ -371,6 +379,15 @@ def _read_count(setting: Setting, value: int | str) -> int:
     return count
 
 
+def _read_size(setting: Setting, value: int | str) -> int:
+    """Parse a number of bytes. As in Docker and systemd, M and MB mean MiB."""
+    found = _SIZE.fullmatch(str(value).strip().lower())
+    size = int(float(found[1]) * _SIZE_UNITS[found[2]]) if found else 0
+    if not MIB <= size <= _SIZE_UNITS["g"]:
+        raise ValueError(f"{quote_value(value)} is not {setting.kind.value}")
+    return size
+
+
 def _read_handlers(_setting: Setting, texts: list[str]) -> tuple[str, ...]:
     """Validate each handler, and keep its text verbatim."""
     for text in texts:
@@ -401,7 +418,7 @@ def _is_time(value: object) -> bool:
 
 
 _READERS: dict[Kind, tuple[Callable[[object], bool], Callable[[Setting, Any], Any]]] = {
-    Kind.NAME: (_is_text, lambda _, text: check_name(text)),
+    Kind.NAME: (_is_text, _read_name),
     Kind.PLACE: (_is_text, _read_matching),
     Kind.TEXT: (_is_text, lambda setting, text: check_display_name(text, setting.key.replace("_", " "))),
     Kind.SECRET: (_is_text, lambda _, text: text),  # parsed when it is needed, so that a restart can ignore it
@@ -426,6 +443,7 @@ _READERS: dict[Kind, tuple[Callable[[object], bool], Callable[[Setting, Any], An
     Kind.TTLS: (_is_texts, lambda _, texts: _read_many(texts, _read_service_ttl, "TTLs", TTLS_MAX)),
     Kind.SERVERS: (_is_texts, _read_servers),
     Kind.NETWORKS: (_is_texts, lambda _, texts: _read_many(texts, _read_network, "networks", NETWORKS_MAX)),
+    Kind.SIZE: (_is_whole, _read_size),
     Kind.COUNT: (_is_whole, _read_count),
     Kind.HANDLERS: (_is_texts, _read_handlers),
 }

@@ -19,6 +19,7 @@ DEFAULT_CONSUL_PORT = 8500
 DEFAULT_RPC_PORT = 7373
 DEFAULT_DNS_PORT = 8600
 OFF = "off"
+MIB = 1 << 20
 SUPPORTED_VERSIONS = ", ".join(map(str, range(PROTOCOL.lowest, PROTOCOL.highest + 1)))
 """The protocol versions that this release supports."""
 
@@ -52,6 +53,7 @@ class Kind(Enum):
     SERVERS = "an IP address with an optional port, such as 10.0.0.2 or [fd00::2]:53"
     NETWORKS = "an IP address or a network, such as 10.0.0.0/8"
     COUNT = "a whole number from 0 to 65535"
+    SIZE = "a size from 1MiB to 1GiB, such as 32MiB"
     HANDLERS = "[FILTER=]SCRIPT (repeatable)"
 
 
@@ -73,6 +75,7 @@ GROUPS = {
         "watch_connections", "restart_grace", "host_timeout", "stop_grace",
     ),
     "Events": ("event_handlers",),
+    "History": ("journal",),
     "Logging": ("log",),
 }  # fmt: skip
 """The sections of --help, with the key prefixes of their settings."""
@@ -90,6 +93,8 @@ def show_value(kind: Kind, value: object) -> str:
             return str(value).lower()
         case 0 if kind in (Kind.TTL, Kind.GRACE, Kind.COUNT):
             return "0" if kind is Kind.COUNT else "0s"
+        case int() if kind is Kind.SIZE and value % MIB == 0:
+            return f"{value // MIB}MiB"
         case float():
             unit_s, unit = next((one for one in ((HOUR_S, "h"), (MINUTE_S, "m")) if value % one[0] == 0), (1, "s"))
             return f"{value / unit_s:g}{unit}"

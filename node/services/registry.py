@@ -58,6 +58,8 @@ class ServiceRegistry:
         """How often the status or output of a check has changed."""
         self.require_large_values: Callable[[str], None] = lambda _: None
         """Raises InvalidRequest if a member cannot read a large service. At startup, no member is known yet."""
+        self.on_edit: Callable[[Edit], None] = lambda _: None
+        """Called for each change, once it is stored."""
         self._store = store
         self._inventory = Inventory()
         self._publisher = ServicePublisher(unix_time)
@@ -226,6 +228,7 @@ class ServiceRegistry:
         edit.states |= {id: None for id, one in edit.checks.items() if one and self._invalidates_result(one)}
         with trio.CancelScope(shield=True):  # what is on disk must also be in memory
             await self._store.save(edit)
+            self.on_edit(edit)
             self.add_token_ids({("services", id): edit.token_id for id in edit.services})
             self.add_token_ids({("checks", id): edit.token_id for id in edit.checks})
             for number, step in enumerate(self._steps(edit), 1):

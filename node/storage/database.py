@@ -273,6 +273,10 @@ class Database:
         if failure and not self._closed:
             self._set_failure(failure)
 
+    def is_in_place(self) -> bool:
+        """Return whether the database's path still leads to the file that was opened."""
+        return file_number(self.path) == self._files.get(self.path)
+
     def _find_failure(self) -> str:
         try:
             with self._connection_lock, store_errors(self.path):

@@ -13,7 +13,9 @@ from shoal.node.storage.secret_file import IDENTITY_FILE_NAME
 KEY_FILE_NAME = "cluster.key"
 """An up-to-date export of the keyring. Other nodes can join with a copy of it."""
 
-_NODE_FILES = (KEY_FILE_NAME, ADMIN_TOKEN_FILE_NAME, IDENTITY_FILE_NAME)
+JOURNAL_NAME = "journal.db"
+
+_NODE_FILES = (JOURNAL_NAME, f"{JOURNAL_NAME}-journal", KEY_FILE_NAME, ADMIN_TOKEN_FILE_NAME, IDENTITY_FILE_NAME)
 
 
 class NewFiles:

@@ -50,12 +50,14 @@ class Reloader:
                     changes = await self._apply(fresh)
             except (InvalidRequest, StoreError) as error:
                 self._node.is_reloaded = False
+                self._record("reload-failed", "rejected a new configuration: its log has the reason")
                 refusal = f"reload failed, so the configuration is unchanged: {error}"
                 _log.error("%s", refusal)
                 raise InvalidRequest(refusal) from None
             finally:
                 self._notifier.ready()
             self._node.is_reloaded = True
+            self._record("reload", f"reloaded its configuration (changes: {len(changes)})")
             restart = self._started.settings_for_restart(fresh)
             if not _log.isEnabledFor(logging.INFO):
                 log.set_level(fresh.log_level)  # otherwise below, so that a change to a quieter level is still logged
@@ -66,6 +68,10 @@ class Reloader:
             log.set_level(fresh.log_level)
             self._node.follow_log_level()
             return ReloadReport(changes, tuple(restart))
+
+    def _record(self, event: str, text: str) -> None:
+        """Record a reload in the journal, without its changes or its error, which may quote a secret."""
+        self._node.history.record_action(event, self._node.config.name, text)
 
     async def _apply(self, fresh: Config) -> tuple[str, ...]:
         """Check everything, store the services, and then apply what cannot fail; return a line for each change."""

@@ -17,6 +17,7 @@ from shoal.agent.reload import Reloader
 from shoal.api.facade import Facade
 from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.config import Config
+from shoal.node.journal.actions import requested_via
 from shoal.node.node import Node, NodeEnded
 from shoal.node.process import log, log_queue
 from shoal.node.process.early_hangup import replay_hangup
@@ -229,14 +230,15 @@ class _Agent:
 
     async def _stop(self, received: signal.Signals) -> None:
         if received is signal.SIGINT or self._config.leave_on_terminate:
-            await self._node.leave(why=received.name)
+            with requested_via(received.name):
+                await self._node.leave(why=received.name)
         else:
             _log.info("exiting without leaving the cluster: %s", received.name)
             self._is_restarting = True
         self._node.ending.set()
 
     async def _reload(self) -> None:
-        with suppress(InvalidRequest):  # already logged
+        with requested_via("SIGHUP"), suppress(InvalidRequest):  # already logged
             await self._reloader.reload()
 
 

@@ -126,6 +126,10 @@ class Client(HttpClient):
         """Return the agent's ID, public key and gossip address. This needs no token."""
         return self.request("GET", "/v1/cluster/identity", answer=answers.IdentityAnswer)
 
+    def status(self) -> answers.StatusAnswer:
+        """Return the health of the whole cluster: a verdict, and each problem with what to do about it."""
+        return self.request("GET", "/v1/cluster/status", answer=answers.StatusAnswer)
+
     def members(self, filters: Params = ()) -> answers.MembersAnswer:
         """Return the member list, optionally filtered by `status`, `name` (a glob) and `tag` (`key=value`)."""
         return self.request("GET", "/v1/cluster/members", filters, answer=answers.MembersAnswer)
@@ -141,6 +145,31 @@ class Client(HttpClient):
     def history(self, since: str = "1h") -> answers.HistoryAnswer:
         """Return the membership changes since a duration ago (`15m`) or a timestamp (`2026-11-21T02:28:23Z`)."""
         return self.request("GET", "/v1/cluster/history", {"since": since}, answer=answers.HistoryAnswer)
+
+    def journal(
+        self,
+        name: str = "",
+        *,
+        since: str = "",
+        until: str = "",
+        kinds: str | Iterable[str] = (),
+        limit: int = 200,
+        cursor: str | None = None,
+    ) -> answers.JournalAnswer:
+        """Return one page of the history that the agent keeps on disk, newest first.
+
+        Args:
+            name: The name or ID of a member, service, check or token.
+            since: An age (`12h`) or a timestamp (`2026-11-21T02:28:23Z`).
+            until: Likewise.
+            kinds: Any of "member", "service", "check", "admin" and "agent". By default, all that the token may read.
+            limit: The size of the page, up to 1,000.
+            cursor: The `next` field of the previous page.
+        """
+        kind = (kinds if isinstance(kinds, str) else ",".join(kinds)) or "all"
+        given = {"name": name, "since": since, "until": until, "kind": kind, "limit": str(limit), "cursor": cursor}
+        params = {key: value for key, value in given.items() if value}
+        return self.request("GET", "/v1/cluster/journal", params, answer=answers.JournalAnswer)
 
     def explain(self, member: str) -> answers.ExplanationAnswer:
         """Return the evidence behind a member's status."""

@@ -15,6 +15,7 @@ import shutil
 import sqlite3
 import tempfile
 from collections.abc import Callable, Coroutine, Mapping
+from contextlib import closing, contextmanager
 from contextvars import ContextVar
 from functools import cache
 from hashlib import blake2b
@@ -31,6 +32,7 @@ from shoal.node import startup
 from shoal.node.cluster import invitation
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.config.config import Config
+from shoal.node.journal.file import JournalFile
 from shoal.node.storage.database import Batch
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.schema import migrate
@@ -48,6 +50,7 @@ from shoal.protocol.swim.effects import Dial
 from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.messaging.delivery import QueryReceived
 from shoal.protocol.swim.messaging.event import NO_FILTER, Cursor, EventFilter, EventsDelivered, EventsLost, UserEvent
 from shoal.protocol.swim.messaging.transfer_sender import unreachable
 from shoal.protocol.swim.timers import Timer
@@ -178,6 +181,23 @@ class MemoryStore(Store):
             raise StoreError(DISK_FULL)
 
 
+class _MemoryJournalFile(JournalFile):
+    """SQLite in memory, used on the event loop."""
+
+    _image = b""
+
+    async def transact(self, work: Any) -> Any:
+        return self._attempt(work)
+
+    @contextmanager
+    def _connect(self) -> Any:
+        with closing(sqlite3.connect(":memory:", isolation_level=None)) as connection:
+            if self._image:
+                connection.deserialize(self._image)
+            yield connection
+            self._image = connection.serialize()
+
+
 @cache
 def _database_image() -> bytes:
     """Return a database that holds the standard tokens."""
@@ -255,6 +275,7 @@ class MemoryNode(Facade):
         state = _MemoryState(store, identity(1), _new_keyring(), tokens, is_keyring_new=False)
         datagrams: Any = _Datagrams(member_address(1))
         self.node = node = await startup._make_node(config, state, datagrams, datagrams.address)
+        node.history.file = _MemoryJournalFile(node.history.file.path, config.name)
         self._now = node.driver.now
         node.driver.clock = node.event_log._clock = lambda: self._now
         node._resolver.resolve = _resolve  # type: ignore[method-assign]
@@ -416,6 +437,11 @@ class MemoryNode(Facade):
                 engine.events.writer.handle_timer(self._now)
             return event, effects + engine.context.drain()
 
+        def start_query(*arguments, start=engine.start_query):
+            id, effects = start(*arguments)  # this node's own response would end the query before the others are read
+            return id, sorted(effects, key=lambda effect: isinstance(effect, QueryReceived))
+
+        engine.start_query = start_query
         engine.fire_event = fire_event  # type: ignore[method-assign]
         engine.unicast.sender.enqueue = self._receive_transfer  # type: ignore[method-assign]
         deliver = self.node.messaging.events.deliver

@@ -25,6 +25,7 @@ REFUSAL = "refuses every request"
 
 SLOW: dict[str, dict[str, str]] = {
     "http": {
+        "/v1/cluster/journal": FILES,
         "/v1/cluster/events": STREAM,
         "/v1/cluster/logs": STREAM,
         "/v1/cluster/queries": STREAM,
@@ -34,6 +35,7 @@ SLOW: dict[str, dict[str, str]] = {
         "/v1/service/": REFUSAL,
     },
     "consul": {
+        "/v1/cluster/journal": FILES,
         "/v1/cluster/events": STREAM,
         "/v1/cluster/logs": STREAM,
         "/v1/cluster/queries": STREAM,

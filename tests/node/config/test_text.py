@@ -14,6 +14,7 @@ from tests.support.effort import long_except
 HOME = {"HOME": "/h"}
 KEY = "A6EHv/POEL4dcN0Y50vAmWfk1jCbpQ1fHdyGZBJVMbg="
 CLEAN = {
+    Kind.SIZE: "64MiB",
     Kind.NAME: "n1", Kind.PLACE: "eu", Kind.TEXT: "Node one", Kind.FLAG: "true", Kind.BIND: "10.0.0.1:1",
     Kind.LISTENER: "127.0.0.1:2", Kind.SEEDS: "a:1,[::1]:2", Kind.HOSTS: "a.example,b.example", Kind.PATH: "/my p",
     Kind.DOMAINS: "a.example,b", Kind.TTL: "5s", Kind.TTLS: "web=5s,db*=1m", Kind.COUNT: "3", Kind.GRACE: "500ms",

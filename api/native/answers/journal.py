@@ -1,0 +1,65 @@
+"""The entries of a node's journal, as `GET /v1/cluster/journal` returns them.
+
+?kind=member,agent   `all` is every kind that the token may read; the default leaves out `admin`
+?name=n3             a member, service, check or token, by name or ID
+?since=12h&until=1h  an age or an RFC 3339 time
+?limit=200           up to 1,000
+?cursor=...          `next` of the previous page
+"""
+
+from collections.abc import Sequence
+from typing import Literal, NotRequired, TypedDict
+
+from shoal.api.native.answers.times import Moment
+
+
+class JournalEntryAnswer(TypedDict):
+    """One entry of the journal. An optional field is omitted if it does not apply."""
+
+    time: Moment
+    kind: Literal["member", "service", "check", "admin", "agent"]
+    event: str
+    """An event of the event stream, such as `member-failed`; an administrative action, such as `token-create`; or
+    `agent-start`, `agent-down` (this node was not running) or `journal-gap` (it could not record)."""
+    name: str
+    """The member, service or check, or the target of an action. For the kind `agent`, this node."""
+    text: str
+    """A description that reads on from the name."""
+    id: NotRequired[str]
+    """The ID of the member, service instance or check."""
+    node: NotRequired[str]
+    """The node of a service or check."""
+    service: NotRequired[str]
+    """The service that a check belongs to."""
+    service_id: NotRequired[str]
+    address: NotRequired[str]
+    """The address of a member or service, or of the client that requested an action."""
+    status: NotRequired[str]
+    """The resulting status of a member or check. It is omitted after a removal."""
+    previous: NotRequired[str]
+    """The status before. It is omitted for a new member or check."""
+    reason: NotRequired[str]
+    """The reason for maintenance, which is a check with the status `maintenance`."""
+    evidence: NotRequired[Sequence[str]]
+    """The probes and accusations that led to a member's change, oldest first."""
+    token: NotRequired[str]
+    """The name of the token that authorized an action."""
+    token_id: NotRequired[str]
+    via: NotRequired[str]
+    """How an action was requested: an HTTP route, a Serf RPC command or a signal."""
+    until: NotRequired[Moment]
+    """The end of an `agent-down` or `journal-gap` period. Such an entry is listed if it overlaps the requested time."""
+
+
+class JournalAnswer(TypedDict):
+    """One page of the journal, newest first."""
+
+    entries: Sequence[JournalEntryAnswer]
+    next: str | None
+    """Pass this as `cursor` to get older entries. Null on the last page."""
+    kinds: Sequence[str]
+    """The kinds that were searched."""
+    whole_since: Moment
+    """Entries of these kinds from before this time were discarded, or predate the journal."""
+    failure: str
+    """Why the journal cannot be written at present. Empty if it can."""

@@ -1,0 +1,113 @@
+"""The values that go into the journal and come out of it."""
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from math import inf
+from typing import Any, NamedTuple
+
+FIELD_SIZE_MAX = 256
+"""Longer text is truncated to this many bytes, so that an entry fits in a database page."""
+
+
+class Budget(NamedTuple):
+    """A part of the journal. Its entries can only push out each other."""
+
+    table: str
+    kind: str
+    share: float
+
+
+MEMBER = Budget("member_entries", "member", 0.28)
+SERVICE = Budget("service_entries", "service", 0.12)
+CHECK = Budget("check_entries", "check", 0.2)
+ADMIN = Budget("admin_entries", "admin", 0.06)
+ROUTINE = Budget("routine_entries", "admin", 0.06)
+"""Actions that programs make in bulk, often without an admin token: registrations, tags and joins."""
+AGENT = Budget("agent_entries", "agent", 0.02)
+BUDGETS = (MEMBER, SERVICE, CHECK, ADMIN, ROUTINE, AGENT)
+BASELINE_SHARE = 0.16
+"""For the last known states. The remaining tenth covers SQLite's overhead."""
+
+
+class Entry(NamedTuple):
+    """One line of the history. `JournalEntryAnswer` describes the fields; times are Unix seconds."""
+
+    budget: Budget
+    at: float
+    event: str
+    name: str
+    text: str
+    id: str = ""
+    node: str = ""
+    service: str = ""
+    service_id: str = ""
+    address: str = ""
+    status: str = ""
+    previous: str = ""
+    reason: str = ""
+    evidence: tuple[str, ...] = ()
+    token: str = ""
+    token_id: str = ""
+    via: str = ""
+    until: float = 0.0
+
+    @property
+    def names(self) -> tuple[str, str, str, str, str]:
+        """The names and IDs of what the entry is about."""
+        return self.name, self.id, self.node, self.service, self.service_id
+
+    def fields(self) -> dict[str, Any]:
+        """Return the fields to store, truncated, and without the optional ones that are empty."""
+        fields = self._asdict() | {"budget": None, "at": None, "evidence": [clip(line) for line in self.evidence]}
+        return {"name": ""} | {key: clip(one) if isinstance(one, str) else one for key, one in fields.items() if one}
+
+
+class Observation(NamedTuple):
+    """An entry on its way to the disk. If it has a `subject`, `baseline` decides whether it is news."""
+
+    entry: Entry
+    subject: str = ""
+    """Identifies a member, service instance or check."""
+    version: str | None = ""
+    """What can change besides the status: a member's process or a service's definition. None after a removal."""
+    is_late: bool = False
+    """Whether the node learned of it while catching up with the cluster."""
+    epoch: int = 0
+    """Changes whenever the node starts over with an empty member list."""
+
+
+@dataclass(frozen=True, slots=True)
+class Retention:
+    """The limits of the journal."""
+
+    age_s: float
+    size: int
+
+
+@dataclass(frozen=True, slots=True)
+class Search:
+    """A request for one page."""
+
+    kinds: Collection[str]
+    limit: int
+    name: str = ""
+    since: float = 0.0
+    until: float = inf
+    cursor: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Page:
+    """Entries, newest first."""
+
+    entries: list[dict[str, Any]]
+    """`Entry.fields`, with `at` and `kind`."""
+    cursor: int | None
+    """Where the next page begins, or None if there is none."""
+    whole_since: float
+
+
+def clip(text: str) -> str:
+    """Truncate text to `FIELD_SIZE_MAX` bytes of valid UTF-8."""
+    data = text.encode(errors="replace")
+    return data.decode() if len(data) <= FIELD_SIZE_MAX else data[: FIELD_SIZE_MAX - 3].decode(errors="ignore") + "..."

@@ -1,0 +1,118 @@
+"""The file `journal.db`. It is separate from `state.db`, so that it can be lost or damaged without harm.
+
+The file is open only during a transaction. An idle node thus spends no memory on it, a forked child inherits nothing,
+and a deleted file is simply created again. It uses a rollback journal, because a WAL database cannot be opened for
+reading on a full disk.
+"""
+
+import logging
+import os
+import sqlite3
+import threading
+import time
+from collections.abc import Callable
+from contextlib import AbstractContextManager, ExitStack, closing, suppress
+from itertools import count
+from pathlib import Path
+from typing import TypeVar
+
+import trio
+
+from shoal.node.journal.entry import AGENT, Entry
+from shoal.node.journal.tables import PAGE_SIZE, VERSION, Tables
+from shoal.node.process import inherited
+from shoal.node.storage.error import StoreError, store_errors
+from shoal.node.storage.schema import BUSY_TIMEOUT_S, remove_database
+
+T = TypeVar("T")
+
+_DAMAGE_CODES = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR)
+"""The last one is for a missing table or malformed JSON."""
+
+_log = logging.getLogger("shoal.journal")
+
+
+class JournalFile:
+    """Runs transactions on the journal in a worker thread, one at a time."""
+
+    def __init__(self, path: Path, node_name: str, is_in_place: Callable[[], bool] = lambda: True) -> None:
+        """`is_in_place` returns whether the directory is still the one that this node has locked."""
+        self.path = path
+        self.found_modified_at: float | None = None
+        """The file's modification time before this process first opened it."""
+        self._node_name = node_name
+        self._is_in_place = is_in_place
+        self._whole_since = time.time()
+        """From when a new file would have every entry."""
+        self._serials = count()
+        self._lock = threading.Lock()
+        self._limiter = trio.CapacityLimiter(1)
+        inherited.abandon_in_children(self)
+
+    async def transact(self, work: Callable[[Tables], T]) -> T:
+        """Run a transaction. If the file is damaged, set it aside and run the transaction on a new one.
+
+        Raises:
+            StoreError: nothing was changed.
+        """
+        return await trio.to_thread.run_sync(self._transact, work, limiter=self._limiter)
+
+    async def touch(self) -> None:
+        """Set the modification time, from which the next run learns when this one crashed. It needs no free space."""
+        with suppress(OSError):
+            await trio.to_thread.run_sync(self._touch, limiter=self._limiter)
+
+    def _touch(self) -> None:
+        if self._is_in_place():
+            os.utime(self.path)
+
+    def _transact(self, work: Callable[[Tables], T]) -> T:
+        with self._lock, store_errors(self.path):
+            try:
+                return self._attempt(work)
+            except (sqlite3.DatabaseError, ValueError, TypeError, LookupError) as error:  # SQLite has no checksums
+                if getattr(error, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT) & 0xFF not in _DAMAGE_CODES:
+                    raise
+                aside = self.path.replace(f"{self.path}.damaged")
+                _log.warning("the journal is damaged (%.100r): moved it to %s and started a new one", error, aside)
+            remove_database(self.path)
+            text = f"lost its earlier history: the journal was damaged, and was moved to {aside.name}"
+            gap = Entry(AGENT, self._whole_since, "journal-gap", self._node_name, text, until=self._whole_since)
+            self._attempt(lambda tables: tables.add([gap]))
+            return self._attempt(work)
+
+    def _attempt(self, work: Callable[[Tables], T]) -> T:
+        with self._connect() as connection:
+            tables = Tables(connection, self._serials)
+            (version,) = connection.execute("PRAGMA user_version").fetchone()
+            if version > VERSION:
+                raise StoreError(f"{self.path} was written by a newer version of Shoal: delete it to start a new one")
+            connection.executescript("PRAGMA journal_mode = TRUNCATE")  # a file that comes and goes breaks `cp -r`
+            if not version:  # an empty file has nothing to lose, so this needs no sync
+                connection.executescript(
+                    f"PRAGMA synchronous = OFF; PRAGMA page_size = {PAGE_SIZE}; PRAGMA auto_vacuum = FULL"
+                )
+            connection.executescript("PRAGMA synchronous = NORMAL; PRAGMA temp_store = MEMORY; BEGIN")
+            if not version:
+                tables.create(self._whole_since)
+            result = work(tables)
+            connection.execute("COMMIT")
+        self._whole_since = time.time()
+        return result
+
+    def _connect(self) -> AbstractContextManager[sqlite3.Connection]:
+        if not self._is_in_place():
+            raise StoreError(f"{self.path} cannot be used: the data directory was deleted, moved or replaced")
+        os.close(os.open(self.path, os.O_RDONLY | os.O_CREAT | os.O_NONBLOCK, 0o600))
+        if self.found_modified_at is None:
+            self.found_modified_at = self.path.stat().st_mtime
+        return closing(sqlite3.connect(self.path, timeout=BUSY_TIMEOUT_S, isolation_level=None))
+
+    def prepare_fork(self, until_forked: ExitStack) -> None:
+        """Wait until the file is closed, and keep it so until the fork is done."""
+        if self._lock.acquire(timeout=inherited.WAIT_S):
+            until_forked.callback(self._lock.release)
+
+    def abandon(self) -> None:
+        """Keep a forked child from using the file."""
+        self._is_in_place = lambda: False

@@ -1,0 +1,169 @@
+"""Queues entries in memory, writes them in batches, and keeps track of when the node was running."""
+
+import logging
+import time
+from collections import Counter
+from collections.abc import Callable
+
+import trio
+
+from shoal.node.journal.actions import Requester, current_requester
+from shoal.node.journal.entry import ADMIN, AGENT, ROUTINE, Budget, Entry, Observation, Page, Retention, Search
+from shoal.node.journal.file import JournalFile
+from shoal.node.journal.tables import Tables
+from shoal.node.process.periodic import sleep_until_due
+from shoal.node.storage.error import StoreError
+from shoal.node.version import VERSION
+
+BATCH_S = 0.5
+"""How long an entry waits for others. This and one write are what kill -9 can lose."""
+RETRY_S = 5.0
+QUEUE_MAX = 16_384
+"""Unwritten entries of each budget: about 8 MB, and more than a sync delivers between two writes."""
+TOUCH_S = 10.0
+"""How often an idle node marks the file, and so how precisely the time of a crash is known."""
+PAUSE_MIN_S = 3 * TOUCH_S
+"""A longer time between two marks means that the process was suspended."""
+EVICT_S = 3_600.0
+"""How often an idle node deletes expired entries."""
+
+_log = logging.getLogger("shoal.journal")
+
+
+class Journal:
+    """A node's history. Recording never blocks and never fails."""
+
+    def __init__(self, file: JournalFile, node_name: str, retention: Callable[[], Retention]) -> None:
+        self.file = file
+        self.failure = ""
+        """Why the last write failed; empty if it succeeded."""
+        self.failure_count = 0
+        self.dropped_count = 0
+        """Entries that did not fit in the queue."""
+        self._node_name = node_name
+        self._retention = retention
+        self._started_at = self._written_at = time.time()
+        self._is_start_written = False
+        self._queue: list[Observation] = []
+        self._counts: Counter[Budget] = Counter()
+        self._gaps: dict[Budget, Entry] = {}
+        self._settled_epoch: int | None = None
+        self._is_due = trio.Event()
+        self._lock = trio.Lock()
+        self.record(Observation(Entry(AGENT, self._started_at, "agent-start", node_name, f"started Shoal {VERSION}")))
+
+    def record(self, seen: Observation) -> None:
+        """Queue an observation. If the queue of its budget is full, record a gap instead."""
+        budget = seen.entry.budget
+        if self._counts[budget] < QUEUE_MAX:
+            self._counts[budget] += 1
+            self._queue.append(seen)
+        else:
+            self.dropped_count += 1
+            now, text = time.time(), f"dropped {budget.kind} entries that could not be written in time"
+            since = self._gaps[budget].at if budget in self._gaps else now
+            self._gaps[budget] = Entry(AGENT, since, "journal-gap", self._node_name, text, until=now)
+        self._is_due.set()
+
+    def record_action(self, event: str, name: str, text: str, *, id: str = "", is_routine: bool = False) -> None:
+        """Record an administrative action and who requested it. No argument may contain a secret."""
+        by = current_requester() or Requester("")
+        entry = Entry(
+            ROUTINE if is_routine else ADMIN, time.time(), event, name, text, id, address=by.address, via=by.via
+        )
+        if token := by.find_token():
+            entry = entry._replace(token=token.stored.name, token_id=token.id)
+        self.record(Observation(entry))
+
+    def settle(self, epoch: int) -> None:
+        """Declare that everything that still exists has been observed in this epoch."""
+        if not self.dropped_count:
+            self._settled_epoch = epoch
+            self._is_due.set()
+
+    async def search(self, search: Search) -> Page:
+        """Return one page, including what is still queued unless writes are failing.
+
+        Raises:
+            StoreError: the file cannot be read.
+        """
+        if not self.failure:
+            await self.flush()
+        oldest = time.time() - self._retention().age_s
+        return await self.file.transact(lambda tables: tables.search(search, oldest))
+
+    async def run(self) -> None:
+        """Write until canceled, and then record the stop."""
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._mark_running)
+                while True:
+                    await self._is_due.wait()
+                    await trio.sleep(RETRY_S if self.failure else BATCH_S)
+                    await self.flush()
+        finally:
+            self._is_due.set()
+            await self.flush(stopped_at=time.time())
+
+    async def _mark_running(self) -> None:
+        while True:
+            before = time.time()
+            await sleep_until_due(TOUCH_S)
+            now = time.time()
+            if now - before > PAUSE_MIN_S:
+                text = "was suspended, or its clock was set forward"
+                self.record(Observation(Entry(AGENT, before, "agent-down", self._node_name, text, until=now)))
+            if now - self._written_at > EVICT_S:
+                self._is_due.set()
+            if self._is_start_written:
+                await self.file.touch()
+
+    async def flush(self, stopped_at: float | None = None) -> None:
+        """Write what is queued. If that fails, set `failure` and keep the queue for the next attempt."""
+        with trio.CancelScope(shield=True):
+            async with self._lock:
+                if not self._is_due.is_set():
+                    return
+                self._is_due = trio.Event()
+                try:
+                    await self._write(stopped_at)
+                except Exception as error:  # nothing that happens to the journal may stop the node
+                    self._is_due.set()
+                    self.failure_count += 1
+                    if not self.failure:
+                        _log.warning("cannot write the journal: %s", error, exc_info=not isinstance(error, StoreError))
+                    self.failure = str(error) or repr(error)
+                else:
+                    if self.failure:
+                        _log.info("the journal is being written again")
+                    self.failure = ""
+
+    async def _write(self, stopped_at: float | None) -> None:
+        batch, counts, gaps, epoch = self._queue.copy(), self._counts.copy(), self._gaps.copy(), self._settled_epoch
+        retention, now = self._retention(), time.time()
+
+        def write(tables: Tables) -> None:
+            if not self._is_start_written and (last_run := tables.last_run()):
+                tables.add([self._describe_downtime(*last_run)])
+            tables.set_run(stopped_at)
+            tables.observe(batch, retention)
+            tables.add(list(gaps.values()))
+            if epoch is not None:
+                tables.remove_missing(epoch, now)
+            tables.evict(retention, now)
+
+        await self.file.transact(write)
+        self._is_start_written, self._written_at = True, now
+        del self._queue[: len(batch)]
+        self._counts -= counts
+        self._gaps = {budget: gap for budget, gap in self._gaps.items() if gap is not gaps.get(budget)}
+        if self._settled_epoch == epoch:
+            self._settled_epoch = None
+
+    def _describe_downtime(self, stopped_at: float | None) -> Entry:
+        text = "was not running after a shutdown"
+        if stopped_at is None:
+            stopped_at = self.file.found_modified_at or self._started_at
+            text = f"was not running: it crashed, was killed or lost power within {TOUCH_S:g} s of this time"
+        since = min(stopped_at, self._started_at)
+        return Entry(AGENT, since, "agent-down", self._node_name, text, until=self._started_at)

@@ -1,0 +1,228 @@
+"""Turns the events of members, services and checks into observations for the journal.
+
+User events, check output and the values of tags and metadata are left out, because they may contain secrets.
+"""
+
+import time
+from collections.abc import Callable
+from zlib import crc32
+
+import trio
+
+from shoal.node.catalog_sync import CatalogSync, SyncState
+from shoal.node.cluster.roster import Roster
+from shoal.node.events.event import CheckChange, Event, ServiceChange, ServiceChangeKind
+from shoal.node.journal.actions import current_requester
+from shoal.node.journal.entry import CHECK, MEMBER, SERVICE, Entry, Observation
+from shoal.node.journal.evidence import summarize
+from shoal.node.journal.journal import Journal
+from shoal.node.storage.services import Edit
+from shoal.node.transport.driver import Driver, MembersChanged
+from shoal.protocol.address import format_host_port
+from shoal.protocol.catalog.check import SERF_HEALTH_ID, is_pending_id, maintenance_reason
+from shoal.protocol.status import Status
+from shoal.protocol.swim.detector.evidence import LISTED_ACCUSED
+from shoal.protocol.swim.effects import Change, ChangeKind, OthersDropped
+from shoal.protocol.ulid import MemberId, format_ulid
+
+REPORT_S = 0.25
+"""How long after a sync the catalog may still be reporting what it brought."""
+SETTLE_S = 30.0
+"""How long after a sync anything that has not reappeared counts as gone."""
+
+_TEXTS = {
+    ChangeKind.JOIN: "joined",
+    ChangeKind.SUSPECT: "was suspected",
+    ChangeKind.ALIVE: "refuted the suspicion",
+    ChangeKind.FAILED: "failed",
+    ChangeKind.LEAVE: "left",
+    ChangeKind.RESTART: "restarted",
+    ChangeKind.UPDATE: "changed its tags, name or address",
+    ChangeKind.REAP: "was removed from the member list",
+    ChangeKind.CONFLICT: "has a name conflict",
+    ServiceChangeKind.REGISTERED: "was registered",
+    ServiceChangeKind.UPDATED: "was updated",
+    ServiceChangeKind.DEREGISTERED: "was deregistered",
+}
+_ACCUSING = (ChangeKind.SUSPECT, ChangeKind.FAILED)
+_GONE = {Status.FAILED: ChangeKind.FAILED, Status.LEFT: ChangeKind.LEAVE}
+
+
+class Recorder:
+    """Feeds the journal from the event bus and the service registry."""
+
+    def __init__(
+        self, journal: Journal, driver: Driver, roster: Roster, sync: CatalogSync, unix_time: Callable[[float], float]
+    ) -> None:
+        self._journal = journal
+        self._engine = engine = driver.engine
+        self._roster = roster
+        self._sync = sync
+        self._names = driver.names
+        self._unix_time = unix_time
+        self._own_id = format_ulid(engine.context.own_id)
+        self._epoch = time.time_ns()
+        self._is_catching_up = False
+        self._following = trio.CancelScope()
+        self._gone: set[MemberId] = set()
+        self._has_gone = trio.Event()
+        driver.subscribe(self._start_over, OthersDropped)
+        driver.subscribe(self._on_members_changed, MembersChanged)
+
+    # --- catching up ----------------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Record the changes that raise no event, until canceled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._observe_gone_members)
+            await self._follow_syncs()
+
+    async def _follow_syncs(self) -> None:
+        """After the start and after each rejoin, wait for the cluster's state and record what has disappeared."""
+        while True:
+            with trio.CancelScope() as self._following:
+                while self._sync.state is not SyncState.SYNCED:
+                    self._is_catching_up = True
+                    await self._sync.wait_changed()
+                await trio.sleep(REPORT_S)
+                self._is_catching_up = False
+                await self._wait_settled()
+                self._journal.settle(self._epoch)
+                await trio.sleep_forever()
+
+    async def _wait_settled(self) -> None:
+        while True:
+            was_complete = self._has_complete_view()
+            await trio.sleep(SETTLE_S)
+            if was_complete and self._has_complete_view():
+                return
+
+    def _has_complete_view(self) -> bool:
+        return not (self._sync.is_partial or self._engine.local.has_left or self._engine.reconnector.waits)
+
+    def _start_over(self, _: OthersDropped) -> None:
+        """Begin a new epoch, because this node has left and emptied its member list."""
+        self._epoch += 1
+        self._following.cancel()
+
+    def _on_members_changed(self, effect: MembersChanged) -> None:
+        ids = self._roster.ids() if effect.ids is None else effect.ids
+        self._gone.update(id for id in ids if not self._engine.membership.is_live(id))
+        if self._gone:
+            self._has_gone.set()
+
+    async def _observe_gone_members(self) -> None:
+        """Record the members that failed or left while this node was away, for which there is no event.
+
+        It runs after the events, so that a change that does have one is recorded from that, with its cause.
+        """
+        while True:
+            await self._has_gone.wait()
+            self._has_gone = trio.Event()
+            while self._gone:
+                id = self._gone.pop()
+                found = self._roster.get(id)
+                if found is not None and (kind := _GONE.get(found.status)) and id != self._engine.context.own_id:
+                    one, name = found.member, self._roster.shown_name(found.member)
+                    change = Change(kind, id, name, one.address, one.incarnation, found.status, found.since)
+                    self._on_member(self._unix_time(found.since), change)
+                await trio.lowlevel.checkpoint()
+
+    # --- events ---------------------------------------------------------------------------------
+
+    def handle_event(self, event: Event) -> None:
+        """Record an event of the bus."""
+        change = event.change
+        if isinstance(change, Change):
+            self._on_member(event.at, change)
+        elif self._engine.local.has_left:  # a leave empties this node's catalog, but the services still exist
+            return
+        elif isinstance(change, ServiceChange):
+            self._on_service(event.at, change)
+        elif isinstance(change, CheckChange):
+            self._on_check(event.at, change)
+
+    def _on_member(self, at: float, change: Change) -> None:
+        kind, id = change.kind, format_ulid(change.id)
+        found, note = self._roster.get(change.id), "" if change.evidence is None else change.evidence.note
+        member = None if found is None else found.member
+        if kind is ChangeKind.FAILED and change.evidence is None:
+            note = "it has not responded since this node started"
+        elif found is not None and found.member.listed_accused_incarnation == change.incarnation:
+            if kind is ChangeKind.SUSPECT:  # this node is only verifying an earlier failure
+                return
+            if kind is ChangeKind.FAILED:
+                at, note = self._unix_time(found.since), LISTED_ACCUSED
+        text = _TEXTS[kind]
+        if kind is ChangeKind.LEAVE and change.evidence is not None and change.evidence.by != change.id:
+            text = f"was marked as left by {self._name_of(change.evidence.by)}"
+        entry = Entry(
+            MEMBER,
+            at,
+            kind.value,
+            change.name,
+            f"{text} ({note})" if note else text,
+            id,
+            address=str(change.address),
+            status="" if kind is ChangeKind.REAP else change.status.value,
+            evidence=summarize(member, self._name_of) if member and kind in _ACCUSING else (),
+        )
+        if id == self._own_id:
+            self._journal.record(Observation(entry._replace(previous=entry.status)))
+        else:
+            process = "" if member is None else f"{member.record.start:x}"
+            self._observe(entry, id, None if kind is ChangeKind.REAP else process, is_new=kind is ChangeKind.JOIN)
+
+    def _name_of(self, id: MemberId | None) -> str:
+        return "another member" if id is None else self._names.find(id) or format_ulid(id)
+
+    def _on_service(self, at: float, change: ServiceChange) -> None:
+        kind, service = change.kind, change.service
+        address = format_host_port(service.address, service.port) if service.port else service.address
+        entry = Entry(SERVICE, at, kind.value, service.name, _TEXTS[kind], service.id, change.node, address=address)
+        version = None if kind is ServiceChangeKind.DEREGISTERED else f"{crc32(service.encode()):x}"
+        self._observe(entry, change.node_id, version, is_new=kind is ServiceChangeKind.REGISTERED)
+
+    def _on_check(self, at: float, change: CheckChange) -> None:
+        check = change.check
+        if check.id == SERF_HEALTH_ID or is_pending_id(check.id):  # a copy of the member's status, and a placeholder
+            return
+        previous, status = (
+            "" if one is None else "maintenance" if check.is_maintenance else one.value
+            for one in (change.previous, change.status)
+        )
+        if check.is_maintenance:
+            text = "began" if status else "ended"
+        else:
+            text = f"is {status}" if status else "was removed"
+        service = check.service_id if change.service is None else change.service.name
+        entry = Entry(CHECK, at, change.kind.value, check.name, text, check.id, change.node, service, check.service_id)
+        entry = entry._replace(
+            status=status, previous=previous, reason=maintenance_reason(check.notes) if text == "began" else ""
+        )
+        self._observe(entry, change.node_id, "" if status else None, is_new=not previous)
+
+    def _observe(self, entry: Entry, node_id: str, version: str | None, *, is_new: bool) -> None:
+        is_catching_up = self._is_catching_up or self._sync.state is not SyncState.SYNCED
+        is_late = is_new and is_catching_up and node_id != self._own_id
+        subject = f"{entry.budget.kind} {node_id} {entry.id}"
+        self._journal.record(Observation(entry, subject, version, is_late, self._epoch))
+
+    def handle_edit(self, edit: Edit) -> None:
+        """Record who changed this node's services, checks or maintenance, if it was a request."""
+        if current_requester() is None:
+            return
+
+        def record(event: str, name: str, text: str, id: str) -> None:
+            self._journal.record_action(event, name, text, id=id, is_routine=True)
+
+        for kind, changed in (("service", edit.services), ("check", {} if edit.services else edit.checks)):
+            for id, new in changed.items():
+                verb = "deregister" if new is None else "register"
+                record(f"{verb}-{kind}", id if new is None else new.name, f"was {verb}ed", id)
+        for id, reason in edit.maintenance.items():
+            name = id or self._engine.local.profile.name
+            if reason is not None:
+                record("maintenance-enable", name, "was put in maintenance" + (reason and f": {reason}"), id)
+            elif id not in edit.services:
+                record("maintenance-disable", name, "was taken out of maintenance", id)

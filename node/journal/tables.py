@@ -1,0 +1,209 @@
+"""The journal's tables. Everything here runs in a worker thread, inside one transaction.
+
+Each budget has a table whose key is the time in milliseconds followed by a 16-bit serial number. Time ranges, paging
+and eviction therefore need no index, and a search by name is one sequential scan. Triggers keep each table's size.
+
+Rows go in and out in bulk, as JSON. Python's sqlite3 releases the GIL for every row, and getting it back from a busy
+event loop can take 5 ms each time.
+"""
+
+import json
+import sqlite3
+from collections.abc import Iterator, Sequence
+from hashlib import blake2b
+from itertools import chain
+from typing import Any
+
+from shoal.node.journal.baseline import Known, compare, describe_missing
+from shoal.node.journal.entry import (
+    AGENT,
+    BASELINE_SHARE,
+    BUDGETS,
+    MEMBER,
+    Budget,
+    Entry,
+    Observation,
+    Page,
+    Retention,
+    Search,
+    clip,
+)
+
+VERSION = 1
+PAGE_SIZE = 4_096
+ROW_OVERHEAD = 32
+SERIAL_BITS = 16
+TIME_MAX_S = 1e11
+"""Later times would overflow a key."""
+CHUNK_MAX = 500
+"""Rows per statement. Encoding them holds the GIL for about a millisecond."""
+
+_LISTED = "id IN (SELECT value FROM json_each(?))"
+_encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
+
+
+class Tables:
+    """The operations on an open journal."""
+
+    def __init__(self, connection: sqlite3.Connection, serials: Iterator[int]) -> None:
+        self._execute = connection.execute
+        self._serials = serials
+
+    def create(self, whole_since: float) -> None:
+        """Create the tables in an empty database."""
+        self._execute("CREATE TABLE run (stopped_at REAL)")
+        self._execute("CREATE TABLE usage (name TEXT, size INTEGER, whole_since REAL)")
+        layouts = {budget.table: "ended_at REAL, names TEXT" for budget in BUDGETS} | {"baseline": "epoch INTEGER"}
+        for table, columns in layouts.items():
+            self._execute(f"CREATE TABLE {table} (id INTEGER PRIMARY KEY, size INTEGER, {columns}, body TEXT)")
+            self._execute("INSERT INTO usage VALUES (?, 0, ?)", (table, whole_since))
+            for verb, change in (("insert", "+ new.size"), ("delete", "- old.size")):
+                update = f"UPDATE usage SET size = size {change} WHERE name = '{table}'"
+                self._execute(f"CREATE TRIGGER {table}_{verb} AFTER {verb} ON {table} BEGIN {update}; END")
+        self._execute(f"PRAGMA user_version = {VERSION}")
+
+    def last_run(self) -> tuple[float | None] | None:
+        """Return when the last run stopped, with None for the time if it crashed. None if there was no run."""
+        row: tuple[float | None] | None = self._execute("SELECT stopped_at FROM run").fetchone()
+        return row
+
+    def set_run(self, stopped_at: float | None) -> None:
+        """Store when this run stopped, or with None that it is running."""
+        self._execute("INSERT OR REPLACE INTO run (rowid, stopped_at) VALUES (1, ?)", (stopped_at,))
+
+    # --- writing --------------------------------------------------------------------------------
+
+    def observe(self, observations: Sequence[Observation], retention: Retention) -> None:
+        """Update the baseline, and add an entry for each observation that is news."""
+        for start in range(0, len(observations), CHUNK_MAX):
+            self._observe_chunk(observations[start : start + CHUNK_MAX], retention)
+
+    def _observe_chunk(self, observations: Sequence[Observation], retention: Retention) -> None:
+        keys = {seen.subject: _subject_key(seen.subject) for seen in observations if seen.subject}
+        selection, ids = f"FROM baseline WHERE {_LISTED}", _encode(list(keys.values()))
+        baseline = {key: Known(*body) for key, body in self._select(selection, ids)}
+        free = retention.size * BASELINE_SHARE - self._size("baseline")
+        rows: dict[int, tuple[Any, ...]] = {}
+        entries = []
+        for seen in observations:
+            entry, key = seen.entry, keys.get(seen.subject, 0)
+            known = baseline.pop(key, None)
+            rows.pop(key, None)
+            if seen.subject and seen.version is not None:
+                if known or free > 0 or entry.budget is MEMBER:
+                    baseline[key] = Known(entry.status, seen.version, entry.budget.kind, *map(clip, entry.names))
+                    body = _encode(baseline[key])
+                    size = _row_size(body) * 5 // 4  # random keys leave pages partly empty
+                    rows[key] = (key, size, seen.epoch, body)
+                    free -= 0 if known else size
+                elif seen.is_late:  # a full baseline cannot tell whether this is news
+                    continue
+            if news := compare(seen, known):
+                entries.append(news)
+        self._execute(f"DELETE {selection}", (ids,))
+        self._insert("baseline", list(rows.values()))
+        self.add(entries)
+
+    def remove_missing(self, epoch: int, now: float) -> None:
+        """Record the disappearance of every subject that has not been observed in this epoch."""
+        selection = f"FROM baseline WHERE epoch != ? ORDER BY id LIMIT {CHUNK_MAX}"
+        while missing := self._select(selection, epoch):
+            self.add([describe_missing(Known(*body), now) for _, body in missing])
+            self._execute(f"DELETE FROM baseline WHERE id IN (SELECT id {selection})", (epoch,))
+
+    def add(self, entries: Sequence[Entry]) -> None:
+        """Add entries as they are."""
+        rows: dict[str, list[tuple[Any, ...]]] = {}
+        for entry in entries:
+            key = _time_key(entry.at) + next(self._serials) % (1 << SERIAL_BITS)
+            names = _name_list(*entry.names, entry.token, entry.token_id)
+            body = _encode(entry.fields())
+            row = (key, _row_size(names + body), entry.until or entry.at, names, body)
+            rows.setdefault(entry.budget.table, []).append(row)
+        for table, added in rows.items():
+            self._insert(table, added)
+
+    def evict(self, retention: Retention, now: float) -> None:
+        """Delete the entries that are too old, and the oldest of each budget that is exceeded."""
+        oldest = now - retention.age_s
+        for table, _, share in BUDGETS:
+            self._delete(table, _time_key(oldest), oldest)
+            if (excess := self._size(table) - retention.size * share) > 0:
+                totals = f"SELECT id, sum(size) OVER (ORDER BY id) AS total FROM {table}"
+                (last,) = self._execute(f"SELECT id FROM ({totals}) WHERE total >= ? LIMIT 1", (excess,)).fetchone()
+                self._delete(table, last, TIME_MAX_S)
+
+    def _delete(self, table: str, last: int, ended_before: float) -> None:
+        if self._execute(f"DELETE FROM {table} WHERE id <= ? AND ended_at < ?", (last, ended_before)).rowcount:
+            self._execute("UPDATE usage SET whole_since = max(whole_since, ?) WHERE name = ?", (_time_of(last), table))
+
+    def _insert(self, table: str, rows: Sequence[tuple[Any, ...]]) -> None:
+        if rows:
+            columns = ", ".join(f"json_extract(value, '$[{index}]')" for index in range(len(rows[0])))
+            self._execute(f"INSERT OR IGNORE INTO {table} SELECT {columns} FROM json_each(?)", (_encode(rows),))
+
+    # --- reading --------------------------------------------------------------------------------
+
+    def search(self, search: Search, oldest: float) -> Page:
+        """Return one page. Entries from before `oldest` are left out, even if they have not been evicted yet."""
+        found = {
+            budget: self._find_keys(budget, search, max(search.since, oldest))
+            for budget in BUDGETS
+            if budget.kind in search.kinds
+        }
+        keys = sorted(chain(*found.values()), reverse=True)
+        shown, entries = set(keys[: search.limit]), {}
+        for budget, own in found.items():
+            for key, body in self._select(f"FROM {budget.table} WHERE {_LISTED}", _encode([*shown.intersection(own)])):
+                entries[key] = {**body, "at": _time_of(key), "kind": budget.kind}
+        whole_since = dict(self._execute("SELECT name, whole_since FROM usage"))
+        return Page(
+            [entries[key] for key in sorted(entries, reverse=True)],
+            min(shown) if len(keys) > search.limit else None,
+            max(oldest, *(whole_since[budget.table] for budget in found)),
+        )
+
+    def _find_keys(self, budget: Budget, search: Search, since: float) -> list[int]:
+        end = _time_key(search.until) + (1 << SERIAL_BITS)
+        if search.cursor is not None:
+            end = min(end, search.cursor)
+        condition, start = "id >= :start AND instr(names, :name)", _time_key(since)
+        if budget is AGENT:  # a period without records may begin earlier, and concerns every name
+            condition = f"{condition} OR json_extract(body, '$.until') >= :start / {1000 << SERIAL_BITS}.0"
+        selection = f"FROM {budget.table} WHERE ({condition}) AND id < :end ORDER BY id DESC LIMIT :limit"
+        values = {"start": start, "end": end, "name": _name_list(search.name), "limit": search.limit + 1}
+        (keys,) = self._execute(f"SELECT json_group_array(id) FROM (SELECT id {selection})", values).fetchone()
+        return list(json.loads(keys))
+
+    def _select(self, selection: str, *values: object) -> list[Any]:
+        """Return the key and the decoded body of each selected row, in any order."""
+        query = f"SELECT group_concat('[' || id || ',' || body || ']') FROM (SELECT id, body {selection})"
+        rows: list[Any] = json.loads(f"[{self._execute(query, values).fetchone()[0] or ''}]")
+        return rows
+
+    def _size(self, table: str) -> int:
+        return int(self._execute("SELECT size FROM usage WHERE name = ?", (table,)).fetchone()[0])
+
+
+def _time_key(at: float) -> int:
+    """Return the first key of a millisecond. Like the API's timestamps, it rounds to microseconds and truncates."""
+    return (round(min(max(at, 0.0), TIME_MAX_S) * 1e6) // 1000) << SERIAL_BITS
+
+
+def _time_of(key: int) -> float:
+    return (key >> SERIAL_BITS) / 1000
+
+
+def _subject_key(subject: str) -> int:
+    return int.from_bytes(blake2b(subject.encode(errors="replace"), digest_size=7).digest()) + 1
+
+
+def _name_list(*names: str) -> str:
+    """Join names so that the list of one name is a substring of every list that has it."""
+    return "\n".join(("", *dict.fromkeys(clip(name).lower().replace("\0", " ") for name in names if name), ""))
+
+
+def _row_size(text: str) -> int:
+    """Estimate the disk space of a row, including its part of the unused end of a page."""
+    size = len(text.encode()) + ROW_OVERHEAD
+    return PAGE_SIZE // (PAGE_SIZE // size) if size <= PAGE_SIZE else size + PAGE_SIZE

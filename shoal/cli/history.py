@@ -1,0 +1,134 @@
+"""The `history` command."""
+
+import time
+
+import click
+
+from shoal.api.native.answers import JournalEntryAnswer
+from shoal.cli.completion import complete_members
+from shoal.cli.output import STATUS_STYLES, UNKNOWN, format_duration, print_json, print_text, read_time
+from shoal.cli.session import Session, agent_command
+from shoal.protocol.escape import escape
+
+PAGE_MAX = 1_000
+"""The most that an agent returns at once."""
+TEXT_COLUMN = len("00:00:00  service  ")
+
+
+@click.command()
+@click.argument("name", default="", shell_complete=complete_members)
+@click.option("--since", default="", metavar="TIME", help="Show only entries from this time on.")
+@click.option("--until", default="", metavar="TIME", help="Show only entries up to this time.")
+@click.option(
+    "--kind", "kinds", multiple=True, metavar="KIND", help="member, service, check, admin or agent (repeatable)."
+)
+@click.option(
+    "--limit",
+    type=click.IntRange(min=0),
+    metavar="COUNT",
+    help="Show only the newest entries; 0 shows all. The default is 100, or all with --since.",
+)
+@agent_command
+def history(session: Session, name: str, since: str, until: str, kinds: tuple[str, ...], limit: int | None) -> None:
+    """Show what this agent has recorded, oldest first. The history survives restarts.
+
+    It has changes to members, services and checks, administrative actions on this agent, and the periods when the
+    agent was not running. NAME selects a member, service, check or token, by name or ID.
+
+    TIME is an age such as 12h or 2d, a local time such as 03:00 or "2026-11-21 03:00", or an RFC 3339 timestamp.
+    """
+    if limit is None:
+        limit = 0 if since else 100
+    since, until = _as_timestamp(since), _as_timestamp(until)
+    entries: list[JournalEntryAnswer] = []
+    cursor = None
+    while True:
+        count = min(PAGE_MAX, limit - len(entries)) if limit else PAGE_MAX
+        page = session.typed.journal(name, since=since, until=until, kinds=kinds, limit=count, cursor=cursor)
+        entries += page["entries"]
+        cursor = page["next"]
+        if cursor is None or not page["entries"] or 0 < limit <= len(entries):
+            break
+    if session.as_json:
+        print_json({**page, "entries": entries})
+        return
+    _print_entries(entries[::-1], shows_all_evidence=bool(name))
+    notes = []
+    if not entries or (name and all("until" in entry for entry in entries)):
+        notes.append(f"No matching entries. The journal goes back to {_local(page['whole_since'], '%Y-%m-%d %H:%M')}.")
+    elif cursor is not None:
+        notes.append("There are older entries: use --limit 0 to show all.")
+    elif since:
+        notes.append(f"The journal is complete from {_local(page['whole_since'], '%Y-%m-%d %H:%M')} on.")
+    if not kinds and (hidden := [kind for kind in ("service", "check", "admin") if kind not in page["kinds"]]):
+        notes.append(f"Not shown without a token that may read them: {', '.join(hidden)} entries.")
+    if page["failure"]:
+        notes.append(f"Recent entries are missing: {page['failure']}")
+    for note in notes:
+        print_text(escape(note), err=True)
+
+
+def _as_timestamp(text: str) -> str:
+    """Add this host's zone to a local time. A time of day means its latest occurrence. The agent checks the rest."""
+    import datetime as dt
+
+    try:
+        if ":" in text[1:3]:
+            now = dt.datetime.now().astimezone()
+            moment = dt.datetime.combine(now, dt.time.fromisoformat(text if text[2:3] == ":" else f"0{text}"))
+            moment -= dt.timedelta(days=moment.timestamp() > now.timestamp())
+        else:
+            moment = dt.datetime.fromisoformat(text)
+        return moment.astimezone().isoformat()
+    except (ValueError, OverflowError):
+        return text
+
+
+def _print_entries(entries: list[JournalEntryAnswer], *, shows_all_evidence: bool) -> None:
+    """Print entries under their dates. Evidence is shown for failures, and optionally for suspicions too."""
+    day = ""
+    shown: dict[str, set[str]] = {}
+    for entry in entries:
+        if day != (day := _local(entry["time"], "%a %Y-%m-%d %Z")):
+            click.secho(day, bold=True)
+        text, color = escape(_describe(entry)), STATUS_STYLES.get(entry.get("status", ""))
+        text = click.style(text, fg=color) if color else text
+        print_text(f"{_local(entry['time'], '%H:%M:%S')}  {entry['kind']:<7}  {text}", TEXT_COLUMN)
+        if shows_all_evidence or entry["event"] == "member-failed":
+            id, evidence = entry.get("id", ""), entry.get("evidence", ())
+            for line in evidence:
+                if line not in shown.get(id, ()):  # a failure repeats the evidence of its suspicion
+                    print_text(f"{'':{TEXT_COLUMN}}  {escape(line)}")
+            shown[id] = set(evidence if entry["event"] == "member-suspect" else ())
+
+
+def _describe(entry: JournalEntryAnswer) -> str:
+    name, text = entry["name"], entry["text"]
+    if entry["kind"] == "service" and entry.get("id", name) != name:
+        name += f" ({entry['id']})"
+    if "maintenance" in (entry.get("status"), entry.get("previous")):
+        name = "maintenance"
+    if "service_id" in entry:
+        name += f" of {entry['service_id']}"
+    if "node" in entry:
+        name += f" on {entry['node']}"
+    if "reason" in entry:
+        text += f": {entry['reason']}"
+    if "via" in entry:
+        token = (
+            f"token {entry.get('token') or entry['token_id']}"
+            if "token_id" in entry
+            else entry["via"].partition("/<")[0]
+        )
+        text += f" [{token}" + (f" from {entry['address']}]" if "address" in entry else "]")
+    start, end = read_time(entry["time"]), read_time(entry.get("until"))
+    if start is not None and end is not None and end - start >= 0.01:
+        is_same_day = time.localtime(start)[:3] == time.localtime(end)[:3]
+        until = _local(entry["until"], "%H:%M:%S" if is_same_day else "%Y-%m-%d %H:%M:%S")
+        text += f" [{format_duration(end - start)}, until {until}]"
+    return f"{name} {text}"
+
+
+def _local(moment: str, layout: str) -> str:
+    at = read_time(moment)
+    return UNKNOWN if at is None else time.strftime(layout, time.localtime(at))

@@ -1,0 +1,84 @@
+"""What real nodes record when they restart or rejoin."""
+
+import time
+
+import pytest
+import trio
+
+from shoal.node.config.config import Config
+from shoal.node.journal import recorder
+from shoal.node.journal.entry import Search
+from shoal.node.startup import open_node
+from shoal.protocol.catalog.service import Service
+
+
+@pytest.fixture
+def member(tmp_path):
+    def start(name, **changes):
+        return open_node(Config.local(name=name, bind="127.0.0.1:0", http="off", data_dir=tmp_path / name, **changes))
+
+    return start
+
+
+async def recorded(node, *awaited, since=0.0):
+    with trio.fail_after(30):
+        while True:
+            page = await node.history.search(Search(("member", "service", "check"), 100, since=since))
+            found = [(entry["event"], entry["name"]) for entry in page.entries]
+            if set(awaited) <= set(found):
+                return sorted(one for one in found if one[0] not in ("member-suspect", "member-alive"))
+            await trio.sleep(0.05)
+
+
+@pytest.mark.parametrize("restarts", [True, False])
+async def test_only_what_changed_during_an_absence_is_recorded(member, tmp_path, monkeypatch, restarts):
+    monkeypatch.setattr(recorder, "SETTLE_S", 1.0)
+    expected = [("service-deregister", "gone"), ("service-register", "new"), ("service-update", "moved")]
+
+    async def change_services():
+        await peer.services.deregister_service("gone")
+        for name in ("new", "moved"):
+            await peer.services.register_service(Service(name, name, port=81))
+
+    async with member("n2") as peer:
+        for name in ("same", "gone", "moved"):
+            await peer.services.register_service(Service(name, name))
+        await peer.services.set_maintenance("same", enabled=True, reason="")
+        joining = {"key_file": tmp_path / "n2" / "cluster.key", "join": [str(peer.address)]}
+        async with member("n1", **joining) as node:
+            await node.services.register_service(Service("own", "own"))
+            services = [("service-register", name) for name in ("same", "gone", "moved", "own")]
+            await recorded(node, *services, ("member-join", "n2"), ("check-status", "Service Maintenance Mode"))
+            since = time.time() + 0.001
+            if not restarts:
+                await node.leave(stay=True)
+                await change_services()
+                await node.join(joining["join"])
+                assert await recorded(node, *expected, since=since) == expected
+                return
+        await change_services()
+        async with member("n1", **joining) as node:
+            assert await recorded(node, *expected, since=since) == expected
+
+
+async def test_a_peer_that_died_unseen_is_recorded_as_failed(member, tmp_path):
+    async with member("n2") as peer, member("n1", key_file=tmp_path / "n2" / "cluster.key") as node:
+        await node.join([str(peer.address)])
+    async with member("n1") as node:
+        assert await recorded(node, ("member-failed", "n2")) == [("member-failed", "n2"), ("member-join", "n2")]
+
+
+async def test_a_node_runs_without_its_journal(member, tmp_path):
+    (tmp_path / "n1").mkdir(mode=0o700)
+    (tmp_path / "n1" / "journal.db").mkdir()
+    async with member("n1") as node:
+        await node.history.flush()
+        assert await node.set_tags({"a": "b"}) == {"a": "b"}
+        assert ("journal.db" in node.journal_failure, node.storage_failure) == (True, "")
+
+
+async def test_nothing_is_written_to_a_replaced_directory(member, tmp_path):
+    async with member("n1"):
+        (tmp_path / "n1").rename(tmp_path / "moved")
+        (tmp_path / "n1").mkdir()
+    assert not (tmp_path / "n1" / "journal.db").exists()
