@@ -3,10 +3,15 @@
 import time
 from collections.abc import Iterator
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
+from shoal.api.facade.catalog import CatalogView
+from shoal.api.facade.license import Licensing
+from shoal.api.facade.members import Members
+from shoal.api.facade.metrics import HandlerStats
 from shoal.api.facade.status.finding import Kind
 from shoal.api.facade.status.report import PATHS_MAX, PROBLEMS_MAX, TEXT_LENGTH_MAX, Problem, Report
+from shoal.api.facade.tokens import Tokens
 from shoal.node.cluster.license import WARN_BEFORE_S as LICENSE_NOTICE_S
 from shoal.node.cluster.operator_key import operator_key
 from shoal.node.node import Node
@@ -17,9 +22,6 @@ from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.suspicion import host_timeout_s, restart_grace_s
 from shoal.protocol.ulid import format_ulid
-
-if TYPE_CHECKING:
-    from shoal.api.facade.facade import Facade
 
 NOTICE_S: Final = 14 * DAY_S
 """How long before its expiry a certificate or token is reported."""
@@ -37,7 +39,22 @@ OWN_KINDS: Final = (
 )  # fmt: skip
 
 
-def check_self(node: Node, facade: "Facade") -> Report:
+class Subjects(Protocol):
+    """The parts of the `Facade` that the status is read from."""
+
+    members: Members
+    catalog: CatalogView
+    tokens: Tokens
+    licensing: Licensing
+    handler_stats: dict[str, HandlerStats]
+    certificate_expires_at: float | None
+
+    @property
+    def away_reason(self) -> str:
+        """Why this node is out of its cluster, if it is."""
+
+
+def check_self(node: Node, facade: Subjects) -> Report:
     """Return this node's report."""
     now, settings, key = time.time(), node.engine.context.settings, operator_key(node.config)
     problems = chain(_membership(node, facade), _operation(node, facade), _expiries(facade, now))
@@ -58,7 +75,7 @@ def _problem(kind: Kind, text: str, *, is_critical: bool = False) -> Problem:
     return Problem(kind.value, encodable[:TEXT_LENGTH_MAX], is_critical)
 
 
-def _membership(node: Node, facade: "Facade") -> Iterator[Problem]:
+def _membership(node: Node, facade: Subjects) -> Iterator[Problem]:
     if facade.away_reason:
         yield _problem(Kind.NOT_JOINED, facade.away_reason, is_critical=True)
     elif node.is_isolated:
@@ -69,7 +86,7 @@ def _membership(node: Node, facade: "Facade") -> Iterator[Problem]:
         yield _problem(Kind.ADDRESS_UNREACHABLE, f"unreachable at its advertised address, {node.address}")
 
 
-def _operation(node: Node, facade: "Facade") -> Iterator[Problem]:
+def _operation(node: Node, facade: Subjects) -> Iterator[Problem]:
     if failure := node.storage_failure or node.journal_failure:
         yield _problem(Kind.DISK_FAILING, failure, is_critical=bool(node.storage_failure))
     if node.driver.is_often_late:
@@ -83,7 +100,7 @@ def _operation(node: Node, facade: "Facade") -> Iterator[Problem]:
             yield _problem(Kind.WEBHOOK_BACKLOG, f"handler {name} has a backlog of undelivered events")
 
 
-def _expiries(facade: "Facade", now: float) -> Iterator[Problem]:
+def _expiries(facade: Subjects, now: float) -> Iterator[Problem]:
     def check(kind: Kind, what: str, at: float | None, notice_s: float) -> Iterator[Problem]:
         if at is not None and at - now <= notice_s:
             day = time.strftime("%Y-%m-%d", time.gmtime(at))

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from shoal.api.facade.members import MemberView
 from shoal.api.facade.metrics import Metric, Sample
@@ -13,15 +13,12 @@ from shoal.api.facade.status.finding import Finding, Kind, condense, list_names
 from shoal.api.facade.status.outages import Outages
 from shoal.api.facade.status.reachability import PATH_FAULTS, diagnose_members
 from shoal.api.facade.status.report import Problem, Report
-from shoal.api.facade.status.self_check import OWN_KINDS, check_self
+from shoal.api.facade.status.self_check import OWN_KINDS, Subjects, check_self
 from shoal.api.facade.status.services import ServiceHealth, ServiceState
 from shoal.api.facade.status.survey import Surveyor
 from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.status import Status
-
-if TYPE_CHECKING:
-    from shoal.api.facade.facade import Facade
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +45,7 @@ class Assessment:
 class ClusterStatus:
     """The cluster's health. Call `survey.refresh` before `assess`."""
 
-    def __init__(self, node: Node, facade: "Facade") -> None:
+    def __init__(self, node: Node, facade: Subjects) -> None:
         self._node = node
         self._facade = facade
         self._check_self = partial(check_self, node, facade)
