@@ -44,6 +44,7 @@ export class TimelineView {
   #journal = new Journal();
   /** The start of the time range that has been read. */
   #loadedSince = Infinity;
+  #drawnHref = "";
   #error = "";
   #isLoading = false;
   #isDue = false;
@@ -76,8 +77,10 @@ export class TimelineView {
     addEventListener("resize", () => place.hidden || this.#draw());
   }
 
+  /** Only a new URL is drawn at once. Events wait for the next update, since drawing a long journal is slow. */
   render() {
-    this.#draw();
+    if (location.hash !== this.#drawnHref) this.#draw();
+    this.#drawnHref = location.hash;
     this.#load();
   }
 
@@ -136,9 +139,9 @@ export class TimelineView {
     const isShown = (lane) => (!kind && lane.name.toLowerCase().includes(query)) || lane.rows.some(matches);
     const gaps = all.filter((row) => row.event.until && isInRange(row))
       .map(({ event, subject, what }) => ({ from: event.at, to: event.end, label: `${subject} ${what}`, text: `${subject} was ${what} from ${timestamp(event.at)} to ${timestamp(event.end)}` }));
-    const group = (title, build, state, { wholeSince }) => [
+    const group = (title, build, state, { wholeSince, isTruncated }) => [
       title, build(all, state, { since, until, wholeSince }).filter(isShown),
-      wholeSince > since ? [{ from: since, to: wholeSince, label: "no records", text: `No records before ${timestamp(wholeSince)}` }, ...gaps] : gaps,
+      wholeSince > since ? [{ from: since, to: wholeSince, label: isTruncated ? "not loaded" : "no records", text: `Unknown before ${timestamp(wholeSince)}` }, ...gaps] : gaps,
     ];
     const groups = [
       group("Members", memberLanes, this.#cluster.members, journal.members),
