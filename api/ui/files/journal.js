@@ -22,7 +22,7 @@ export class Journal {
   /** Fetch the entries from `since` on that are still missing. Calls must not overlap. */
   async update(since) {
     if (!this.#allowed) {
-      this.#allowed = (await read("/v1/cluster/journal?limit=1")).kinds;
+      this.#allowed = (await read("/v1/cluster/journal?kind=all&limit=1")).kinds;
       for (const feed of this.feeds) feed.restart(this.#allowed);
     }
     const { nodes } = this.catalog.isDenied ? { nodes: [] } : await read("/v1/cluster/nodes?detail=true").catch(() => this);
