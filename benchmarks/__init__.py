@@ -5,6 +5,7 @@
     python -m benchmarks scale     CPU, memory, traffic and detection time by cluster size
     python -m benchmarks http      HTTP throughput, and failure detection under HTTP load
     python -m benchmarks dns       CPU time per DNS query beside Consul, and failure detection during a flood
+    python -m benchmarks status    the time to check a whole cluster
     python -m benchmarks journal   the time to search a full journal
     python -m benchmarks startup   the start of an agent and of `shoal members`, beside an earlier release
     python -m benchmarks micro     individual components

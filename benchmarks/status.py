@@ -1,4 +1,4 @@
-"""`python -m benchmarks status [--members N] [--rounds N] [--json]`."""
+"""`python -m benchmarks status [--members N] [--rounds N] [--tiny] [--json]`."""
 
 import json
 import signal
@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 import click
 
 from shoal.api.facade.status.survey import cache_time_s
-from shoal.benchmarks.arguments import json_option
+from shoal.benchmarks.arguments import json_option, tiny_option
 from shoal.benchmarks.figure import Figure, figure, format_figures
 from shoal.simulations.machine import this_machine
 from shoal.simulations.processes.agent_process import AgentProcess, ExpectationFailed, run_shoal
@@ -23,9 +23,12 @@ CONVERGED_WITHIN_S = 120.0
 @click.command("status")
 @click.option("--members", type=click.IntRange(2, 500), default=100, show_default=True, help="The cluster's size.")
 @click.option("--rounds", type=click.IntRange(1, 100), default=3, show_default=True, help="Samples of each case.")
+@tiny_option
 @json_option
-def command(members: int, rounds: int, as_json: bool) -> int:
+def command(members: int, rounds: int, is_tiny: bool, as_json: bool) -> int:
     """Time the whole `shoal status` command, with `shoal members` for comparison. Takes about two minutes."""
+    if is_tiny:
+        members, rounds = 2, 1
     machine = this_machine()
     try:
         with signals_interrupt(), TemporaryDirectory(prefix="shoal-") as path, measured_cluster(Path(path)) as cluster:

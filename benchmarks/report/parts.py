@@ -147,6 +147,7 @@ PARTS = {
     "routes": Part("http --only routes", "--rounds 1 --connections 16 --connections 256", _read_routes),
     "load": Part("http --only alarm", "--alarm-s 10", _read_alarms),
     "dns": Part("dns", "", _read_figures, is_optional=True),
+    "status": Part("status", "--members 100", _read_figures, is_optional=True),
     "journal": Part("journal", "", _read_figures, is_optional=True),
     "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
 }

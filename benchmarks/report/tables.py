@@ -227,6 +227,13 @@ def _dns(part: PartResult) -> Table:
     return table
 
 
+def _status(part: PartResult) -> Table:
+    table = Table(part, ["", "Shoal"])
+    for label in part.readings:
+        table.rows.append([label, table.cell(label, label, "s", with_range=True)])
+    return table
+
+
 def _journal(part: PartResult) -> Table:
     table = Table(part, ["", "Shoal"])
     for label, unit in (dict.fromkeys(journal.SEARCHES, "ms") | {journal.FILE_SIZE: "MiB"}).items():
@@ -293,6 +300,7 @@ def _tables(results: Results) -> dict[str, Table]:
         "routes": _routes,
         "load": lambda part: _by_group(part, {key: LOADS[key] for key in part.groups()}, LOAD),
         "dns": _dns,
+        "status": _status,
         "journal": _journal,
         "micro": _micro,
     }
