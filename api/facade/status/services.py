@@ -82,7 +82,9 @@ class ServiceHealth:
         for name in sorted(name for name, tally in self._tallies.items() if tally.failing_on):
             tally = self._tallies[name]
             passing, is_down = tally.statuses[CheckStatus.PASSING], tally.state == "down"
-            share = f"{passing} of {tally.statuses.total()} instances passing" if passing else "no passing instance"
+            share = "no passing instance" if is_down else f"{passing} of {tally.statuses.total()} instances passing"
+            if warning := tally.statuses[CheckStatus.WARNING]:
+                share += f" and {warning} with a warning"
             summary = f"Service {name} has {share}: see its checks on {list_names(tally.failing_on)}."
             kind = Kind.SERVICE_DOWN if is_down else Kind.SERVICE_DEGRADED
             yield Finding(kind, summary, tuple(sorted(tally.failing_on)), (name,), is_down)
