@@ -23,7 +23,7 @@ def pytest_generate_tests(metafunc):
 
 @pytest.fixture
 def direct_asgi():
-    """For tests that expect the app's fixed port."""
+    """For tests that expect the app's fixed port, or one particular server."""
 
 
 @pytest.fixture(autouse=True)

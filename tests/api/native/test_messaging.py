@@ -148,6 +148,21 @@ async def test_message_is_not_given_to_a_reader_that_has_disconnected() -> None:
     assert view.messaging.inbox.waiting_count == 1
 
 
+@pytest.mark.usefixtures("direct_asgi")
+async def test_hypercorn_disconnects_a_half_closed_reader_and_keeps_the_message(monkeypatch):
+    monkeypatch.setattr("tests.api.http_client.server", "hypercorn")
+    view = MemoryNode()
+    async with streaming(view, "messages") as client:
+        await client.stream.send_eof()
+        with trio.fail_after(10):
+            assert b"data: " not in await client.read_until(b"data: ")
+        await trio.testing.wait_all_tasks_blocked(0.05)
+        view.message(2, BINARY)
+        await trio.testing.wait_all_tasks_blocked()
+    assert view.messaging.inbox.waiting_count == 1
+
+
+@pytest.mark.usefixtures("direct_asgi")
 async def test_half_closed_reader_gets_its_messages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("shoal.api.http.server.connection.HALF_CLOSED_S", 20.0)
     view = MemoryNode()
