@@ -1,5 +1,7 @@
 # make up       start five local nodes with a live table (NODES=3 for another size); installs only what a node needs
 # make test     lint, types, import layers and tests, including the Python clients of Consul and Serf
+# make test-interop
+#               a short selection of the browser, dig and mixed-version tests; needs Chromium, dig and git
 # make test-long
 #               the tests that are too slow for every change: seed sweeps, whole benchmarks, mixed-version clusters, the
 #               lowest and newest dependencies on each installed Python, and package builds (those need root, lintian,
@@ -39,7 +41,7 @@ PY_PEER := kinship==0.4.0
 # Always cache bytecode; otherwise every test worker and child process compiles its imports again.
 export PYTHONDONTWRITEBYTECODE =
 
-.PHONY: setup up test test-long test-packages coverage style lint format docs pictures release
+.PHONY: setup up test test-interop test-long test-packages coverage style lint format docs pictures release
 .PHONY: python-clients clients go-api peers deb clean
 
 # $(call install,LOCK): install a lock file, with a progress line on a terminal.
@@ -95,9 +97,26 @@ lint: style
 # cluster and stay on one worker.
 PROCESS_TESTS := -n $(PROCESS_WORKERS) --dist loadfile --no-loadscope-reorder
 
+test: export DOCS_PYTHON_API = false
 test: lint python-clients
 	$(PYTEST) -n $(WORKERS) --durations 10 -m "not end_to_end and not long"
 	$(PYTEST) $(PROCESS_TESTS) --durations 10 -m "end_to_end and not long"
+
+INTEROP_TESTS := \
+    tests/end_to_end/dashboard/test_dashboard.py::test_dashboard_requires_a_token_with_acl \
+    tests/end_to_end/dashboard/test_services.py::test_deep_links \
+    tests/end_to_end/dashboard/test_services.py::test_reload_and_back_restore_the_view \
+    tests/end_to_end/discovery/test_dns_clients.py::test_dig
+MIXED_VERSION_TESTS := tests/compatibility/test_mixed_status.py tests/compatibility/test_mixed_limits.py
+PYTEST_NO_SKIPS := $(PYTEST) -p tests.support.no_skips --durations 5
+
+test-interop: setup
+	$(PYTEST_NO_SKIPS) $(INTEROP_TESTS)
+	@if [ ! -e .git ] || [ "$$(git rev-parse --is-shallow-repository)" = true ]; then \
+	    printf '\n*** WARNING: MIXED-VERSION TESTS NOT RUN. They need a clone with full git history. ***\n\n' >&2; \
+	else \
+	    $(PYTEST_NO_SKIPS) $(MIXED_VERSION_TESTS); \
+	fi
 
 test-long: export SHOAL_PACKAGES = 1
 test-long: export SHOAL_EXAMPLES ?= 3
