@@ -1,0 +1,311 @@
+"""Real clusters for the tests of programs that embed a node.
+
+    with shoal.testing.cluster(3) as nodes:
+        n1, n2, n3 = nodes
+        nodes.crash(n3)
+        assert [member.name for member in n1.members(shoal.Status.FAILED)] == ["n3"]
+
+`aio_cluster` and `trio_cluster` do the same for asyncio and Trio. No test framework is required.
+"""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
+from itertools import count
+from typing import Generic, TypeVar, Unpack
+
+import trio
+
+from shoal import aio, blocking
+from shoal.embedding.temporary import temporary_directory
+from shoal.embedding.trio_node import Node, open_node
+from shoal.node.config.config import Config, Given
+from shoal.node.node import NodeEnded
+from shoal.node.storage.key_file import write_key_file
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.status import Status
+
+__all__ = ["AsyncNodes", "Nodes", "aio_cluster", "cluster", "trio_cluster"]
+
+N = TypeVar("N", bound=blocking.Cluster | aio.Cluster | Node)
+
+SIZE_MAX = 20
+"""All nodes share one GIL, and their connections must fit in the usual limit of 1,024 open files."""
+TIMEOUT_S = 30.0
+"""Generous, because CI machines are often overloaded."""
+POLL_S = 0.02
+SEEDS_MAX = 2
+"""Each seed costs a full sync. With two, a cluster of three forms without waiting for gossip."""
+PER_NODE = ("name", "bind", "advertise", "data_dir", "join")
+
+
+class _BaseNodes(Generic[N]):
+    """The bookkeeping that does not depend on an event loop."""
+
+    def __init__(self, stack: ExitStack | AsyncExitStack, size: int, settings: Given) -> None:
+        if type(size) is not int or not 0 <= size <= SIZE_MAX:
+            raise InvalidRequest(f"the size of a test cluster must be an integer from 0 to {SIZE_MAX}, not {size!r}")
+        if keys := ", ".join(key for key in PER_NODE if key in settings):
+            raise InvalidRequest(f"the nodes of a test cluster cannot share {keys}: use add() to configure one node")
+        self._directory = stack.enter_context(temporary_directory())
+        write_key_file(key_file := self._directory / "cluster.key")
+        defaults = {"profile": "local", "bind": "127.0.0.1:0", "key_file": key_file, "restart_grace": "0s"}
+        self._shared = {**defaults, **settings}
+        self._stack = stack
+        self._nodes: dict[str, N] = {}
+        self._crashed: set[N] = set()
+        self._names: set[str] = set()
+
+    def __len__(self) -> int:
+        return len(self._nodes)
+
+    def __iter__(self) -> Iterator[N]:
+        return iter([*self._nodes.values()])
+
+    def __getitem__(self, key: int | str) -> N:
+        if not isinstance(key, str):
+            return [*self][key]
+        if key not in self._nodes:
+            raise KeyError(f"no node is named {key!r}; the nodes are {[*self._nodes]}")
+        return self._nodes[key]
+
+    @property
+    def alive(self) -> list[N]:
+        """The nodes that have not crashed, left or been closed."""
+        found = []
+        for node in self:
+            with suppress(NodeEnded):
+                if node not in self._crashed and node.local.status is Status.ALIVE:
+                    found.append(node)
+        return found
+
+    def config(self, **settings: Unpack[Given]) -> Config:
+        """Return the configuration of another member, for a program that starts and stops its own node.
+
+        It has an unused name, a data directory for that name, and live nodes as seeds. `settings` override these.
+        """
+        if not self._directory.exists():
+            raise NodeEnded("the test cluster has stopped: use it inside its `with` block")
+        name = settings.get("name") or next(f"n{number}" for number in count(1) if f"n{number}" not in self._names)
+        seeds = [_address(node) for node in self.alive[:SEEDS_MAX]]
+        own: Given = {"name": name, "data_dir": self._directory / f"{name}.data", "join": seeds}
+        config = Config.from_values({**self._shared, **own, **settings}, "shoal.testing")
+        self._names.add(name)
+        return config
+
+    def _configure_new(self, settings: Given) -> Config:
+        config = self.config(**settings)
+        if self._nodes.get(config.name) in self.alive:
+            raise InvalidRequest(f"{config.name} is already running: choose another name, or crash it first")
+        return config
+
+    def _mark_crashed(self, node: N | str) -> N:
+        found = self[node] if isinstance(node, str) else node
+        if found not in self.alive:
+            names = [one.config.name for one in self.alive]
+            raise InvalidRequest(f"only a live node of this test cluster can crash; those are {names}")
+        self._crashed.add(found)
+        return found
+
+    def _poll_joined(self) -> Iterator[float]:
+        def obstacle() -> str:
+            if len(self.alive) == 1:  # it has no peer to sync with
+                return ""
+            unsynced = (f"{node.config.name} has not synced" for node in self.alive if node.is_partial)
+            return self._disagreement(self.alive, Status.ALIVE) or next(unsynced, "")
+
+        return _poll(obstacle, TIMEOUT_S)
+
+    def _poll_failed(self, node: N) -> Iterator[float]:
+        return _poll(lambda: self._disagreement([node], Status.FAILED), TIMEOUT_S + (node.config.restart_grace or 0))
+
+    def _disagreement(self, subjects: list[N], status: Status) -> str:
+        """Describe a live node that does not list all subjects with this status, or return an empty string."""
+        names = {subject.config.name for subject in subjects}
+        for node in self.alive:
+            if missing := names - {member.name for member in node.members(status)}:
+                return f"{node.config.name} does not list {', '.join(sorted(missing))} as {status.value}"
+        return ""
+
+
+class Nodes(_BaseNodes[blocking.Cluster]):
+    """The nodes of `cluster`. Iterate over them, or index them by position or name. Crashed nodes stay listed."""
+
+    def add(self, **settings: Unpack[Given]) -> blocking.Cluster:
+        """Start a node, and wait until all live nodes list each other. The name of a crashed node restarts it.
+
+        Raises:
+            InvalidRequest: if a live node has that name.
+            ConfigError: if a setting is unknown or invalid.
+            TimeoutError: if the node has not joined after 30 seconds.
+        """
+        node = blocking.Cluster(self._configure_new(settings)).start()
+        self._stack.callback(node.close)
+        self._nodes[node.config.name] = node
+        for delay_s in self._poll_joined():
+            time.sleep(delay_s)
+        return node
+
+    def crash(self, node: blocking.Cluster | str) -> None:
+        """Stop a node without any announcement, and wait until all live nodes have declared it failed.
+
+        Raises:
+            InvalidRequest: if the node is not in `alive`.
+            KeyError: if no node has that name.
+            TimeoutError: if the failure is not detected within 30 seconds after `restart_grace`.
+        """
+        node = self._mark_crashed(node)
+        node.close()
+        for delay_s in self._poll_failed(node):
+            time.sleep(delay_s)
+
+    def wait_until(self, condition: Callable[[], object], timeout: float = TIMEOUT_S) -> None:
+        """Call `condition` until its result is true. Raises `TimeoutError` after `timeout` seconds."""
+        for delay_s in _delays(timeout):
+            result = condition()
+            if isinstance(result, Awaitable):
+                raise TypeError("an async condition needs aio_cluster or trio_cluster")
+            if result:
+                return
+            time.sleep(delay_s)
+        raise TimeoutError(f"the condition is still false after {timeout:g} s")
+
+
+Stop = Callable[[], Awaitable[None]]
+
+
+class AsyncNodes(_BaseNodes[N]):
+    """The nodes of `aio_cluster` or `trio_cluster`. Like `Nodes`, except that the methods that wait are async."""
+
+    def __init__(
+        self,
+        stack: AsyncExitStack,
+        size: int,
+        settings: Given,
+        start: Callable[[Config], Awaitable[tuple[N, Stop]]],
+        sleep: Callable[[float], Awaitable[None]],
+    ) -> None:
+        super().__init__(stack, size, settings)
+        self._start, self._sleep = start, sleep
+        self._stops: dict[N, Stop] = {}
+
+    async def add(self, **settings: Unpack[Given]) -> N:
+        """Start a node and wait until it has joined, as `Nodes.add` does."""
+        node, stop = await self._start(self._configure_new(settings))
+        self._nodes[node.config.name], self._stops[node] = node, stop
+        for delay_s in self._poll_joined():
+            await self._sleep(delay_s)
+        return node
+
+    async def crash(self, node: N | str) -> None:
+        """Stop a node and wait until it is declared failed, as `Nodes.crash` does."""
+        found = self._mark_crashed(node)
+        await self._stops[found]()
+        for delay_s in self._poll_failed(found):
+            await self._sleep(delay_s)
+
+    async def wait_until(self, condition: Callable[[], object], timeout: float = TIMEOUT_S) -> None:  # noqa: ASYNC109
+        """Like `Nodes.wait_until`. If `condition` returns an awaitable, it is awaited."""
+        for delay_s in _delays(timeout):
+            result = condition()
+            if await result if isinstance(result, Awaitable) else result:
+                return
+            await self._sleep(delay_s)
+        raise TimeoutError(f"the condition is still false after {timeout:g} s")
+
+
+@contextmanager
+def cluster(size: int = 3, **settings: Unpack[Given]) -> Iterator[Nodes]:
+    """Run a joined cluster of `shoal.blocking.Cluster` nodes on loopback, for the duration of a `with` block.
+
+    The nodes are named n1, n2 and so on. Exiting the block stops them and deletes their files.
+
+    Args:
+        size: The number of nodes to start with, from 0 to 20.
+        **settings: Settings for every node, as in `Config.local`. `restart_grace` defaults to 0.
+
+    Raises:
+        InvalidRequest: if the size is out of range, or a setting such as `name` cannot be shared.
+        ConfigError: if a setting is unknown or invalid.
+        TimeoutError: if a node has not joined after 30 seconds.
+    """
+    with ExitStack() as stack:
+        nodes = Nodes(stack, size, settings)
+        for _ in range(size):
+            nodes.add()
+        yield nodes
+
+
+@asynccontextmanager
+async def aio_cluster(size: int = 3, **settings: Unpack[Given]) -> AsyncIterator[AsyncNodes[aio.Cluster]]:
+    """Like `cluster`, for `async with` on asyncio. Each node is a `shoal.aio.Cluster`."""
+
+    async def start(config: Config) -> tuple[aio.Cluster, Stop]:
+        node = await aio.Cluster(config).start()
+        stack.push_async_callback(node.close)
+        return node, node.close
+
+    async with AsyncExitStack() as stack:
+        nodes = AsyncNodes(stack, size, settings, start, asyncio.sleep)
+        for _ in range(size):
+            await nodes.add()
+        yield nodes
+
+
+@asynccontextmanager
+async def trio_cluster(size: int = 3, **settings: Unpack[Given]) -> AsyncIterator[AsyncNodes[Node]]:
+    """Like `cluster`, for `async with` on Trio. Each node is a `shoal.Node` on the caller's event loop."""
+
+    async def start(config: Config) -> tuple[Node, Stop]:
+        started: tuple[Node, Stop] = await nursery.start(_run_node, config)
+        return started
+
+    try:
+        async with AsyncExitStack() as stack:
+            nodes = AsyncNodes(stack, size, settings, start, trio.sleep)
+            async with trio.open_nursery() as nursery:
+                for _ in range(size):
+                    await nodes.add()
+                yield nodes
+                nursery.cancel_scope.cancel()
+        return
+    except BaseExceptionGroup as group:
+        error = group.exceptions[0] if len(group.exceptions) == 1 else group
+    raise error  # test frameworks do not recognize a failed assertion or a skip inside a group
+
+
+async def _run_node(config: Config, task_status: trio.TaskStatus[tuple[Node, Stop]]) -> None:
+    stopping, stopped = trio.Event(), trio.Event()
+
+    async def stop() -> None:
+        stopping.set()
+        await stopped.wait()
+
+    try:
+        async with open_node(config) as node:
+            task_status.started((node, stop))
+            await stopping.wait()
+    finally:
+        stopped.set()
+
+
+def _address(node: blocking.Cluster | aio.Cluster | Node) -> str:
+    return str(node.address) if isinstance(node, Node) else node.local.address
+
+
+def _delays(timeout_s: float) -> Iterator[float]:
+    """Yield the time to sleep after each attempt. The last attempt follows the deadline, so a stall cannot fail it."""
+    deadline = time.monotonic() + timeout_s
+    while time.monotonic() < deadline:
+        yield POLL_S
+    yield 0.0
+
+
+def _poll(obstacle: Callable[[], str], timeout_s: float) -> Iterator[float]:
+    """Yield times to sleep until `obstacle` returns an empty string. At the timeout, raise its last result."""
+    for delay_s in _delays(timeout_s):
+        if not (reason := obstacle()):
+            return
+        yield delay_s
+    raise TimeoutError(f"after {timeout_s:g} s, {reason}")
