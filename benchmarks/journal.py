@@ -58,13 +58,13 @@ def _measure(directory: Path, size: int) -> list[Figure]:
     with measured_cluster(directory) as cluster:
         cluster.start(1)
         client = cluster.seed.client()
-        client.journal()  # after this, the agent has nothing to write and the file is closed
+        client.search_journal()  # after this, the agent has nothing to write and the file is closed
         full.replace(cluster.seed.data_dir / JOURNAL_NAME)
         for name, search in SEARCHES.items():
             samples = []
             for _ in range(ROUNDS):
                 began = time.perf_counter()
-                page = client.journal(**search)
+                page = client.search_journal(**search)
                 samples.append((time.perf_counter() - began) * 1e3)
             note = f"{len(page['entries'])} entries from {len(page['kinds'])} kinds"
             figures.append(figure(name, "ms", samples, at_most=TARGET_MS, note=note))

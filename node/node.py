@@ -16,6 +16,14 @@ from typing import get_args
 
 import trio
 
+from shoal.node.arguments import (
+    as_addresses,
+    as_count,
+    as_seconds,
+    as_statuses,
+    as_tags,
+    as_texts,
+)
 from shoal.node.catalog_sync import CatalogSync
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.cluster_tokens import ClusterTokens
@@ -57,7 +65,6 @@ from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.transport.resolver import Resolver
 from shoal.node.transport.tcp import StreamServer
 from shoal.protocol.address import Address
-from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import (
     Changed,
     ChangeKind,
@@ -266,13 +273,17 @@ class Node:
         """A counter that increases whenever the member list or this node's own state changes."""
         return self._changes + self.event_log.member_count + self.driver.engine.membership.generation
 
-    def members(self, *statuses: Status) -> list[Member]:
+    def members(self, *statuses: str | Iterable[str]) -> list[Member]:
         """Return the members, including this node, oldest ID first.
 
         Args:
-            statuses: If given, return only the members that have one of these statuses.
+            statuses: If given, return only the members that have one of these statuses, such as "alive".
+
+        Raises:
+            InvalidRequest: if a status is unknown.
         """
-        return sorted((m for m in self.membership if not statuses or m.status in statuses), key=lambda m: m.id)
+        wanted = as_statuses(statuses)
+        return sorted((m for m in self.membership if not wanted or m.status in wanted), key=lambda m: m.id)
 
     async def changes(
         self, after: int | None = None, *, kinds: str | Iterable[str] = "member"
@@ -290,6 +301,7 @@ class Node:
         Raises:
             InvalidRequest: if a kind is unknown.
         """
+        after = None if after is None else as_count("after", after)
         wanted = parse_kinds(kinds)
         async for batch in self.event_log.follow(self.event_log.last_index(wanted) if after is None else after, wanted):
             yield batch
@@ -415,6 +427,7 @@ class Node:
 
     async def replace_seeds(self, seeds: Sequence[str]) -> None:
         """Store a new list of seeds and try them immediately."""
+        seeds = as_addresses(seeds)
         await self._state.store.save_seeds(seeds)
         self.seeds.replace(seeds)
         self.history.record_action("seeds-replace", self.config.name, "got a new list of seeds", is_routine=True)
@@ -462,7 +475,9 @@ class Node:
         Raises:
             InvalidRequest: if the grace period is out of range.
         """
-        await self.presence.announce_restart(self.config.stop_grace if grace_s is None else grace_s)
+        await self.presence.announce_restart(
+            self.config.stop_grace if grace_s is None else as_seconds("grace_s", grace_s)
+        )
 
     async def force_leave(self, node: str, *, prune: bool = False) -> bool:
         """Mark a failed member as having left.
@@ -486,7 +501,7 @@ class Node:
         """Return this node's tags, except the reserved `region` and `dc`."""
         return self._tags.current()
 
-    async def set_tags(self, changed: dict[str, str], deleted: Sequence[str] = ()) -> dict[str, str]:
+    async def set_tags(self, changed: Mapping[str, str] | None = None, deleted: Iterable[str] = ()) -> dict[str, str]:
         """Change this node's tags. The change is gossiped to all members and survives restarts.
 
         Args:
@@ -501,6 +516,7 @@ class Node:
                 an older release. Nothing is changed.
             StoreError: if the tags cannot be stored. Nothing is changed.
         """
+        changed, deleted = as_tags(changed), as_texts("deleted", deleted)
         before = self.tags()
         await self._tags.change(changed, deleted)
         tags = self.tags()

@@ -5,9 +5,9 @@ To make your program a cluster member, use `shoal.aio.Cluster` with asyncio, `sh
 
     config = shoal.Config.lan(name="n1", key_file="cluster.key", join=["10.0.0.1"])
     async with shoal.open_node(config) as node:
-        print([member.name for member in node.members(shoal.Status.ALIVE)])
+        print([member.name for member in node.members("alive")])
 
-`shoal.ring` assigns keys to the live members of either `Cluster` class by consistent hashing.
+`shoal.ring` assigns keys to the live members of any of the three by consistent hashing.
 
 To query a running agent without becoming a member, use `Client` or `AsyncClient`:
 

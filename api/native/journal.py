@@ -1,5 +1,6 @@
 """Searches of the journal, the history that a node keeps on disk."""
 
+from collections.abc import Callable
 from math import inf
 from typing import Any, Final
 
@@ -11,7 +12,7 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import JsonList, JsonObject, format_moment
 from shoal.api.http.operation import Parameter, operation
-from shoal.api.http.request import Query, Request, parse_index
+from shoal.api.http.request import Request, parse_index
 from shoal.api.http.responses import Problem, Response, quote_input, write_response
 from shoal.api.native.answers import JournalAnswer
 from shoal.api.native.event import read_moment
@@ -59,14 +60,14 @@ class JournalRoutes(Handlers):
     async def search(self, request: Request) -> Response:
         """List what this node has recorded on disk, newest first: changes, administrative actions and downtime."""
         query, journal = request.query(), self._facade.journal
-        search = _read_search(query, self._allowed_kinds(request))
+        search = read_search(query.first, self._allowed_kinds(request))
         if not self._searches.value:
             message = "too many searches of the journal are waiting: try again later"
             raise Problem(429, "TOO_MANY_REQUESTS", message, {"Retry-After": "1"})
         async with self._searches:
             page = await journal.search(search)
             fields = {
-                "entries": JsonList(map(_entry_answer, page.entries)),
+                "entries": JsonList(map(entry_answer, page.entries)),
                 "next": None if page.cursor is None else str(page.cursor),
                 "kinds": search.kinds,
                 "whole_since": format_moment(page.whole_since),
@@ -87,25 +88,27 @@ class JournalRoutes(Handlers):
         return [kind for kind in SCOPES if kind in wanted]
 
 
-def _read_search(query: Query, kinds: list[str]) -> Search:
-    since = read_moment(text) if (text := query.first("since")) else -inf
-    until = read_moment(text, "until") if (text := query.first("until")) else inf
+def read_search(parameter: Callable[[str], str | None], kinds: list[str]) -> Search:
+    """Build a search from its parameters, which `parameter` returns by name."""
+    since = read_moment(text) if (text := parameter("since")) else -inf
+    until = read_moment(text, "until") if (text := parameter("until")) else inf
     if since > until:
         raise InvalidRequest("since is later than until: swap them")
     try:
-        limit = parse_index(query.first("limit") or str(LIMIT))
+        limit = parse_index(parameter("limit") or str(LIMIT))
     except ValueError:
         limit = 0
     if not 1 <= limit <= LIMIT_MAX:
         raise InvalidRequest(f"limit must be a whole number from 1 to {LIMIT_MAX}")
     try:
-        cursor = parse_index(text) if (text := query.first("cursor")) else None
+        cursor = parse_index(text) if (text := parameter("cursor")) else None
     except ValueError:
         raise InvalidRequest("invalid cursor: pass the `next` field of the previous page") from None
-    return Search(kinds, limit, query.first("name") or "", since, until, cursor)
+    return Search(kinds, limit, parameter("name") or "", since, until, cursor)
 
 
-def _entry_answer(fields: dict[str, Any]) -> dict[str, Any]:
+def entry_answer(fields: dict[str, Any]) -> dict[str, Any]:
+    """Return a stored entry as a `JournalEntryAnswer`."""
     if "until" in fields:
         fields["until"] = format_moment(fields["until"])
     return {"time": format_moment(fields.pop("at")), "kind": fields["kind"], "event": fields["event"], **fields}

@@ -4,6 +4,7 @@ import time
 from math import inf
 from typing import Final, get_args
 
+from shoal.api.facade import Facade
 from shoal.api.facade.status.finding import Finding
 from shoal.api.facade.status.services import ServiceState
 from shoal.api.facade.tokens import Scope
@@ -35,27 +36,33 @@ class StatusRoutes(Handlers):
         facade, is_pretty = self._facade, request.query().is_pretty
         if facade.status.survey.is_stale and not request.waited_s:
             raise MustWait(facade.status.survey.refresh, inf)  # the survey has its own timeout
-        with_services, config = self._access.shows(Scope.SERVICE_READ, request), facade.config
-        found = yield from facade.status.assess(with_services=with_services)
-        answer = StatusAnswer(
-            verdict=found.verdict,
-            time=format_moment(time.time()),
-            node=facade.members.local().name,
-            members={status.value: found.members[status] for status in Status},
-            services={state: found.services[state] for state in get_args(ServiceState)},
-            findings=list(map(_finding_answer, found.findings)),
-            notes=found.notes if with_services else [*found.notes, SERVICES_HIDDEN],
-            asked=found.responded_count + len(found.unresponsive) + len(found.outdated),
-            responded=found.responded_count,
-            unresponsive=found.unresponsive,
-            outdated=found.outdated,
-            security={
-                "acl": self._access.enforces,
-                "tls": config.http_tls_cert is not None,
-                "operator_key": config.revocation_operator_key is not None,
-            },
-        )
+        with_services = self._access.shows(Scope.SERVICE_READ, request)
+        answer = yield from status_answer(facade, with_services=with_services, has_acl=self._access.enforces)
         return (yield from write_response(JsonObject(answer.items()), is_pretty))
+
+
+def status_answer(facade: Facade, *, with_services: bool, has_acl: bool) -> Steps[StatusAnswer]:
+    """Assess the cluster from the latest survey."""
+    config = facade.config
+    found = yield from facade.status.assess(with_services=with_services)
+    return StatusAnswer(
+        verdict=found.verdict,
+        time=format_moment(time.time()),
+        node=facade.members.local().name,
+        members={status.value: found.members[status] for status in Status},
+        services={state: found.services[state] for state in get_args(ServiceState)},
+        findings=list(map(_finding_answer, found.findings)),
+        notes=found.notes if with_services else [*found.notes, SERVICES_HIDDEN],
+        asked=found.responded_count + len(found.unresponsive) + len(found.outdated),
+        responded=found.responded_count,
+        unresponsive=found.unresponsive,
+        outdated=found.outdated,
+        security={
+            "acl": has_acl,
+            "tls": config.http_tls_cert is not None,
+            "operator_key": config.revocation_operator_key is not None,
+        },
+    )
 
 
 def _finding_answer(finding: Finding) -> FindingAnswer:

@@ -517,13 +517,23 @@ def _rename_arguments(arguments: Mapping[str, Any]) -> dict[str, Any]:
     return renamed
 
 
+_TEXT_KINDS = frozenset({Kind.NAME, Kind.PLACE, Kind.TEXT, Kind.SECRET, Kind.KEY, Kind.LEVEL, Kind.TLS_VERSION})
+
+
+def _parse_argument(key: str, value: object) -> Any:
+    """Parse a string that the constructor gets in place of a typed value, as `Config.lan` would."""
+    if isinstance(value, str) and value and key in BY_KEY and BY_KEY[key].kind not in _TEXT_KINDS:
+        return read_value(BY_KEY[key], value, f"Config: {key}")
+    return value
+
+
 def _add_aliases() -> None:
     """Give Config its deprecated arguments and attributes. They are not fields, so each value is stored only once."""
     generated = Config.__init__
 
     @wraps(generated)
     def init(self: Config, **settings: Any) -> None:
-        generated(self, **_rename_arguments(settings))
+        generated(self, **{key: _parse_argument(key, value) for key, value in _rename_arguments(settings).items()})
 
     def attribute(old: str, new: str) -> property:
         def read(self: Config) -> Any:

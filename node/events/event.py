@@ -8,6 +8,9 @@ from dataclasses import dataclass
 from enum import Enum, StrEnum
 from typing import ClassVar
 
+from shoal.node.arguments import (
+    as_texts,
+)
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
@@ -37,14 +40,14 @@ def parse_kinds(names: str | Iterable[str]) -> Kinds:
     Raises:
         InvalidRequest: a name is unknown, or none was given.
     """
-    text = names if isinstance(names, str) else ",".join(names)
+    text = ",".join(as_texts("kinds", names))
     try:
         return frozenset(EventKind(name.strip()) for name in text.split(","))
     except ValueError:
         raise InvalidRequest(f"unknown event kind in {text[:80]!r}: choose from {', '.join(EventKind)}") from None
 
 
-class ServiceChangeKind(Enum):
+class ServiceChangeKind(str, Enum):  # noqa: UP042  # StrEnum would change what programs print
     """What happened to a service instance."""
 
     REGISTERED = "service-register"
@@ -52,7 +55,7 @@ class ServiceChangeKind(Enum):
     DEREGISTERED = "service-deregister"
 
 
-class CheckChangeKind(Enum):
+class CheckChangeKind(str, Enum):  # noqa: UP042  # StrEnum would change what programs print
     """What happened to a check."""
 
     STATUS = "check-status"

@@ -11,7 +11,7 @@ from shoal.node.messaging.filters import build_filter
 from shoal.node.messaging.responding import Query, Responder, Responders
 from shoal.node.messaging.subscription import Subscription
 from shoal.node.messaging.user_events import UserEvents
-from shoal.node.messaging.values import as_payload
+from shoal.node.messaging.values import as_payload, check_name
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
@@ -88,6 +88,8 @@ class Messaging:
             name: Only events with exactly this name. By default, all events.
             replay: Also yield the events that the node or the cluster still holds, even from before the join.
         """
+        if name is not None:
+            check_name(name)
         return Subscription(self._bus, self.start_index(name, replay=replay), name, self.events if replay else None)
 
     def subscribe_from_now(self) -> Subscription:
@@ -158,6 +160,8 @@ class Messaging:
         Raises:
             TooManyQueries: if the node has too many responders.
         """
+        if name is not None:
+            check_name(name)
         return self.responders.add(name)
 
     def pending_query(self, id: int) -> Query | None:

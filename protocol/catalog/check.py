@@ -43,7 +43,7 @@ _FIELD_COUNT = 6
 _DEFAULT_NOTES = "Maintenance mode is enabled for this {}, but no reason was provided. This is a default message."
 
 
-class CheckStatus(Enum):
+class CheckStatus(str, Enum):  # noqa: UP042  # StrEnum would change what programs print
     """The health that a check reports. The order defines the numbers on the wire."""
 
     PASSING = "passing"

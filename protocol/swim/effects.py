@@ -189,7 +189,7 @@ class SteppedDown:
     """This node is leaving because a new member with a lower ID took the license's last seat."""
 
 
-class ChangeKind(Enum):
+class ChangeKind(str, Enum):  # noqa: UP042  # StrEnum would change what programs print
     """What happened to a member. The value is the event's name in logs and event streams."""
 
     JOIN = "member-join"

@@ -44,7 +44,7 @@ def history(session: Session, name: str, since: str, until: str, kinds: tuple[st
     cursor = None
     while True:
         count = min(PAGE_MAX, limit - len(entries)) if limit else PAGE_MAX
-        page = session.typed.journal(name, since=since, until=until, kinds=kinds, limit=count, cursor=cursor)
+        page = session.typed.search_journal(name, since=since, until=until, kinds=kinds, limit=count, cursor=cursor)
         entries += page["entries"]
         cursor = page["next"]
         if cursor is None or not page["entries"] or 0 < limit <= len(entries):

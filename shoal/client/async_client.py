@@ -7,14 +7,14 @@ from concurrent.futures import Future
 from dataclasses import fields
 from functools import partial, wraps
 from pathlib import Path
-from typing import Concatenate, ParamSpec, Self, TypedDict, TypeVar, Unpack
+from typing import Concatenate, ParamSpec, Self, TypedDict, TypeVar, Unpack, overload
 
 from shoal.api.native.answers import MessageAnswer
 from shoal.client.exchange import DEFAULT_URL, Params
-from shoal.client.http import Client
+from shoal.client.http import SEND_TIMEOUT_S, Client
 from shoal.client.inbox import InboxReader
 from shoal.client.stream import Query, ReceivedQuery, Stream, payload_fields
-from shoal.client.typed import ClusterEvent, ClusterEvents, E, MemberEvent
+from shoal.client.typed import ClusterEvent, ClusterEvents, E_co, MemberEvent
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -23,11 +23,11 @@ T = TypeVar("T")
 class Options(TypedDict, total=False):
     """The keyword arguments of `Client`."""
 
-    token: str
+    timeout: float
     timeout_s: float
-    ca_file: Path | None
-    client_cert: Path | None
-    client_key: Path | None
+    ca_file: Path | str | None
+    client_cert: Path | str | None
+    client_key: Path | str | None
 
 
 async def run_in_thread(work: Callable[[], T]) -> T:
@@ -166,7 +166,7 @@ class AsyncClient:
 
     Await each method, and iterate over events with `async for`:
 
-        async with aclosing(AsyncClient().member_events()) as events:
+        async with aclosing(AsyncClient().watch()) as events:
             async for event in events:
                 print(event.index, event.change)
 
@@ -174,8 +174,8 @@ class AsyncClient:
     or times out, so the request may still take effect.
     """
 
-    def __init__(self, url: str = DEFAULT_URL, **options: Unpack[Options]) -> None:
-        self.client = Client(url, **options)
+    def __init__(self, url: str = DEFAULT_URL, token: str = "", **options: Unpack[Options]) -> None:
+        self.client = Client(url, token, **options)
 
     @classmethod
     def from_environ(cls, environ: Mapping[str, str] = os.environ) -> Self:
@@ -192,19 +192,32 @@ class AsyncClient:
         body: object = None,
         *,
         answer: type[T],
+        timeout: float | None = None,  # noqa: ASYNC109
         timeout_s: float = 0.0,
     ) -> T:
         """The async version of `Client.request`."""
-        send = partial(self.client.request, method, path, params, body, answer=answer, timeout_s=timeout_s)
+        send = partial(
+            self.client.request, method, path, params, body, answer=answer, timeout=timeout, timeout_s=timeout_s
+        )
         return await run_in_thread(send)
 
     def member_events(self, index: int | None = None) -> AsyncGenerator[MemberEvent]:
-        """The async version of `Client.member_events`."""
+        """Deprecated name for `watch` without `kinds`."""
         return _iterate(self.client.member_events(index))
 
-    def watch(self, index: int | None = None, *, kinds: str | Iterable[str] = "member") -> AsyncGenerator[ClusterEvent]:
+    @overload
+    def watch(self, index: int | None = None) -> AsyncGenerator[MemberEvent]: ...
+    @overload
+    def watch(self, index: int | None = None, *, kinds: str | Iterable[str]) -> AsyncGenerator[ClusterEvent]: ...
+    def watch(
+        self, index: int | None = None, *, kinds: str | Iterable[str] | None = None
+    ) -> AsyncGenerator[ClusterEvent]:
         """The async version of `Client.watch`."""
-        return _iterate(self.client.watch(index, kinds=kinds))
+        return _iterate(self.client.watch(index) if kinds is None else self.client.watch(index, kinds=kinds))
+
+    async def send(self, member: str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:  # noqa: ASYNC109
+        """The async version of `Client.send`."""
+        await self.send_message(member, payload, timeout=timeout)
 
     def respond(self, name: str | None = None) -> AsyncStream[AsyncQuery]:
         """The async version of `Client.respond`."""
@@ -224,12 +237,14 @@ class AsyncClient:
     query = _as_stream(Client.query)
     fire = _in_thread(Client.fire)
     user_events = _in_thread(Client.user_events)
-    send = send_message = _in_thread(Client.send_message)
+    send_message = _in_thread(Client.send_message)
     identity = _in_thread(Client.identity)
     status = _in_thread(Client.status)
     members = _in_thread(Client.members)
     history = _in_thread(Client.history)
-    journal = _in_thread(Client.journal)
+    search_journal = _in_thread(Client.search_journal)
+    member = _in_thread(Client.member)
+    join = _in_thread(Client.join)
     explain = _in_thread(Client.explain)
     rtt = _in_thread(Client.rtt)
     owner = _in_thread(Client.owner)
@@ -238,6 +253,7 @@ class AsyncClient:
     force_leave = _in_thread(Client.force_leave)
     leave = _in_thread(Client.leave)
     tags = _in_thread(Client.tags)
+    set_tags = _in_thread(Client.set_tags)
     change_tags = _in_thread(Client.change_tags)
     maintenance = _in_thread(Client.maintenance)
     set_maintenance = _in_thread(Client.set_maintenance)
@@ -245,6 +261,7 @@ class AsyncClient:
     metrics = _in_thread(Client.metrics)
     services = _in_thread(Client.services)
     instances = _in_thread(Client.instances)
+    watch_service = _as_stream(Client.watch_service)
     nodes = _in_thread(Client.nodes)
     node = _in_thread(Client.node)
     registrations = _in_thread(Client.registrations)
@@ -266,7 +283,7 @@ class AsyncClient:
     revoke_token = _in_thread(Client.revoke_token)
 
 
-async def _iterate(events: ClusterEvents[E]) -> AsyncGenerator[E]:
+async def _iterate(events: ClusterEvents[E_co]) -> AsyncGenerator[E_co]:
     try:
         while (event := await run_in_thread(partial(next, events, None))) is not None:
             yield event

@@ -72,15 +72,22 @@ class HttpClient:
         return response
 
     def exchange(
-        self, method: str, path: str, params: Params = (), body: object = None, timeout_s: float = 0.0
+        self,
+        method: str,
+        path: str,
+        params: Params = (),
+        body: object = None,
+        timeout_s: float = 0.0,
+        *,
+        deadline: Deadline | None = None,
     ) -> Response:
-        """Send a request and return the raw response, whatever its status.
+        """Send a request and return the raw response, whatever its status. A `deadline` replaces the timeout.
 
         Raises:
             UnreachableError: if there is no valid HTTP response in time, or its body exceeds 64 MiB.
             ClientError: if a TLS file is unusable, or the request contains text that cannot be encoded.
         """
-        deadline = Deadline(timeout_s or self.timeout_s)
+        deadline = deadline or Deadline(timeout_s or self.timeout_s)
         with self._translate_errors(deadline), contextlib.closing(self._connection(deadline)) as connection:
             response = self._request(connection, method, path, params, body)
             return Response(response.status, _read_body(response))
@@ -178,7 +185,10 @@ class HttpClient:
             headers["Authorization"] = f"Bearer {self.token}"
         encoded = None
         if body is not None:
-            encoded = msgspec.json.encode(body)
+            try:
+                encoded = msgspec.json.encode(body)
+            except TypeError as error:
+                raise ClientError(f"an argument cannot be sent as JSON: {error}") from None
             headers["Content-Type"] = "application/json"
         connection.request(method, f"{path}?{query}" if query else path, encoded, headers)
         return connection.getresponse()
@@ -229,6 +239,8 @@ def segment(text: str) -> str:
         raise ClientError("the name or ID must not be empty")
     try:
         return quote(text, safe="")
+    except TypeError:
+        raise ClientError(f"the name or ID must be a string, not {type(text).__name__}") from None
     except UnicodeEncodeError as error:
         raise ClientError(_explain_character(error)) from None
 

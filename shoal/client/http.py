@@ -3,16 +3,31 @@
 import os
 from collections.abc import Generator, Iterable, Mapping, Sequence
 from functools import partial
+from http import HTTPMethod
 from pathlib import Path
 from typing import Any, Self, TypeVar, cast, overload
 
 from shoal.api.native import answers
+from shoal.client.arguments import (
+    as_addresses,
+    as_count,
+    as_definition,
+    as_seconds,
+    as_tags,
+    as_text,
+    as_texts,
+    check_index,
+    choose_timeout,
+    member_filters,
+)
 from shoal.client.deadline import Deadline
 from shoal.client.error import ClientError, StreamBrokenError
 from shoal.client.event_feed import EventFeed
-from shoal.client.exchange import HttpClient, Params, segment
+from shoal.client.exchange import DEFAULT_URL, HttpClient, Params, segment
 from shoal.client.inbox import MESSAGES_PATH, InboxReader
 from shoal.client.local_agent import find_certificate, find_local_agent
+from shoal.client.response import expect
+from shoal.client.service_watch import watch_instances
 from shoal.client.stream import QUERIES_PATH, Query, Stream, payload_fields
 from shoal.client.token_file import find_token
 from shoal.client.typed import (
@@ -25,6 +40,7 @@ from shoal.client.typed import (
     typed_events,
 )
 from shoal.client.waiting import WaitResult, wait_until_ready
+from shoal.node.arguments import Addresses
 from shoal.node.config.text import read_path, unquote, unquote_path
 
 JOIN_TIMEOUT_S = 30.0
@@ -43,7 +59,7 @@ class Client(HttpClient):
     """A synchronous client for one agent's HTTP API.
 
         client = Client.from_environ()
-        for member in client.members({"status": "failed"})["members"]:
+        for member in client.members("failed")["members"]:
             print(member["name"], member["changed_at"])
 
     Responses are dicts that have been validated against the types in `shoal.client`. Methods that take a member accept
@@ -55,16 +71,33 @@ class Client(HttpClient):
     Args:
         url: the agent's address, as `http://host:port` or `https://host:port`.
         token: the API token, if the agent requires one.
-        timeout_s: the time limit for each whole request, in seconds. The default is 10.
+        timeout: the time limit for each whole request, in seconds. The default is 10.
         ca_file: a PEM file of CA certificates to trust instead of the system's.
         client_cert: a PEM certificate to present, if the agent requires one.
         client_key: its private key, if that is in a separate file.
+        timeout_s: the deprecated name for `timeout`. So are `timeout_s` and `wait_s` of the methods.
 
     Raises:
         RefusedError: from any request, if the agent rejects it.
         UnreachableError: from any request, if no response arrives.
         ClientError: if the URL or a request is invalid, or a response does not have the expected type.
     """
+
+    def __init__(
+        self,
+        url: str = DEFAULT_URL,
+        token: str = "",
+        timeout_s: float = 0.0,
+        ca_file: Path | str | None = None,
+        client_cert: Path | str | None = None,
+        client_key: Path | str | None = None,
+        *,
+        timeout: float | None = None,
+    ) -> None:
+        if not 0 <= (limit_s := choose_timeout(timeout, timeout_s)) < float("inf"):
+            raise ClientError(f"timeout must be a positive, finite number of seconds, not {limit_s:g}")
+        files = (Path(file) if file else None for file in (ca_file, client_cert, client_key))
+        super().__init__(as_text("url", url), token, limit_s, *files)
 
     @classmethod
     def from_environ(cls, environ: Mapping[str, str] = os.environ) -> Self:
@@ -110,6 +143,7 @@ class Client(HttpClient):
         body: object = None,
         *,
         answer: type[T],
+        timeout: float | None = None,
         timeout_s: float = 0.0,
     ) -> T:
         """Send a request to any route, with `body` as JSON, and decode the response as the type `answer`.
@@ -117,7 +151,7 @@ class Client(HttpClient):
         `answer` can be any type that msgspec supports, such as a TypedDict, a dataclass or `list[str]`. Pass `bytes` to
         get the body unchanged.
         """
-        received = self.call(method, path, params, body, timeout_s).body
+        received = self.call(method, path, params, body, choose_timeout(timeout, timeout_s)).body
         return cast(T, received) if answer is bytes else decode_json(received, answer)
 
     # --- members ----------------------------------------------------------------------------------
@@ -130,23 +164,57 @@ class Client(HttpClient):
         """Return the health of the whole cluster: a verdict, and each problem with what to do about it."""
         return self.request("GET", "/v1/cluster/status", answer=answers.StatusAnswer)
 
-    def members(self, filters: Params = ()) -> answers.MembersAnswer:
-        """Return the member list, optionally filtered by `status`, `name` (a glob) and `tag` (`key=value`)."""
-        return self.request("GET", "/v1/cluster/members", filters, answer=answers.MembersAnswer)
+    def members(self, filters: Params | Iterable[str] = (), *statuses: str) -> answers.MembersAnswer:
+        """Return all members, or those with the given statuses, as in `members("alive", "suspect")`.
+
+        The first argument can also be a mapping of the filters `status`, `name` (a glob) and `tag` (`key=value`).
+        """
+        params = member_filters(filters, *statuses)
+        return self.request("GET", "/v1/cluster/members", params, answer=answers.MembersAnswer)
+
+    def member(self, name: str) -> answers.MemberAnswer | None:
+        """Return the member with this name or ID, or None."""
+        name = as_text("a member's name or ID", name)
+        return next((one for one in self.members()["members"] if name in (one["name"], one["id"])), None)
+
+    def join(self, addresses: Addresses, timeout: float = JOIN_TIMEOUT_S) -> int:
+        """Make the agent join through one gossip address or several. Return how many of them responded.
+
+        Raises:
+            ClientError: if every attempt failed.
+        """
+        params = [("address", address) for address in as_addresses(addresses)]
+        report = self.request("POST", "/v1/agent/join", params, answer=dict[str, object], timeout=timeout)
+        joined: int = expect(report, int, "the result of a join", "num_joined")
+        if not joined:
+            raise ClientError(str(report.get("error") or report.get("warning") or "no address responded").strip())
+        return joined
 
     def member_events(self, index: int | None = None) -> MemberEvents:
-        """Iterate over changes to the member list, from now on or after the `index` of an earlier response or event."""
+        """Deprecated name for `watch` without `kinds`."""
         return MemberEvents(EventFeed(self, index))
 
-    def watch(self, index: int | None = None, *, kinds: str | Iterable[str] = "member") -> ClusterEvents[ClusterEvent]:
-        """Like `member_events`, but for any of the kinds "member", "service", "check" and "user"."""
-        return ClusterEvents(EventFeed(self, index, kinds), ClusterEvent)
+    @overload
+    def watch(self, index: int | None = None) -> MemberEvents: ...
+    @overload
+    def watch(self, index: int | None = None, *, kinds: str | Iterable[str]) -> ClusterEvents[ClusterEvent]: ...
+    def watch(self, index: int | None = None, *, kinds: str | Iterable[str] | None = None) -> ClusterEvents[Any]:
+        """Iterate over changes, reconnecting as needed.
+
+        Args:
+            index: Start after the `index` of an earlier response or event. By default, start at the first read.
+            kinds: Any of "member", "service", "check" and "user". The default is "member".
+        """
+        check_index(index, "to select events, pass kinds=")
+        if kinds is None:
+            return MemberEvents(EventFeed(self, index))
+        return ClusterEvents(EventFeed(self, index, as_texts("kinds", kinds)), ClusterEvent)
 
     def history(self, since: str = "1h") -> answers.HistoryAnswer:
         """Return the membership changes since a duration ago (`15m`) or a timestamp (`2026-11-21T02:28:23Z`)."""
         return self.request("GET", "/v1/cluster/history", {"since": since}, answer=answers.HistoryAnswer)
 
-    def journal(
+    def search_journal(
         self,
         name: str = "",
         *,
@@ -166,7 +234,7 @@ class Client(HttpClient):
             limit: The size of the page, up to 1,000.
             cursor: The `next` field of the previous page.
         """
-        kind = (kinds if isinstance(kinds, str) else ",".join(kinds)) or "all"
+        kind = ",".join(as_texts("kinds", kinds)) or "all"
         given = {"name": name, "since": since, "until": until, "kind": kind, "limit": str(limit), "cursor": cursor}
         params = {key: value for key, value in given.items() if value}
         return self.request("GET", "/v1/cluster/journal", params, answer=answers.JournalAnswer)
@@ -186,7 +254,7 @@ class Client(HttpClient):
         Raises:
             RefusedError: with status 404 if no live member has the tags.
         """
-        params = [("key", key), ("weight_tag", weight_tag), *(("tag", "=".join(tag)) for tag in (tags or {}).items())]
+        params = [("key", key), ("weight_tag", weight_tag), *(("tag", "=".join(tag)) for tag in as_tags(tags).items())]
         return self.request("GET", "/v1/cluster/owner", params, answer=answers.OwnerAnswer)
 
     def force_leave(self, member: str, *, prune: bool = False) -> answers.EvictionAnswer:
@@ -206,8 +274,12 @@ class Client(HttpClient):
         return self.request("GET", "/v1/cluster/tags", answer=answers.TagsAnswer)
 
     def change_tags(self, changed: Mapping[str, str], deleted: Sequence[str] = ()) -> answers.TagsAnswer:
+        """Deprecated name for `set_tags`."""
+        return self.set_tags(changed, deleted)
+
+    def set_tags(self, changed: Mapping[str, str] | None = None, deleted: Iterable[str] = ()) -> answers.TagsAnswer:
         """Set and delete some of the agent's tags, and return the resulting tags."""
-        body = {"set": dict(changed), "delete": list(deleted)}
+        body = {"set": as_tags(changed), "delete": as_texts("deleted", deleted)}
         return self.request("PUT", "/v1/cluster/tags", body=body, answer=answers.TagsAnswer)
 
     def maintenance(self) -> answers.MaintenanceAnswer:
@@ -258,36 +330,57 @@ class Client(HttpClient):
 
     # --- services ---------------------------------------------------------------------------------
 
-    def services(self, index: int | None = None, wait_s: float = WAIT_S) -> answers.ServicesAnswer:
+    def services(
+        self, index: int | None = None, wait_s: float = WAIT_S, *, timeout: float | None = None
+    ) -> answers.ServicesAnswer:
         """Return a summary of each service in the cluster.
 
-        Pass the `index` of an earlier response to block until something changes, for at most `wait_s` seconds.
+        Pass the `index` of an earlier response to block until something changes, for at most `timeout` seconds (60).
         """
-        return self._wait("/v1/cluster/services", [], index, wait_s, answers.ServicesAnswer)
+        check_index(index, "to look up one service, call instances()")
+        return self._wait("/v1/cluster/services", [], index, choose_timeout(timeout, wait_s), answers.ServicesAnswer)
 
     def instances(
         self,
         service: str,
         *,
-        tags: Sequence[str] = (),
+        tags: Iterable[str] = (),
         passing: bool = False,
         index: int | None = None,
+        timeout: float | None = None,
         wait_s: float = WAIT_S,
     ) -> answers.InstancesAnswer:
         """Return the instances of a service that have all of `tags`, and with `passing` only the healthy ones.
 
-        `index` and `wait_s` work as in `services`.
+        `index` and `timeout` work as in `services`.
         """
-        params = [("tag", tag) for tag in tags] + ([("passing", "true")] if passing else [])
-        return self._wait(f"/v1/cluster/services/{segment(service)}", params, index, wait_s, answers.InstancesAnswer)
+        path, params = _instances_query(service, tags, passing)
+        return self._wait(path, params, index, choose_timeout(timeout, wait_s), answers.InstancesAnswer)
 
-    def nodes(self, index: int | None = None, wait_s: float = WAIT_S) -> answers.NodesAnswer:
-        """Return a summary of each node's services and checks. `index` and `wait_s` work as in `services`."""
-        return self._wait("/v1/cluster/nodes", [], index, wait_s, answers.NodesAnswer)
+    def watch_service(
+        self, name: str, *, tags: Iterable[str] = (), passing: bool = False
+    ) -> Stream[list[answers.InstanceAnswer]]:
+        """Iterate over the list of a service's instances: as it is now, and again whenever it changes.
 
-    def node(self, member: str, index: int | None = None, wait_s: float = WAIT_S) -> answers.NodeAnswer:
-        """Return one node's services and checks. `index` and `wait_s` work as in `services`."""
-        return self._wait(f"/v1/cluster/nodes/{segment(member)}", [], index, wait_s, answers.NodeAnswer)
+        The filters work as in `instances`. After the first list, the stream retries while the agent is unavailable.
+        """
+        path, params = _instances_query(name, tags, passing)
+        return watch_instances(self, path, params, self.request("GET", path, params, answer=answers.InstancesAnswer))
+
+    def nodes(
+        self, index: int | None = None, wait_s: float = WAIT_S, *, timeout: float | None = None
+    ) -> answers.NodesAnswer:
+        """Return a summary of each node's services and checks. `index` and `timeout` work as in `services`."""
+        check_index(index, "to look up one node, call node()")
+        return self._wait("/v1/cluster/nodes", [], index, choose_timeout(timeout, wait_s), answers.NodesAnswer)
+
+    def node(
+        self, member: str, index: int | None = None, wait_s: float = WAIT_S, *, timeout: float | None = None
+    ) -> answers.NodeAnswer:
+        """Return one node's services and checks. `index` and `timeout` work as in `services`."""
+        return self._wait(
+            f"/v1/cluster/nodes/{segment(member)}", [], index, choose_timeout(timeout, wait_s), answers.NodeAnswer
+        )
 
     def registrations(self) -> answers.RegistrationsAnswer:
         """Return the services that are registered on this agent."""
@@ -301,7 +394,7 @@ class Client(HttpClient):
         `fields` are `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses` and `enable_tag_override`,
         as in a configuration file.
         """
-        body = {"name": name, "port": port, **fields}
+        body = as_definition(name, port, fields)
         return self.request("PUT", "/v1/cluster/registrations", body=body, answer=answers.RegistrationAnswer)
 
     def deregister(self, service_id: str) -> answers.DeregistrationAnswer:
@@ -319,15 +412,23 @@ class Client(HttpClient):
         path, body = f"/v1/cluster/heartbeats/{segment(service_id)}", {"status": status, "output": output}
         return self.request("PUT", path, body=body, answer=answers.RegistrationAnswer)
 
-    def wait(self, *, members: int | None = None, service: str | None = None, timeout_s: float = WAIT_S) -> WaitResult:
+    def wait(
+        self,
+        *,
+        members: int | None = None,
+        service: str | None = None,
+        timeout: float | None = None,
+        timeout_s: float = WAIT_S,
+    ) -> WaitResult:
         """Wait until at least `members` members are alive and `service` has a passing instance.
 
         With neither, wait until the agent is ready. The agent does not have to be running yet.
 
         Raises:
-            WaitTimeoutError: if that takes longer than `timeout_s` seconds.
+            WaitTimeoutError: if that takes longer than `timeout` seconds, 60 by default.
         """
-        return wait_until_ready(lambda: self, members, service, timeout_s)
+        count = None if members is None else as_count("members", members)
+        return wait_until_ready(lambda: self, count, service, choose_timeout(timeout, timeout_s))
 
     def _wait(self, path: str, params: list[tuple[str, str]], index: int | None, wait_s: float, answer: type[T]) -> T:
         if index is None:
@@ -343,7 +444,7 @@ class Client(HttpClient):
         name: str,
         payload: bytes = b"",
         *,
-        nodes: Sequence[str] = (),
+        nodes: Sequence[str] | None = (),
         tags: Mapping[str, str] | None = None,
         service: str | None = None,
         coalesce: bool = False,
@@ -384,7 +485,7 @@ class Client(HttpClient):
         name: str,
         payload: bytes = b"",
         *,
-        nodes: Sequence[str] = (),
+        nodes: Sequence[str] | None = (),
         tags: Mapping[str, str] | None = None,
         timeout: float | None = None,
     ) -> Stream[answers.QueryProgressAnswer]:
@@ -395,7 +496,9 @@ class Client(HttpClient):
         Raises:
             UnreachableError: from the iteration, if the connection breaks before the query is done.
         """
-        body = _addressed(name, payload, nodes, tags) | {"timeout": None if timeout is None else f"{timeout:f}s"}
+        body = _addressed(name, payload, nodes, tags) | {
+            "timeout": None if timeout is None else f"{as_seconds('timeout', timeout):f}s"
+        }
         deadline = Deadline(self.timeout_s)
         events = self.events(QUERIES_PATH, deadline=deadline, body=body)
         next(events, None)  # sends the request
@@ -427,36 +530,39 @@ class Client(HttpClient):
         return Stream((Query(**one, _client=self) for one in fields), feed.close)
 
     def send_message(self, member: str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:
+        """Deprecated name for `send`."""
+        body = {"to": member, "timeout": f"{as_seconds('timeout', timeout):f}s"} | payload_fields(payload)
+        self.call("POST", MESSAGES_PATH, body=body, timeout_s=max(timeout, 0) + self.timeout_s)
+
+    @overload
+    def send(self, member: str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None: ...
+    @overload
+    def send(self, method: str, path: str, params: Params = (), body: object = None, timeout_s: float = 0.0) -> Any: ...
+    def send(  # type: ignore[misc]  # the overloads name their positional arguments differently
+        self,
+        method: str = "",
+        path: Any = None,
+        params: Params = (),
+        body: object = None,
+        timeout_s: float = 0.0,
+        *,
+        member: str = "",
+        payload: bytes | None = None,
+        timeout: float = SEND_TIMEOUT_S,
+    ) -> Any:
         """Send up to 64 KiB to one member, and return once its node has acknowledged them.
+
+        Call it as `send(member, payload)`. `send(method, path, ...)` is a deprecated form of `request`.
 
         Raises:
             RefusedError: if the member is unknown, or has not acknowledged the message within `timeout` seconds. In the
                 second case the message may still have arrived.
         """
-        body = {"to": member, "timeout": f"{timeout:f}s"} | payload_fields(payload)
-        self.call("POST", MESSAGES_PATH, body=body, timeout_s=max(timeout, 0) + self.timeout_s)
-
-    @overload
-    def send(self, member: str, payload: bytes, /, *, timeout: float = SEND_TIMEOUT_S) -> None: ...
-    @overload
-    def send(self, method: str, path: str, params: Params = (), body: object = None, timeout_s: float = 0.0) -> Any: ...
-    def send(
-        self,
-        method: str,
-        path: str | bytes,
-        params: Params = (),
-        body: object = None,
-        timeout_s: float = 0.0,
-        *,
-        timeout: float = SEND_TIMEOUT_S,
-    ) -> Any:
-        """`send(member, payload)` is `send_message`; the payload must be bytes.
-
-        `send(method, path, ...)` sends `body` to any route and returns the decoded JSON. Prefer `request` for that.
-        """
-        if isinstance(path, str):
+        if isinstance(path, str) and path.startswith("/") and str(method).upper() in HTTPMethod.__members__:
             return super().send(method, path, params, body, timeout_s)
-        return self.send_message(method, path, timeout=timeout)
+        if path is None and payload is None:
+            raise TypeError("send() takes a member and a payload")
+        return self.send_message(member or method, path if payload is None else payload, timeout=timeout)
 
     def messages(self) -> Stream[answers.MessageAnswer]:
         """Iterate over the direct messages for the agent's node, beginning with those that are waiting.
@@ -508,9 +614,9 @@ class Client(HttpClient):
         self, name: str, scopes: Sequence[str], expires_in_s: float | None = None
     ) -> answers.NewTokenAnswer:
         """Create a token, which by default never expires. Only this response contains its secret."""
-        body: dict[str, object] = {"name": name, "scopes": list(scopes)}
+        body: dict[str, object] = {"name": name, "scopes": as_texts("scopes", scopes)}
         if expires_in_s is not None:
-            body["expires_in"] = f"{round(expires_in_s * 1000)}ms"
+            body["expires_in"] = f"{round(as_seconds('expires_in_s', expires_in_s) * 1000)}ms"
         return self.request("POST", "/v1/cluster/tokens", body=body, answer=answers.NewTokenAnswer)
 
     def create_cluster_token(
@@ -523,17 +629,26 @@ class Client(HttpClient):
         """
         from shoal.client.cluster_token import create_cluster_token
 
-        return create_cluster_token(self, Path(operator_key), name, scopes, expires_in_s)
+        return create_cluster_token(
+            self, Path(operator_key), name, as_texts("scopes", scopes), as_seconds("expires_in_s", expires_in_s)
+        )
 
     def revoke_token(self, token_id: str) -> answers.RevokedTokenAnswer:
         """Revoke a token immediately and permanently. A cluster token is revoked on every node."""
         return self.request("DELETE", f"/v1/cluster/tokens/{segment(token_id)}", answer=answers.RevokedTokenAnswer)
 
 
-def _addressed(name: str, payload: bytes, nodes: Sequence[str], tags: Mapping[str, str] | None) -> dict[str, object]:
-    names = [nodes] if isinstance(nodes, str) else list(nodes)
-    return {"name": name, "nodes": names, "tags": dict(tags or {})} | payload_fields(payload)
+def _addressed(
+    name: str, payload: bytes, nodes: Sequence[str] | None, tags: Mapping[str, str] | None
+) -> dict[str, object]:
+    names = as_texts("nodes", nodes)
+    return {"name": name, "nodes": names, "tags": as_tags(tags)} | payload_fields(payload)
+
+
+def _instances_query(service: str, tags: Iterable[str], passing: bool) -> tuple[str, list[tuple[str, str]]]:
+    params = [("tag", tag) for tag in as_texts("tags", tags)] + ([("passing", "true")] if passing else [])
+    return f"/v1/cluster/services/{segment(service)}", params
 
 
 def _name_filter(name: str | None) -> dict[str, str]:
-    return {"name": name} if name else {}
+    return {"name": as_text("name", name)} if name else {}

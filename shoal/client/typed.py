@@ -35,7 +35,7 @@ class ClusterEvent:
     """One item of an agent's event stream."""
 
     index: int
-    """Pass this to `watch` or `member_events` to resume after this event."""
+    """Pass this to `watch` to resume after this event."""
     change: answers.AnyEventAnswer | None
     """None marks a gap: the agent no longer had the events up to `index`, so read the current state again."""
 
@@ -47,21 +47,21 @@ class MemberEvent(ClusterEvent):
     change: answers.EventAnswer | None
 
 
-E = TypeVar("E", bound=ClusterEvent)
+E_co = TypeVar("E_co", bound=ClusterEvent, covariant=True)
 
 
-class ClusterEvents(Iterator[E]):
+class ClusterEvents(Iterator[E_co]):
     """Iterates over an agent's events until `close` is called, reconnecting when the connection breaks.
 
     Raises:
         ClientError: if the first connection fails, or the agent rejects a later one.
     """
 
-    def __init__(self, feed: EventFeed, item: type[E]) -> None:
+    def __init__(self, feed: EventFeed, item: type[E_co]) -> None:
         self._feed = feed
         self._item = item
 
-    def __next__(self) -> E:
+    def __next__(self) -> E_co:
         for event in self._feed:
             if event.kind == "gap":
                 return self._item(convert(event.data, dict[str, int])["until"] - 1, None)

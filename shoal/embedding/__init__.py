@@ -4,5 +4,6 @@ Reading order: `member`, `instance` and `change` (the values that a program sees
 member list), `trio_node` (the interface for Trio) and `http` (its optional listeners), `engine_thread`, `feed`
 (reading the node's iterators from other threads), `cluster` and `messaging` (what the two threaded interfaces share),
 then `aio` for asyncio and `blocking` for threads. `ring` assigns keys to members.
+`registration` and `reports` implement the methods for services, the status and the journal.
 The public names are in `shoal`, `shoal.aio`, `shoal.blocking` and `shoal.ring`.
 """

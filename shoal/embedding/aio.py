@@ -9,16 +9,19 @@ async with shoal.aio.Cluster(shoal.Config.lan(name="n1", join=["10.0.0.1"])) as 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Generic, Self, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast, overload
 
 from shoal.embedding.change import Lost, MemberChange, Watched
 from shoal.embedding.cluster import BaseCluster, Raised, join
 from shoal.embedding.feed import BaseStream
-from shoal.embedding.instance import Instance, list_instances
+from shoal.embedding.instance import Instance
 from shoal.embedding.member import Member, identify
 from shoal.embedding.messaging import BaseQuery, open_events, open_query, open_responder
-from shoal.embedding.trio_node import Node
+from shoal.embedding.trio_node import WAIT_S, Node
 from shoal.embedding.view import MembersView
+from shoal.node.arguments import (
+    Addresses,
+)
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.presence import JOIN_TIMEOUT_S
 from shoal.node.events.event import MEMBERS, Kinds, parse_kinds
@@ -27,6 +30,9 @@ from shoal.node.messaging.values import EventsLost, Message, QueryResult, UserEv
 from shoal.node.node import NodeEnded
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
+
+if TYPE_CHECKING:
+    from shoal.api.native.answers import JournalAnswer, StatusAnswer
 
 T = TypeVar("T")
 
@@ -69,10 +75,14 @@ class Cluster(BaseCluster):
         Raises:
             TimeoutError: no other member is alive after `timeout` seconds; the message gives the reason.
         """
-        await self.ask(lambda _: self._facade.cluster.wait_joined(timeout))
+        await self.ask(lambda node: node.joined(timeout))
 
-    async def join(self, addresses: Sequence[str], timeout: float = JOIN_TIMEOUT_S) -> list[Attempt]:  # noqa: ASYNC109
-        """Join through the given addresses, and return one result for each, in order."""
+    async def join(self, addresses: Addresses, timeout: float = JOIN_TIMEOUT_S) -> list[Attempt]:  # noqa: ASYNC109
+        """Join through one address or several, and return one result for each, in order.
+
+        Raises:
+            ConnectionError: every attempt failed, or did not finish within `timeout` seconds.
+        """
         return await self.ask(lambda _: join(self._facade, addresses, timeout))
 
     async def leave(self) -> None:
@@ -90,40 +100,129 @@ class Cluster(BaseCluster):
         await self.ask(lambda node: node.announce_restart(grace_s))
         await self.close()
 
-    async def set_tags(self, changed: Mapping[str, str], deleted: Sequence[str] = ()) -> dict[str, str]:
+    async def set_tags(self, changed: Mapping[str, str] | None = None, deleted: Iterable[str] = ()) -> dict[str, str]:
         """Change this node's tags, which all members see; return all of them.
 
         Raises:
             InvalidRequest: a key is reserved or a limit is exceeded; nothing changed.
         """
-        return await self.ask(lambda _: self._facade.cluster.set_tags(changed, deleted))
+        return await self.ask(lambda node: node.set_tags(changed, deleted))
 
-    async def publish(self, service: Service, checks: Sequence[CheckDefinition] = ()) -> None:
-        """Register a service, or replace it. The node runs its checks.
+    async def force_leave(self, member: Member | str, *, prune: bool = False) -> bool:
+        """Mark a failed member as left. Returns False if there is no such member.
+
+        Args:
+            member: The member, or its name or ID.
+            prune: Also remove it from the member list.
+        """
+        return await self.ask(lambda node: node.force_leave(member, prune=prune))
+
+    async def wait(self, *, members: int | None = None, service: str | None = None, timeout: float = WAIT_S) -> None:  # noqa: ASYNC109
+        """Wait until the cluster is ready for the program. Without a condition, this is `joined`.
+
+        Args:
+            members: How many members must be alive, including this one.
+            service: A service that must have a passing instance.
+            timeout: The time limit in seconds.
 
         Raises:
-            InvalidRequest: a limit is exceeded; nothing changed.
+            TimeoutError: a condition did not hold in time; the message says which.
         """
-        await self.ask(lambda _: self._facade.services.register_service(service, checks, replace_checks=True))
+        await self.ask(lambda node: node.wait(members=members, service=service, timeout=timeout))
 
-    async def withdraw(self, service_id: str) -> bool:
-        """Deregister a service. Returns False if it was not registered."""
-        return await self.ask(lambda _: self._facade.services.deregister_service(service_id))
+    async def register(self, /, name: str | Service, port: int = 0, **fields: object) -> None:
+        """Register a service, replacing any service with the same ID and its checks. The node runs the checks.
 
-    async def services(self, name: str, *, passing: bool = False) -> list[Instance]:
-        """Return the instances of a service at live members.
+        Args:
+            name: The service's name, or a whole `Service`, which can be combined only with `checks`.
+            port: The port that it listens on.
+            **fields: `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses` and
+                `enable_tag_override`, as in a configuration file. A check is a mapping such as `{"ttl": "30s"}`, or a
+                `CheckDefinition`.
 
-        Unhealthy instances are included. To choose where to send requests, pass `passing=True`, which keeps only
-        those whose checks all pass.
+        Raises:
+            InvalidRequest: a field is invalid or a limit is exceeded; nothing changed.
+        """
+        await self.ask(lambda node: node.register(name, port, **fields))
+
+    async def deregister(self, service_id: str) -> bool:
+        """Remove one of this node's services and its checks. Returns False if it was not registered."""
+        return await self.ask(lambda node: node.deregister(service_id))
+
+    async def heartbeat(self, service_id: str, status: str = "passing", output: str = "") -> None:
+        """Report "passing", "warning" or "critical" to the TTL checks of one of this node's services.
+
+        Raises:
+            InvalidRequest: the service or status is unknown, or the service has no TTL check.
+        """
+        await self.ask(lambda node: node.heartbeat(service_id, status, output))
+
+    async def set_maintenance(self, enabled: bool, reason: str = "") -> None:
+        """Turn maintenance mode on or off. While it is on, all of this node's services are critical."""
+        await self.ask(lambda node: node.set_maintenance(enabled, reason))
+
+    async def set_service_maintenance(self, service_id: str, enabled: bool, reason: str = "") -> None:
+        """Turn maintenance mode on or off for one of this node's services.
+
+        Raises:
+            InvalidRequest: the service is unknown.
+        """
+        await self.ask(lambda node: node.set_service_maintenance(service_id, enabled, reason))
+
+    async def instances(self, service: str, *, tags: Iterable[str] = (), passing: bool = False) -> list[Instance]:
+        """Return the instances of a service on live members.
 
         Right after a start this waits for the first catalog sync. If no member answers within 30 seconds of the start,
         it returns the instances that this node knows.
-        """
-        return await self.ask(lambda _: list_instances(self._facade, name, passing))
 
-    def watch_service(self, name: str, *, passing: bool = False) -> "Stream[list[Instance]]":
-        """Return an iterator that yields what `services` returns: at once, and again whenever it changes."""
-        return Stream(self._open_instances(name, passing))
+        Args:
+            service: The service's name.
+            tags: Keep only the instances that have all of these service tags.
+            passing: Keep only those whose checks all pass. Use this to choose where to send requests.
+
+        Raises:
+            TimeoutError: this node is cut off, and knows no such instance.
+        """
+        return await self.ask(lambda node: node.instances(service, tags=tags, passing=passing))
+
+    async def status(self) -> "StatusAnswer":
+        """Ask all members for their health. Return a verdict, and each problem with what to do about it.
+
+        Raises:
+            TooManyQueries: this node cannot start another query.
+        """
+        return await self.ask(lambda node: node.status())
+
+    async def search_journal(
+        self,
+        name: str = "",
+        *,
+        since: str = "",
+        until: str = "",
+        kinds: str | Iterable[str] = (),
+        limit: int = 200,
+        cursor: str | None = None,
+    ) -> "JournalAnswer":
+        """Return one page of the history that this node keeps on disk, newest first.
+
+        Args:
+            name: The name or ID of a member, service, check or token.
+            since: An age (`12h`) or a timestamp (`2026-11-21T02:28:23Z`).
+            until: Likewise.
+            kinds: Any of "member", "service", "check", "admin" and "agent". By default, all of them.
+            limit: The size of the page, up to 1,000.
+            cursor: The `next` field of the previous page.
+
+        Raises:
+            InvalidRequest: an argument is invalid.
+        """
+        return await self.ask(
+            lambda node: node.search_journal(name, since=since, until=until, kinds=kinds, limit=limit, cursor=cursor)
+        )
+
+    def watch_service(self, name: str, *, tags: Iterable[str] = (), passing: bool = False) -> "Stream[list[Instance]]":
+        """Return an iterator that yields what `instances` returns: at once, and again whenever it changes."""
+        return Stream(self._open_instances(name, passing, tags))
 
     @overload
     def watch(self) -> "Changes[MemberChange]": ...
@@ -222,6 +321,18 @@ class Cluster(BaseCluster):
     async def ask(self, function: Callable[[Node], Awaitable[T]]) -> T:
         """Run a Trio async function with the `Node` in its thread, for anything that `shoal.open_node` offers."""
         return await asyncio.wrap_future(self._engine.submit(function))
+
+    async def publish(self, service: Service, checks: Sequence[CheckDefinition] = ()) -> None:
+        """Deprecated name for `register`."""
+        await self.register(service, checks=checks)
+
+    async def withdraw(self, service_id: str) -> bool:
+        """Deprecated name for `deregister`."""
+        return await self.deregister(service_id)
+
+    async def services(self, name: str, *, passing: bool = False) -> list[Instance]:
+        """Deprecated name for `instances`."""
+        return await self.instances(name, passing=passing)
 
 
 class Changes(Generic[T]):

@@ -10,16 +10,20 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Generic, Self, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast, overload
 
 from shoal.embedding.change import Lost, MemberChange, Watched
 from shoal.embedding.cluster import BaseCluster, Raised, join
-from shoal.embedding.feed import BaseStream, Feed
-from shoal.embedding.instance import Instance, list_instances
+from shoal.embedding.feed import BaseStream, Feed, T_co
+from shoal.embedding.instance import Instance
 from shoal.embedding.member import Member, identify
 from shoal.embedding.messaging import BaseQuery, open_events, open_query, open_responder
-from shoal.embedding.trio_node import Node
+from shoal.embedding.trio_node import WAIT_S, Node
 from shoal.embedding.view import MembersView
+from shoal.node.arguments import (
+    Addresses,
+    as_timeout,
+)
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.presence import JOIN_TIMEOUT_S
 from shoal.node.events.event import MEMBERS, Kinds, parse_kinds
@@ -28,6 +32,9 @@ from shoal.node.messaging.values import EventsLost, Message, QueryResult, UserEv
 from shoal.node.node import NodeEnded
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
+
+if TYPE_CHECKING:
+    from shoal.api.native.answers import JournalAnswer, StatusAnswer
 
 T = TypeVar("T")
 
@@ -70,10 +77,14 @@ class Cluster(BaseCluster):
         Raises:
             TimeoutError: no other member is alive after `timeout` seconds; the message gives the reason.
         """
-        self.ask(lambda _: self._facade.cluster.wait_joined(timeout))
+        self.ask(lambda node: node.joined(timeout))
 
-    def join(self, addresses: Sequence[str], timeout: float = JOIN_TIMEOUT_S) -> list[Attempt]:
-        """Join through the given addresses, and return one result for each, in order."""
+    def join(self, addresses: Addresses, timeout: float = JOIN_TIMEOUT_S) -> list[Attempt]:
+        """Join through one address or several, and return one result for each, in order.
+
+        Raises:
+            ConnectionError: every attempt failed, or did not finish within `timeout` seconds.
+        """
         return self.ask(lambda _: join(self._facade, addresses, timeout))
 
     def leave(self) -> None:
@@ -91,46 +102,147 @@ class Cluster(BaseCluster):
         self.ask(lambda node: node.announce_restart(grace_s))
         self.close()
 
-    def set_tags(self, changed: Mapping[str, str], deleted: Sequence[str] = ()) -> dict[str, str]:
+    def set_tags(self, changed: Mapping[str, str] | None = None, deleted: Iterable[str] = ()) -> dict[str, str]:
         """Change this node's tags, which all members see; return all of them.
 
         Raises:
             InvalidRequest: a key is reserved or a limit is exceeded; nothing changed.
         """
-        return self.ask(lambda _: self._facade.cluster.set_tags(changed, deleted))
+        return self.ask(lambda node: node.set_tags(changed, deleted))
 
-    def publish(self, service: Service, checks: Sequence[CheckDefinition] = ()) -> None:
-        """Register a service, or replace it. The node runs its checks.
+    def force_leave(self, member: Member | str, *, prune: bool = False) -> bool:
+        """Mark a failed member as left. Returns False if there is no such member.
+
+        Args:
+            member: The member, or its name or ID.
+            prune: Also remove it from the member list.
+        """
+        return self.ask(lambda node: node.force_leave(member, prune=prune))
+
+    def wait(self, *, members: int | None = None, service: str | None = None, timeout: float = WAIT_S) -> None:
+        """Wait until the cluster is ready for the program. Without a condition, this is `joined`.
+
+        Args:
+            members: How many members must be alive, including this one.
+            service: A service that must have a passing instance.
+            timeout: The time limit in seconds.
 
         Raises:
-            InvalidRequest: a limit is exceeded; nothing changed.
+            TimeoutError: a condition did not hold in time; the message says which.
         """
-        self.ask(lambda _: self._facade.services.register_service(service, checks, replace_checks=True))
+        self.ask(lambda node: node.wait(members=members, service=service, timeout=timeout))
 
-    def withdraw(self, service_id: str) -> bool:
-        """Deregister a service. Returns False if it was not registered."""
-        return self.ask(lambda _: self._facade.services.deregister_service(service_id))
+    def register(self, /, name: str | Service, port: int = 0, **fields: object) -> None:
+        """Register a service, replacing any service with the same ID and its checks. The node runs the checks.
 
-    def services(self, name: str, *, passing: bool = False) -> list[Instance]:
-        """Return the instances of a service at live members.
+        Args:
+            name: The service's name, or a whole `Service`, which can be combined only with `checks`.
+            port: The port that it listens on.
+            **fields: `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses` and
+                `enable_tag_override`, as in a configuration file. A check is a mapping such as `{"ttl": "30s"}`, or a
+                `CheckDefinition`.
 
-        Unhealthy instances are included. To choose where to send requests, pass `passing=True`, which keeps only
-        those whose checks all pass.
+        Raises:
+            InvalidRequest: a field is invalid or a limit is exceeded; nothing changed.
+        """
+        self.ask(lambda node: node.register(name, port, **fields))
+
+    def deregister(self, service_id: str) -> bool:
+        """Remove one of this node's services and its checks. Returns False if it was not registered."""
+        return self.ask(lambda node: node.deregister(service_id))
+
+    def heartbeat(self, service_id: str, status: str = "passing", output: str = "") -> None:
+        """Report "passing", "warning" or "critical" to the TTL checks of one of this node's services.
+
+        Raises:
+            InvalidRequest: the service or status is unknown, or the service has no TTL check.
+        """
+        self.ask(lambda node: node.heartbeat(service_id, status, output))
+
+    def set_maintenance(self, enabled: bool, reason: str = "") -> None:
+        """Turn maintenance mode on or off. While it is on, all of this node's services are critical."""
+        self.ask(lambda node: node.set_maintenance(enabled, reason))
+
+    def set_service_maintenance(self, service_id: str, enabled: bool, reason: str = "") -> None:
+        """Turn maintenance mode on or off for one of this node's services.
+
+        Raises:
+            InvalidRequest: the service is unknown.
+        """
+        self.ask(lambda node: node.set_service_maintenance(service_id, enabled, reason))
+
+    def instances(self, service: str, *, tags: Iterable[str] = (), passing: bool = False) -> list[Instance]:
+        """Return the instances of a service on live members.
 
         Right after a start this waits for the first catalog sync. If no member answers within 30 seconds of the start,
         it returns the instances that this node knows.
-        """
-        return self.ask(lambda _: list_instances(self._facade, name, passing))
 
+        Args:
+            service: The service's name.
+            tags: Keep only the instances that have all of these service tags.
+            passing: Keep only those whose checks all pass. Use this to choose where to send requests.
+
+        Raises:
+            TimeoutError: this node is cut off, and knows no such instance.
+        """
+        return self.ask(lambda node: node.instances(service, tags=tags, passing=passing))
+
+    def status(self) -> "StatusAnswer":
+        """Ask all members for their health. Return a verdict, and each problem with what to do about it.
+
+        Raises:
+            TooManyQueries: this node cannot start another query.
+        """
+        return self.ask(lambda node: node.status())
+
+    def search_journal(
+        self,
+        name: str = "",
+        *,
+        since: str = "",
+        until: str = "",
+        kinds: str | Iterable[str] = (),
+        limit: int = 200,
+        cursor: str | None = None,
+    ) -> "JournalAnswer":
+        """Return one page of the history that this node keeps on disk, newest first.
+
+        Args:
+            name: The name or ID of a member, service, check or token.
+            since: An age (`12h`) or a timestamp (`2026-11-21T02:28:23Z`).
+            until: Likewise.
+            kinds: Any of "member", "service", "check", "admin" and "agent". By default, all of them.
+            limit: The size of the page, up to 1,000.
+            cursor: The `next` field of the previous page.
+
+        Raises:
+            InvalidRequest: an argument is invalid.
+        """
+        return self.ask(
+            lambda node: node.search_journal(name, since=since, until=until, kinds=kinds, limit=limit, cursor=cursor)
+        )
+
+    @overload
     def watch_service(
-        self, name: str, *, passing: bool = False, timeout: float | None = None
+        self, name: str, *, tags: Iterable[str] = (), passing: bool = False, timeout: None = None
+    ) -> "Stream[list[Instance]]": ...
+    @overload
+    def watch_service(
+        self, name: str, *, tags: Iterable[str] = (), passing: bool = False, timeout: float
+    ) -> "Stream[list[Instance] | None]": ...
+    def watch_service(
+        self, name: str, *, tags: Iterable[str] = (), passing: bool = False, timeout: float | None = None
     ) -> "Stream[list[Instance] | None]":
-        """Return an iterator that yields what `services` returns: at once, and again whenever it changes.
+        """Return an iterator that yields what `instances` returns: at once, and again whenever it changes.
 
         `timeout` works as in `watch`.
         """
-        return Stream(self._open_instances(name, passing), timeout)
+        return Stream(self._open_instances(name, passing, tags), timeout)
 
+    @overload
+    def watch(self, timeout: None = None) -> "UntimedChanges[MemberChange]": ...
+    @overload
+    def watch(self, timeout: None = None, *, kinds: str | Iterable[str]) -> "UntimedChanges[Watched]": ...
     @overload
     def watch(self, timeout: float | None = None) -> "Changes[MemberChange]": ...
     @overload
@@ -148,7 +260,7 @@ class Cluster(BaseCluster):
             NodeEnded: if the cluster is not running.
         """
         self._engine.check()
-        return Changes(self._engine.view, timeout, parse_kinds(kinds))
+        return (UntimedChanges if timeout is None else Changes)(self._engine.view, timeout, parse_kinds(kinds))
 
     def fire(
         self,
@@ -179,6 +291,14 @@ class Cluster(BaseCluster):
             )
         )
 
+    @overload
+    def subscribe(
+        self, name: str | None = None, *, replay: bool = False, timeout: None = None
+    ) -> "Stream[UserEvent | EventsLost]": ...
+    @overload
+    def subscribe(
+        self, name: str | None = None, *, replay: bool = False, timeout: float
+    ) -> "Stream[UserEvent | EventsLost | None]": ...
     def subscribe(
         self, name: str | None = None, *, replay: bool = False, timeout: float | None = None
     ) -> "Stream[UserEvent | EventsLost | None]":
@@ -209,12 +329,17 @@ class Cluster(BaseCluster):
         """
         return Stream(open_query(self._engine, name, payload, nodes, tags, timeout).wait_open())
 
+    @overload
+    def respond(self, name: str | None = None, *, timeout: None = None) -> "Stream[Query]": ...
+    @overload
+    def respond(self, name: str | None = None, *, timeout: float) -> "Stream[Query | None]": ...
     def respond(self, name: str | None = None, *, timeout: float | None = None) -> "Stream[Query | None]":
         """Register as a responder to all queries, or those with one name, and return an iterator over them.
 
         Use it in a `with` block: until it is closed, askers wait for it to respond or decline.
         `timeout` works as in `watch`.
         """
+        timeout = _read_timeout(timeout)  # before there is a responder that askers would wait for
         return Stream(open_responder(self._engine, name, Query), timeout)
 
     def send(self, member: Member | str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:
@@ -226,6 +351,10 @@ class Cluster(BaseCluster):
         """
         self.ask(lambda _: self._facade.messaging.send(identify(member), payload, timeout=timeout))
 
+    @overload
+    def messages(self, *, timeout: None = None) -> "Stream[Message]": ...
+    @overload
+    def messages(self, *, timeout: float) -> "Stream[Message | None]": ...
     def messages(self, *, timeout: float | None = None) -> "Stream[Message | None]":
         """Return an iterator over the node's unread direct messages. Each message goes to only one reader.
 
@@ -237,13 +366,25 @@ class Cluster(BaseCluster):
         """Run a Trio async function with the `Node` in its thread, for anything that `shoal.open_node` offers."""
         return self._engine.submit(function).result()
 
+    def publish(self, service: Service, checks: Sequence[CheckDefinition] = ()) -> None:
+        """Deprecated name for `register`."""
+        self.register(service, checks=checks)
+
+    def withdraw(self, service_id: str) -> bool:
+        """Deprecated name for `deregister`."""
+        return self.deregister(service_id)
+
+    def services(self, name: str, *, passing: bool = False) -> list[Instance]:
+        """Deprecated name for `instances`."""
+        return self.instances(name, passing=passing)
+
 
 class Changes(Generic[T]):
     """An iterator of changes that ends when the node stops."""
 
     def __init__(self, view: MembersView, timeout_s: float | None, kinds: Kinds = MEMBERS) -> None:
         self._news = threading.Event()
-        self._timeout_s = timeout_s
+        self._timeout_s = _read_timeout(timeout_s)
         self._subscription = view.subscribe(self._news.set, kinds)
 
     def include_local(self) -> Self:
@@ -267,17 +408,24 @@ class Changes(Generic[T]):
                 return None
 
 
-class Stream(BaseStream[T]):
+class UntimedChanges(Changes[T]):
+    """`Changes` without a timeout, which never yields None."""
+
+    def __next__(self) -> T | Lost:
+        return cast("T | Lost", super().__next__())
+
+
+class Stream(BaseStream[T_co]):
     """An iterator that ends when it is closed or the node stops. Any thread may read or close it."""
 
     def __init__(self, feed: Feed[Any], timeout_s: float | None = None, *, is_shared: bool = False) -> None:
         super().__init__(feed, is_shared=is_shared)
-        self._timeout_s = timeout_s
+        self._timeout_s = _read_timeout(timeout_s)
 
     def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> T:
+    def __next__(self) -> T_co:
         deadline, news = _deadline(self._timeout_s), threading.Event()
         try:
             with self._feed.notifying(news.set):
@@ -285,7 +433,7 @@ class Stream(BaseStream[T]):
                     news.clear()
         except StopAsyncIteration:
             raise StopIteration from None
-        return cast(T, item)  # with a timeout, T includes None
+        return cast(T_co, item)  # with a timeout, T_co includes None
 
 
 class Query(BaseQuery):
@@ -303,6 +451,10 @@ class Query(BaseQuery):
     def decline(self) -> None:
         """Finish without a response. Another responder on this node may still send one."""
         self._call(self._query.decline).result()
+
+
+def _read_timeout(timeout: float | None) -> float | None:
+    return None if timeout is None else min(as_timeout(timeout), threading.TIMEOUT_MAX / 2)
 
 
 def _deadline(timeout_s: float | None) -> float | None:

@@ -1,7 +1,7 @@
 """What the asyncio and blocking interfaces share: reads of the member list, and operations on the facade."""
 
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import TypeVar
 
@@ -9,13 +9,19 @@ from shoal.api.facade import Facade
 from shoal.embedding.engine_thread import EngineThread, configure_temporary
 from shoal.embedding.feed import Feed, Source
 from shoal.embedding.instance import Instance, InstanceWatch
-from shoal.embedding.member import Member
+from shoal.embedding.member import Member, identify
 from shoal.embedding.messaging import open_inbox
-from shoal.embedding.trio_node import Node
+from shoal.embedding.trio_node import Node, check_config
+from shoal.node.arguments import (
+    Addresses,
+    as_addresses,
+    as_statuses,
+    as_text,
+    as_texts,
+)
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.config.config import Config
 from shoal.node.messaging.values import Message
-from shoal.protocol.status import Status
 
 T = TypeVar("T")
 
@@ -36,6 +42,7 @@ class BaseCluster:
     """
 
     def __init__(self, config: Config, *, is_temporary: bool = False, serve_http: bool = False) -> None:
+        check_config(config)
         self._config = config
         self._engine = EngineThread(config, configure_temporary if is_temporary else None, serve_http=serve_http)
         self._inbox: Feed[Message] | None = None
@@ -65,23 +72,30 @@ class BaseCluster:
     def _facade(self) -> Facade:
         return self._engine.facade
 
-    def members(self, *statuses: Status) -> list[Member]:
-        """Return all members, or those with the given statuses, oldest first. This never blocks.
+    def members(self, *statuses: str | Iterable[str]) -> list[Member]:
+        """Return all members, or those with the given statuses (such as "alive"), oldest first. This never blocks.
 
         Raises:
+            InvalidRequest: a status is unknown.
             NodeEnded: the cluster is not started, or has ended, or belongs to the process that this was forked from.
         """
         self._engine.check()
-        return [member for member in self._engine.view.members() if not statuses or member.status in statuses]
+        wanted = as_statuses(statuses)
+        return [member for member in self._engine.view.members() if not wanted or member.status in wanted]
 
     def member(self, name: str) -> Member | None:
         """Return the member with this name or ID, or None. Raises the same errors as `members`."""
+        name = identify(name)
         return next((member for member in self.members() if name in (member.name, member.id)), None)
 
     @property
     def local(self) -> Member:
         """This node itself. Raises as `members`."""
         return next(member for member in self.members() if member.is_local)
+
+    def tags(self) -> dict[str, str]:
+        """Return this node's tags. This never blocks. Raises as `members`."""
+        return dict(self.local.tags)
 
     def read(self, function: Callable[[Node], T]) -> T:
         """Call a function with the `Node` in the node's thread, and return its result. The function must not block.
@@ -95,11 +109,11 @@ class BaseCluster:
 
         return self._engine.submit(call).result()
 
-    def _open_instances(self, name: str, passing: bool) -> Feed[list[Instance]]:
-        engine = self._engine
+    def _open_instances(self, name: str, passing: bool, tags: Iterable[str]) -> Feed[list[Instance]]:
+        engine, name, tags = self._engine, as_text("the service's name", name), as_texts("tags", tags)
 
         def open_source() -> Source[list[Instance]]:
-            watch = InstanceWatch(engine.facade, name, passing)
+            watch = InstanceWatch(engine.facade, name, passing, tags)
 
             async def pull() -> list[list[Instance]]:
                 return [await anext(watch)]
@@ -116,9 +130,9 @@ class BaseCluster:
             return self._inbox
 
 
-async def join(facade: Facade, addresses: Sequence[str], timeout_s: float) -> list[Attempt]:
+async def join(facade: Facade, addresses: Addresses, timeout_s: float) -> list[Attempt]:
     """Join through the addresses, and raise `ConnectionError` with the reasons if all of them fail."""
-    report = await facade.cluster.join(addresses, timeout_s)
+    report = await facade.cluster.join(as_addresses(addresses), timeout_s)
     if report.errors and not report.answered:
         raise ConnectionError("; ".join(report.errors))
     return list(report.attempts)

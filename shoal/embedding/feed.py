@@ -18,6 +18,7 @@ from shoal.embedding.engine_thread import EngineThread
 from shoal.node.node import Node, NodeEnded
 
 T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,10 +136,10 @@ class Feed(Generic[T]):
         raise StopAsyncIteration
 
 
-class BaseStream(Generic[T]):
+class BaseStream(Generic[T_co]):
     """One reader of a feed. A feed that `is_shared` stays open when the reader closes."""
 
-    def __init__(self, feed: Feed[T], *, is_shared: bool = False) -> None:
+    def __init__(self, feed: Feed[T_co], *, is_shared: bool = False) -> None:
         self._feed = feed
         self._is_shared = is_shared
         self._is_closed = False
@@ -156,7 +157,7 @@ class BaseStream(Generic[T]):
     def __exit__(self, *raised: object) -> None:
         self.close()
 
-    def _take(self) -> T | None:
+    def _take(self) -> T_co | None:
         if self._is_closed:
             raise StopAsyncIteration
         return self._feed.take()

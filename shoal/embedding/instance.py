@@ -1,5 +1,6 @@
 """The instances of a service as an embedding program sees them: listing them, and watching the list."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from math import inf
 from typing import Self
@@ -8,6 +9,10 @@ from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.service_health import NodeChecks
 from shoal.embedding.member import Member, convert_member
+from shoal.node.arguments import (
+    as_text,
+    as_texts,
+)
 from shoal.node.catalog_sync import CatalogUnavailable
 from shoal.protocol.address import format_host_port, split_host_port
 from shoal.protocol.catalog.check import SERF_HEALTH_ID, CheckStatus
@@ -39,12 +44,13 @@ class Instance:
         return format_host_port(self.host, self.port) if self.port else self.host
 
 
-async def list_instances(facade: Facade, name: str, passing: bool = False) -> list[Instance]:
+async def list_instances(facade: Facade, name: str, passing: bool = False, tags: Iterable[str] = ()) -> list[Instance]:
     """Return the instances of a service on live members, ordered by member name.
 
     Raises:
         CatalogUnavailable: the node is leaving in order to exit, or is cut off and knows no such instance.
     """
+    name, wanted = as_text("the service's name", name), set(as_texts("tags", tags))
     await facade.catalog.sync.require_readable(inf)
     found = []
     for node, services in facade.catalog.instances(name):
@@ -55,6 +61,7 @@ async def list_instances(facade: Facade, name: str, passing: bool = False) -> li
                 Instance(member, one.value, checks.status(one.value)) for one in services if one.value.name == name
             ]
     found = [one for one in found if not passing or one.status is CheckStatus.PASSING]
+    found = [one for one in found if wanted.issubset(one.service.tags)]
     if not found and (reason := facade.catalog.sync.cut_off_reason):
         raise CatalogUnavailable(f"{reason}, so it cannot tell whether {name!r} has instances")
     return found
@@ -67,9 +74,10 @@ class InstanceWatch:
     While the node is cut off, an empty list is withheld.
     """
 
-    def __init__(self, facade: Facade, name: str, passing: bool) -> None:
+    def __init__(self, facade: Facade, name: str, passing: bool, tags: Iterable[str] = ()) -> None:
         self._facade = facade
-        self._topic = TopicWatch("service", name)
+        self._topic = TopicWatch("service", as_text("the service's name", name))
+        self._tags = as_texts("tags", tags)
         self._passing = passing
         self._index = 0
         self._seen: list[tuple[str, str, Service, CheckStatus]] | None = None
@@ -82,7 +90,7 @@ class InstanceWatch:
         while True:
             await catalog.wait(self._topic, self._index)
             try:
-                instances = await list_instances(self._facade, self._topic.name, self._passing)
+                instances = await list_instances(self._facade, self._topic.name, self._passing, self._tags)
             except CatalogUnavailable:
                 if not catalog.sync.is_readable:
                     raise StopAsyncIteration from None

@@ -5,7 +5,12 @@ from dataclasses import dataclass, field
 from typing import NoReturn
 
 from shoal.api.facade.members import MemberView
+from shoal.node.arguments import (
+    as_text,
+)
 from shoal.protocol.status import Status
+from shoal.protocol.swim.members.member import Member as MemberEntry
+from shoal.protocol.ulid import format_ulid
 
 
 class FrozenTags(dict[str, str]):
@@ -50,6 +55,9 @@ class Member:
         return self.status in (Status.ALIVE, Status.SUSPECT)
 
 
+MemberEntry.register(Member)  # so that every member that a program gets is a `shoal.Member`
+
+
 def convert_member(view: MemberView) -> Member:
     """Return the public form of a member."""
     return Member(
@@ -67,6 +75,8 @@ def convert_member(view: MemberView) -> Member:
     )
 
 
-def identify(member: Member | str) -> str:
+def identify(member: Member | MemberEntry | str) -> str:
     """Return the ID of a member, or the name or ID that was given."""
-    return member.id if isinstance(member, Member) else member
+    if isinstance(member, Member):
+        return member.id
+    return format_ulid(member.id) if isinstance(member, MemberEntry) else as_text("a member's name or ID", member)

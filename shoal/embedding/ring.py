@@ -17,10 +17,18 @@ from shoal.api.facade.rendezvous import read_weight, score
 from shoal.embedding import aio, blocking
 from shoal.embedding.change import Lost, MemberChange
 from shoal.embedding.member import Member
+from shoal.embedding.trio_node import Node
+from shoal.node.arguments import (
+    as_count,
+    as_list,
+    as_tags,
+    as_text,
+    invalid,
+)
 
 Key = str | bytes
 K = TypeVar("K", str, bytes)
-C = TypeVar("C", aio.Cluster, blocking.Cluster)
+C = TypeVar("C", aio.Cluster, blocking.Cluster, Node)
 
 
 def owners(
@@ -30,8 +38,18 @@ def owners(
 
     `weigh` returns a member's weight, 1 to 100; a member of weight 0 owns nothing.
     """
+    members, count = list(members), as_count("count", count)
+    _check_arguments(key, members)
     ranked = sorted(((score(key, member.id, weigh(member)), member.id, member) for member in members), reverse=True)
     return [member for best, _, member in ranked[: max(0, count)] if best]
+
+
+def _check_arguments(key: object, members: Iterable[object]) -> None:
+    if not isinstance(key, str | bytes | bytearray | memoryview):
+        raise invalid("a key", "a string or bytes", key)
+    for member in members:
+        if not isinstance(getattr(member, "id", None), str):
+            raise invalid("each member", "one of Cluster.members() or Node.snapshots()", member)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +66,7 @@ class RingChange:
         A key also counts as moved if its owner restarted, because the new process has none of the old one's state.
         """
         moved: dict[K, tuple[Member | None, Member | None]] = {}
-        for key in keys:
+        for key in as_list(keys):
             old, new = (next(iter(owners(key, members, 1, self.weigh)), None) for members in (self.before, self.after))
             if _process(old) != _process(new):
                 moved[key] = (old, new)
@@ -59,19 +77,35 @@ def _process(member: Member | None) -> tuple[str, int] | None:
     return None if member is None else (member.id, member.begun)
 
 
+def _member_source(cluster: aio.Cluster | blocking.Cluster | Node) -> Callable[[], list[Member]]:
+    return cluster.snapshots if isinstance(cluster, Node) else cluster.members
+
+
 class Ring(Generic[C]):
     """A ring of the live members, optionally filtered by tags. Suspects keep their keys, since most are only slow."""
 
     def __init__(self, cluster: C, tags: Mapping[str, str] | None = None, weight_tag: str = "") -> None:
-        """`weight_tag` names a tag that holds each member's weight, 1 to 100. A missing or invalid weight is 1."""
+        """Create a ring that follows a node's member list.
+
+        Args:
+            cluster: A `Cluster` of `shoal.aio` or `shoal.blocking`, or a Trio `Node`.
+            tags: Include only the members that have all of these tags, with exactly these values.
+            weight_tag: A tag that holds each member's weight, 1 to 100. A missing or invalid weight is 1.
+
+        Raises:
+            InvalidRequest: an argument has the wrong type.
+        """
+        if not hasattr(cluster, "members") or hasattr(type(cluster), "from_environ"):
+            raise invalid("cluster", "a Cluster or a Node (with a client, call client.owner(key))", cluster)
         self._cluster: C = cluster
-        self._tags = dict(tags or {})
-        self._weight_tag = weight_tag
+        self._members = _member_source(cluster)
+        self._tags = as_tags(tags)
+        self._weight_tag = as_text("weight_tag", weight_tag or "")
 
     def members(self) -> tuple[Member, ...]:
         """Return the members of the ring, by id."""
         return tuple(
-            member for member in self._cluster.members() if member.is_live and self._tags.items() <= member.tags.items()
+            member for member in self._members() if member.is_live and self._tags.items() <= member.tags.items()
         )
 
     def owner(self, key: Key) -> Member:
@@ -104,13 +138,15 @@ class Ring(Generic[C]):
         return read_weight(member.tags.get(self._weight_tag, ""))
 
     @overload
+    def watch(self: "Ring[Node]") -> AsyncIterator[RingChange]: ...
+    @overload
     def watch(self: "Ring[aio.Cluster]") -> AsyncIterator[RingChange]: ...
     @overload
     def watch(self: "Ring[blocking.Cluster]") -> Iterator[RingChange]: ...
     def watch(self) -> AsyncIterator[RingChange] | Iterator[RingChange]:
-        """Return an iterator over the ring's changes from now on, which is async for a `shoal.aio` cluster."""
+        """Return an iterator over the ring's changes from now on, which is async with asyncio and Trio."""
         cluster = self._cluster
-        if isinstance(cluster, aio.Cluster):
+        if isinstance(cluster, aio.Cluster | Node):
             return _watch_async(cluster.watch().include_local(), _Follower(self))
         return _watch(cluster.watch().include_local(), _Follower(self))
 
@@ -118,7 +154,7 @@ class Ring(Generic[C]):
 class _Follower:
     """The ring as one reader last saw it."""
 
-    def __init__(self, ring: "Ring[aio.Cluster] | Ring[blocking.Cluster]") -> None:
+    def __init__(self, ring: "Ring[aio.Cluster] | Ring[blocking.Cluster] | Ring[Node]") -> None:
         self._ring = ring
         self._seen = ring.members()
 
@@ -133,7 +169,7 @@ class _Follower:
         return RingChange(before, after, ring.weigh)
 
 
-async def _watch_async(changes: aio.Changes[MemberChange], follower: _Follower) -> AsyncIterator[RingChange]:
+async def _watch_async(changes: AsyncIterator[MemberChange | Lost], follower: _Follower) -> AsyncIterator[RingChange]:
     async for _ in changes:
         if (change := follower.follow()) is not None:
             yield change

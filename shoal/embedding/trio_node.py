@@ -1,22 +1,33 @@
 """The interface for Trio programs: the node itself, extended with the methods of `shoal.aio` and `shoal.blocking`.
 
-Two names have a second, lower-level meaning here. `services` is also the registry of this node's services, and
-`publish` also gossips a raw value.
+`services` is the registry of this node's services, and `publish` gossips a raw value. Both are also deprecated names,
+for `instances` and `register`.
 """
 
 from collections.abc import AsyncIterator, Coroutine, Iterable, Sequence
-from contextlib import asynccontextmanager
-from typing import Any, Generic, Self, TypeVar, cast, overload
+from contextlib import asynccontextmanager, suppress
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast, overload
 
 import trio
 
 from shoal.api.facade import Facade
 from shoal.api.facade.cluster import ClusterOperations
+from shoal.embedding import registration
 from shoal.embedding.change import Lost, MemberChange, Watched
 from shoal.embedding.instance import Instance, InstanceWatch, list_instances
 from shoal.embedding.member import Member as Snapshot
 from shoal.embedding.member import identify
 from shoal.embedding.view import MembersView
+from shoal.node.arguments import (
+    Addresses,
+    as_addresses,
+    as_count,
+    as_text,
+    as_timeout,
+    invalid,
+)
+from shoal.node.catalog_sync import CatalogUnavailable
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.presence import JOIN_TIMEOUT_S
 from shoal.node.config.config import Config
@@ -28,12 +39,30 @@ from shoal.node.services.registry import ServiceRegistry
 from shoal.node.startup import run_node
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
+from shoal.protocol.status import Status
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.ulid import format_ulid
+
+if TYPE_CHECKING:
+    from shoal.api.native.answers import JournalAnswer, StatusAnswer
 
 T = TypeVar("T")
 
+WAIT_S = 60.0
+POLL_S = 0.05
+"""How often `wait` checks its conditions."""
+
 _OMITTED: Any = object()
+
+
+def check_config(config: object) -> None:
+    """Raise `InvalidRequest` unless the argument is a `Config`."""
+    if not isinstance(config, Config):
+        raise invalid("config", 'a Config, such as shoal.Config.lan(name="n1")', config)
+
+
+async def _load_reports() -> None:
+    """Import in a worker thread, because an import would stall the node."""
+    await trio.to_thread.run_sync(import_module, "shoal.embedding.reports")
 
 
 @asynccontextmanager
@@ -60,6 +89,7 @@ async def open_node(config: Config, *, serve_http: bool = False) -> AsyncIterato
         NodeEnded: if the node cannot continue, for example because a copy of its data directory is in use.
         RuntimeError: if gevent or eventlet has patched the standard library.
     """
+    check_config(config)
     if serve_http:
         from shoal.embedding import http  # an import would stall a running node
 
@@ -86,8 +116,7 @@ class Node(BaseNode):
     Attributes:
         config: The node's `Config`.
         http_url: The URL of the HTTP API and the dashboard, or None without `serve_http`.
-        services: `await node.services(name)` lists a service's instances in the whole cluster. Its methods register
-            and deregister this node's services and checks.
+        services: The registry of this node's services and checks, for what `register` does not cover.
         fire, subscribe: Fire and receive user events.
         query, respond: Ask members, and answer their queries.
         send, messages: Send and receive direct messages.
@@ -104,11 +133,11 @@ class Node(BaseNode):
         self.http_url: str | None = None
         self._nursery: trio.Nursery | None = None
         self._view: MembersView | None = None
-        """Created by the first `watch`, because keeping it current costs time."""
+        """Created on first use, because keeping it current costs time."""
 
     def member(self, name: str) -> Member | None:
         """Return the member with this name or ID, or None."""
-        return self.membership.find(name)
+        return self.membership.find(identify(name))
 
     async def joined(self, timeout: float = JOIN_TIMEOUT_S) -> None:  # noqa: ASYNC109  # unlike a cancel, it gives a reason
         """Wait until another member is alive. Returns immediately if the node has no seeds and remembers no peers.
@@ -116,24 +145,166 @@ class Node(BaseNode):
         Raises:
             TimeoutError: no other member is alive after `timeout` seconds; the message gives the reason.
         """
-        await self.facade.cluster.wait_joined(timeout)
+        await self.facade.cluster.wait_joined(as_timeout(timeout))
 
     async def join(
         self,
-        addresses: Sequence[str],
+        addresses: Addresses,
         timeout_s: float = JOIN_TIMEOUT_S,
         *,
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> list[Attempt]:
-        """Join through the given addresses, and return one `Attempt` for each, in order.
+        """Join through one address or several, and return one `Attempt` for each, in order.
 
-        Failing to reach an address is not an error: check the attempt's `joined` and `reason`. `timeout` and
-        `timeout_s` are two names for the time limit of the whole call.
+        Failing to reach an address is not an error: check the attempt's `joined` and `reason`. `timeout` limits the
+        whole call, and `timeout_s` is its deprecated name.
 
         Raises:
             StoreError: if the node joined but could not record it, so it may not rejoin after a restart.
         """
-        return await super().join(addresses, timeout_s if timeout is None else timeout)
+        return await super().join(as_addresses(addresses), as_timeout(timeout_s if timeout is None else timeout))
+
+    async def force_leave(
+        self,
+        node: Member | Snapshot | str = _OMITTED,
+        *,
+        prune: bool = False,
+        member: Member | Snapshot | str = _OMITTED,
+    ) -> bool:
+        """Mark a failed member as left. Returns False if there is no such member.
+
+        Args:
+            member: The member, or its name or ID.
+            prune: Also remove it from the member list.
+            node: `member` as a positional argument.
+        """
+        if (node is _OMITTED) == (member is _OMITTED):
+            raise TypeError("force_leave() takes one member")
+        return await super().force_leave(identify(member if node is _OMITTED else node), prune=prune)
+
+    async def wait(self, *, members: int | None = None, service: str | None = None, timeout: float = WAIT_S) -> None:  # noqa: ASYNC109
+        """Wait until the cluster is ready for the program. Without a condition, this is `joined`.
+
+        Args:
+            members: How many members must be alive, including this one.
+            service: A service that must have a passing instance.
+            timeout: The time limit in seconds.
+
+        Raises:
+            TimeoutError: a condition did not hold in time; the message says which.
+        """
+        if members is None and service is None:
+            await self.joined(timeout)
+            return
+        count, reason = as_count("members", members or 0), "the catalog has not synced"
+        with trio.move_on_after(max(as_timeout(timeout), POLL_S)):
+            while reason := await self._unmet_condition(count, service):  # noqa: ASYNC110  # no one event covers both
+                await trio.sleep(POLL_S)
+            return
+        raise TimeoutError(f"timed out after {timeout:g} s: {reason}")
+
+    async def register(self, /, name: str | Service, port: int = 0, **fields: object) -> None:
+        """Register a service, replacing any service with the same ID and its checks. The node runs the checks.
+
+        Args:
+            name: The service's name, or a whole `Service`, which can be combined only with `checks`.
+            port: The port that it listens on.
+            **fields: `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses` and
+                `enable_tag_override`, as in a configuration file. A check is a mapping such as `{"ttl": "30s"}`, or a
+                `CheckDefinition`.
+
+        Raises:
+            InvalidRequest: a field is invalid or a limit is exceeded; nothing changed.
+        """
+        await registration.register(self.facade, name, port, fields)
+
+    async def deregister(self, service_id: str) -> bool:
+        """Remove one of this node's services and its checks. Returns False if it was not registered."""
+        return await self.services.deregister_service(as_text("service_id", service_id))
+
+    async def heartbeat(self, service_id: str, status: str = "passing", output: str = "") -> None:
+        """Report "passing", "warning" or "critical" to the TTL checks of one of this node's services.
+
+        Raises:
+            InvalidRequest: the service or status is unknown, or the service has no TTL check.
+        """
+        await registration.heartbeat(self.facade, service_id, status, output)
+
+    async def set_maintenance(self, enabled: bool, reason: str = "") -> None:
+        """Turn maintenance mode on or off. While it is on, all of this node's services are critical."""
+        await registration.set_maintenance(self.facade, None, enabled, reason)
+
+    async def set_service_maintenance(self, service_id: str, enabled: bool, reason: str = "") -> None:
+        """Turn maintenance mode on or off for one of this node's services.
+
+        Raises:
+            InvalidRequest: the service is unknown.
+        """
+        await registration.set_maintenance(self.facade, as_text("service_id", service_id), enabled, reason)
+
+    async def instances(self, service: str, *, tags: Iterable[str] = (), passing: bool = False) -> list[Instance]:
+        """Return the instances of a service on live members.
+
+        Right after a start this waits for the first catalog sync. If no member answers within 30 seconds of the start,
+        it returns the instances that this node knows.
+
+        Args:
+            service: The service's name.
+            tags: Keep only the instances that have all of these service tags.
+            passing: Keep only those whose checks all pass. Use this to choose where to send requests.
+
+        Raises:
+            TimeoutError: this node is cut off, and knows no such instance.
+        """
+        return await list_instances(self.facade, service, passing, tags)
+
+    async def status(self) -> "StatusAnswer":
+        """Ask all members for their health. Return a verdict, and each problem with what to do about it.
+
+        Raises:
+            TooManyQueries: this node cannot start another query.
+        """
+        await _load_reports()
+        from shoal.embedding.reports import status
+
+        return await status(self.facade)
+
+    async def search_journal(
+        self,
+        name: str = "",
+        *,
+        since: str = "",
+        until: str = "",
+        kinds: str | Iterable[str] = (),
+        limit: int = 200,
+        cursor: str | None = None,
+    ) -> "JournalAnswer":
+        """Return one page of the history that this node keeps on disk, newest first.
+
+        Args:
+            name: The name or ID of a member, service, check or token.
+            since: An age (`12h`) or a timestamp (`2026-11-21T02:28:23Z`).
+            until: Likewise.
+            kinds: Any of "member", "service", "check", "admin" and "agent". By default, all of them.
+            limit: The size of the page, up to 1,000.
+            cursor: The `next` field of the previous page.
+
+        Raises:
+            InvalidRequest: an argument is invalid.
+        """
+        await _load_reports()
+        from shoal.embedding.reports import search_journal
+
+        parameters = {"name": identify(name), "since": since, "until": until, "limit": limit, "cursor": cursor}
+        return await search_journal(self.facade, kinds, parameters)
+
+    async def _unmet_condition(self, members: int, service: str | None) -> str:
+        if (alive := sum(member.status is Status.ALIVE for member in self.membership)) < members:
+            return f"{alive} of {members} members {'is' if alive == 1 else 'are'} alive"
+        with suppress(CatalogUnavailable):
+            if service is None or await self.instances(service, passing=True):
+                return ""
+        return f"the service {service!r} has no passing instance"
 
     @overload
     def publish(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None: ...
@@ -148,10 +319,9 @@ class Node(BaseNode):
         service: Service | None = None,
         checks: Sequence[CheckDefinition] = (),
     ) -> Coroutine[Any, Any, None] | None:
-        """Register or replace a service with `await node.publish(service, checks)`. The node runs its checks.
+        """Gossip bytes under one of this node's keys. A value of None deletes the key. This is not awaited.
 
-        `node.publish(key, value)`, which is not awaited, gossips bytes under one of this node's keys. A value of None
-        deletes the key.
+        `await node.publish(service, checks)` is a deprecated form of `register`.
 
         Raises:
             InvalidRequest: a limit is exceeded; nothing changed.
@@ -159,19 +329,21 @@ class Node(BaseNode):
         if isinstance(key, Service):
             service, checks = key, checks if value is _OMITTED else value
         if service is not None:
-            return self.services.register_service(service, checks, replace_checks=True)
-        if key is _OMITTED or value is _OMITTED:
-            raise TypeError("publish() takes a Service and its checks, or a key and a value")
+            return self.register(service, checks=checks)
+        if key is _OMITTED or value is _OMITTED or isinstance(key, str):
+            raise TypeError("publish() takes a key and a value as bytes: use register() for a service")
         super().publish(key, value, metadata)
         return None
 
     async def withdraw(self, service_id: str) -> bool:
-        """Deregister a service. Returns False if it was not registered."""
-        return await self.services.deregister_service(service_id)
+        """Deprecated name for `deregister`."""
+        return await self.deregister(service_id)
 
-    def watch_service(self, name: str, *, passing: bool = False) -> AsyncIterator[list[Instance]]:
-        """Return an iterator that yields what `services` returns: at once, and again whenever it changes."""
-        return InstanceWatch(self.facade, name, passing)
+    def watch_service(
+        self, name: str, *, tags: Iterable[str] = (), passing: bool = False
+    ) -> AsyncIterator[list[Instance]]:
+        """Return an iterator that yields what `instances` returns: at once, and again whenever it changes."""
+        return InstanceWatch(self.facade, name, passing, tags)
 
     @overload
     def watch(self) -> "Changes[MemberChange]": ...
@@ -188,6 +360,13 @@ class Node(BaseNode):
             InvalidRequest: if a kind is unknown.
             NodeEnded: if the node has stopped.
         """
+        return Changes(self._current_view(), parse_kinds(kinds))
+
+    def snapshots(self) -> list[Snapshot]:
+        """Return all members as immutable values, like `members` of a `Cluster`. Raises `NodeEnded` after a stop."""
+        return self._current_view().members()
+
+    def _current_view(self) -> MembersView:
         if self._nursery is None:
             raise NodeEnded("the node has stopped")
         if self._view is None:
@@ -195,8 +374,8 @@ class Node(BaseNode):
             self._view.start(self.facade)
             self._nursery.start_soon(self._view.follow_members, self.facade)
             self._nursery.start_soon(self._view.follow_catalog, self.facade)
-        self._view.catch_up(self.facade)  # so that the new reader gets no earlier change
-        return Changes(self._view, parse_kinds(kinds))
+        self._view.catch_up(self.facade)  # so that a new reader gets no earlier change
+        return self._view
 
     def _end_watches(self) -> None:
         self._nursery = None
@@ -211,8 +390,7 @@ class Node(BaseNode):
         timeout: float = SEND_TIMEOUT_S,  # noqa: ASYNC109
     ) -> None:
         """Send up to 64 KiB to a member, given as itself, by name or by ID. Raises as `Messaging.send`."""
-        id = format_ulid(member.id) if isinstance(member, Member) else identify(member)
-        await self.messaging.send(id, payload, timeout=timeout)
+        await self.messaging.send(identify(member), payload, timeout=timeout)
 
 
 class Services:
@@ -236,7 +414,7 @@ class Services:
         return getattr(self._registry, name)
 
     async def __call__(self, name: str, *, passing: bool = False) -> list[Instance]:
-        """Return the instances of a service at live members; with `passing`, only those whose checks all pass."""
+        """Deprecated name for `Node.instances`."""
         return await list_instances(self._facade, name, passing)
 
 

@@ -1,5 +1,6 @@
 """One row of the member list: the signed statements about a member, and this node's local state for it."""
 
+from abc import ABC
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
@@ -42,7 +43,7 @@ class EvidenceLog:
 
 
 @dataclass(slots=True)
-class Member:
+class Member(ABC):  # snapshots of a member register as a virtual subclass
     """A member as this node sees it. Only Membership may modify it, and it copies a shared view's row first.
 
     Times are seconds on the engine's clock. An age learned from another member can put them before the engine's start.

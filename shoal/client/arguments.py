@@ -1,0 +1,52 @@
+"""Reads the arguments that the agent cannot validate, because a mistake would change the request's meaning."""
+
+from collections.abc import Callable, Mapping
+from typing import ParamSpec, TypeVar
+
+from shoal.client.error import ClientError
+from shoal.node import arguments
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.status import Status
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+def _for_client(read: Callable[P, T]) -> Callable[P, T]:
+    def translated(*args: P.args, **keywords: P.kwargs) -> T:
+        try:
+            return read(*args, **keywords)
+        except InvalidRequest as error:
+            raise ClientError(str(error)) from None
+
+    return translated
+
+
+as_addresses = _for_client(arguments.as_addresses)
+as_count = _for_client(arguments.as_count)
+as_definition = _for_client(arguments.as_definition)
+as_seconds = _for_client(arguments.as_seconds)
+as_tags = _for_client(arguments.as_tags)
+as_text = _for_client(arguments.as_text)
+as_texts = _for_client(arguments.as_texts)
+
+
+def choose_timeout(timeout: float | None, deprecated: float) -> float:
+    """Return `timeout` if it was given, or else the argument that it replaces."""
+    return as_seconds("timeout", (deprecated or 0) if timeout is None else timeout)
+
+
+def check_index(index: object, advice: str) -> None:
+    """Reject a name in the place of an index."""
+    if index and not str(index).lstrip("-").isdigit():
+        raise ClientError(f"index must be the index of an earlier response, not {index!r}: {advice}")
+
+
+def member_filters(*given: object) -> list[tuple[str, str]]:
+    """Return the query parameters for any mix of statuses, mappings of filters and lists of pairs."""
+    params = []
+    for filters in given:
+        for one in filters.items() if isinstance(filters, Mapping) else arguments.as_list(filters or None):
+            key, values = one if isinstance(one, tuple | list) and len(one) == 2 else ("status", one)
+            params += [(key, text.value if isinstance(text, Status) else text) for text in as_texts(key, values)]
+    return params

@@ -1,0 +1,94 @@
+"""Registers an embedded node's own services, and reports their health."""
+
+import logging
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from shoal.api.facade import Facade
+from shoal.api.facade.definition import read_definition
+from shoal.api.facade.service_health import NodeChecks
+from shoal.node.arguments import as_definition, as_flag, as_list, as_text, as_texts, invalid
+from shoal.protocol.catalog.check import CheckKind, CheckStatus
+from shoal.protocol.catalog.definition import CheckDefinition, NotTtl
+from shoal.protocol.catalog.service import NoSuchService, Service
+from shoal.protocol.error import InvalidRequest
+
+_log = logging.getLogger("shoal.services")
+
+
+async def register(facade: Facade, name: str | Service, port: int, fields: Mapping[str, Any]) -> None:
+    """Register a service that is given by its fields or as a `Service`, with checks in either form too."""
+    given = as_list(fields.get("checks"))
+    typed = [_normalize_check(one) for one in given if isinstance(one, CheckDefinition)]
+    fields = {**fields, "checks": [one for one in given if not isinstance(one, CheckDefinition)]}
+    if isinstance(name, Service) and (port or len(fields) > 1):
+        raise InvalidRequest("a Service already has its port and other fields: pass only checks=[...] with it")
+    definition = as_definition(name.name if isinstance(name, Service) else name, port, fields)
+    service, checks, warnings = read_definition(_as_json(definition))
+    if isinstance(name, Service):
+        meta: Any = name.meta
+        pairs = tuple(meta.items() if isinstance(meta, Mapping) else meta)
+        service = replace(name, tags=tuple(as_texts("tags", name.tags)), meta=pairs)
+    await facade.services.register_service(service, [*checks, *typed], replace_checks=True)
+    for warning in warnings:
+        _log.warning("service %r: %s", service.name, warning)
+
+
+async def heartbeat(facade: Facade, service_id: str, status: str, output: str) -> None:
+    """Report a status to all of a service's TTL checks."""
+    report = _as_status(status), as_text("output", output)
+    checks = NodeChecks(facade.catalog.local_checks().values()).of_service(_find(facade, service_id))
+    ids = [one.check.id for one in checks if one.check.kind is CheckKind.TTL]
+    no_ttl = InvalidRequest(f"the service {service_id!r} has no TTL check")
+    if not ids:
+        raise no_ttl
+    try:
+        for id in ids:
+            await facade.services.update_ttl(id, *report)
+    except NotTtl:  # another task removed it
+        raise no_ttl from None
+
+
+async def set_maintenance(facade: Facade, service_id: str | None, enabled: bool, reason: str) -> None:
+    """Turn maintenance mode on or off for a service, or with None for the whole node."""
+    id = None if service_id is None else _find(facade, service_id).id
+    try:
+        await facade.services.set_maintenance(id, enabled=as_flag("enabled", enabled), reason=as_text("reason", reason))
+    except NoSuchService:
+        raise _unknown(id) from None
+
+
+def _find(facade: Facade, service_id: str) -> Service:
+    if (service := facade.services.service(as_text("service_id", service_id))) is None:
+        raise _unknown(service_id)
+    return service
+
+
+def _unknown(service_id: str | None) -> InvalidRequest:
+    return InvalidRequest(f"no service with the ID {service_id!r} is registered on this node")
+
+
+def _as_status(status: object) -> CheckStatus:
+    if status not in tuple(CheckStatus):
+        raise invalid("a check's status", f"one of {', '.join(CheckStatus)}", status)
+    return CheckStatus(status)
+
+
+def _normalize_check(check: CheckDefinition) -> CheckDefinition:
+    status = _as_status(check.status) if check.status else None
+    return replace(check, status=status, args=tuple(as_list(check.args or None)))
+
+
+def _as_json(value: Any) -> Any:
+    """Convert a definition to the types that its reader expects."""
+    match value:
+        case Mapping():
+            return {as_text("a key", key): _as_json(item) for key, item in value.items()}
+        case list() | tuple():
+            return list(map(_as_json, value))
+        case CheckStatus():
+            return value.value
+        case str() | int() | float() | None:
+            return value
+    raise invalid("a field of a service", "a string, number, list or mapping", value)
