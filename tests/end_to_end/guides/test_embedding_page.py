@@ -1,13 +1,15 @@
-"""The programs in docs/embedding.md, docs/events.md and README.md run as they stand."""
+"""The programs in docs/embedding.md, docs/events.md and README.md run as they stand, and all examples type-check."""
 
-import ast
 import re
 import sys
 from pathlib import Path
+from textwrap import indent
 
 import pytest
 
+from shoal import testing
 from shoal.node.storage.key_file import write_key_file
+from shoal.ring import Ring
 from tests.support import ROOT
 from tests.support.programs import run
 
@@ -21,7 +23,7 @@ PRINTED = {
     "watch_service(": "[]\n[('127.0.0.1', 8080)]\n",
     "serve_http=True": "200\n",
     "watch(timeout": "['n2']\n",
-    "Ring(cluster": "n3 ['n3']\nTrue\n",
+    "ring.fence(": "n3 ['n3']\nTrue\n",
     "print([(member.name, member.status.value) for member in cluster.members()])": "[('n1', 'alive')]\n",
 }
 """What a program prints, by something that it contains."""
@@ -36,8 +38,52 @@ def test_documented_program_prints_the_expected_output(mark: str, tmp_path: Path
     assert done.stdout == PRINTED[mark], done.stderr
 
 
-def test_documented_snippets_have_valid_syntax() -> None:
-    pieces = [block for block in BLOCKS if "import shoal" not in block]
-    assert pieces
-    for piece in pieces:
-        ast.parse("async def piece():\n" + "".join(f"    {line}\n" for line in piece.splitlines()))
+FRAGMENT = """\
+from contextlib import suppress
+from typing import Callable, Protocol, TypeVar
+from shoal import aio
+T = TypeVar("T")
+class App(Protocol):
+    def get(self, path: str) -> Callable[[T], T]: ...
+async def fragment(cluster: aio.Cluster, app: App) -> None:
+"""
+"""What an example without imports may use. `App` stands in for FastAPI, which is slow to check."""
+
+RELEASED_STYLE = """
+import shoal
+from shoal import blocking, client
+
+async def old(cluster: blocking.Cluster, node: shoal.Node) -> None:
+    cluster.publish(shoal.Service("web", "web"), [])
+    await node.publish(shoal.Service("web", "web"))
+    print(cluster.services("web"), cluster.withdraw("web"), cluster.members(shoal.Status.ALIVE))
+    print(await node.join(["a"], timeout_s=1), await node.force_leave(node="a"), await node.services("web"))
+    entry: shoal.Member = node.local
+    print(entry.record, cluster.local.status == "alive")
+    inbox: blocking.Stream[shoal.Message | None] = cluster.messages()
+    changes: blocking.Changes[blocking.MemberChange] = cluster.watch()
+    agent = shoal.Client(timeout_s=1)
+    events: client.ClusterEvents[client.ClusterEvent] = agent.watch()
+    print(agent.members({"status": "alive"}), agent.services(1, wait_s=1), agent.send("GET", "/livez"))
+"""
+
+
+def test_documented_examples_pass_strict_mypy(tmp_path: Path) -> None:
+    """One run in the project's directory, so that it uses the project's settings and cache."""
+    (tmp_path / "released_style.py").write_text(RELEASED_STYLE)
+    for page in (ROOT / "README.md", *(ROOT / "docs").glob("*.md")):
+        for number, block in enumerate(re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL), 1):
+            named = re.match(r"# (\w+\.py)\n", block)  # another example imports it
+            file = tmp_path / (named[1] if named else f"{page.stem.replace('-', '_')}_{number}.py")
+            file.write_text(block if "import " in block else FRAGMENT + indent(block, "    "))
+    done = run(sys.executable, "-m", "mypy", "--strict", *tmp_path.glob("*.py"), cwd=ROOT, timeout_s=280)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_documented_worker_divides_its_shards() -> None:
+    (program,) = (block for block in BLOCKS if "def my_shards" in block)
+    worker = {"__name__": "worker"}
+    exec(program, worker)
+    with testing.cluster(2, tags=worker["WORKER"]) as nodes:
+        first, second = (worker["my_shards"](Ring(node, worker["WORKER"])) for node in nodes)
+    assert sorted(first + second) == worker["SHARDS"]
