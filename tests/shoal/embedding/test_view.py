@@ -8,6 +8,7 @@ import pytest
 from shoal.api.facade.members import Members
 from shoal.embedding.member import convert_member
 from shoal.embedding.view import MembersView
+from shoal.node.cluster.roster import Roster
 from shoal.node.events.bus import EventBus
 from shoal.protocol.wire.statement import Statement
 from tests.protocol.swim.bench import FIRST, ME, PEER, SUBJECT, changes, deliver_claim, started
@@ -23,7 +24,7 @@ class Viewed:
         node = SimpleNamespace(
             engine=engine,
             membership=engine.membership,
-            members=lambda: sorted(engine.membership, key=lambda member: member.id),
+            presence=SimpleNamespace(roster=Roster(SimpleNamespace(engine=engine, subscribe=lambda *_: None), None)),
             catalog=SimpleNamespace(of=lambda _: SimpleNamespace(coordinate=None)),
             unix_time=float,
         )
