@@ -65,7 +65,7 @@ class _BaseNodes(Generic[N]):
 
     def __getitem__(self, key: int | str) -> N:
         if not isinstance(key, str):
-            return [*self][key]
+            return list(self._nodes.values())[key]
         if key not in self._nodes:
             raise KeyError(f"no node is named {key!r}; the nodes are {[*self._nodes]}")
         return self._nodes[key]

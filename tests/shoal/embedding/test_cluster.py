@@ -6,17 +6,16 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 import shoal
-from shoal import aio, blocking
+from shoal import aio, blocking, testing
 from shoal.embedding.change import HELD_MAX, Lost, MemberChange, Subscription
 from shoal.embedding.member import Member
-from shoal.node.storage.key_file import write_key_file
 from shoal.ring import Ring
 from tests.shoal.embedding.harness import SOON_S, run
 from tests.support import programs
@@ -29,37 +28,27 @@ PAUSED_S = 4.0
 
 
 @pytest.fixture
-def make_config(tmp_path: Path) -> Callable[..., shoal.Config]:
-    """Return a function that makes the configuration of a node in one cluster."""
-    write_key_file(tmp_path / "cluster.key")
-
-    def make(name: str, *join: str, **settings: Any) -> shoal.Config:
-        return shoal.Config.local(
-            name=name, bind="127.0.0.1:0", join=list(join), key_file=tmp_path / "cluster.key",
-            data_dir=tmp_path / name, **settings,
-        )  # fmt: skip
-
-    return make
+def nodes():
+    with testing.cluster(0, restart_grace="2s") as empty:  # 0 would ignore restart announcements
+        yield empty
 
 
 @pytest.fixture
-def seed(make_config: Callable[..., shoal.Config]) -> Iterator[blocking.Cluster]:
-    """Run a first node."""
-    with blocking.Cluster(make_config("seed")) as cluster:
-        yield cluster
+def seed(nodes):
+    return nodes.add(name="seed")
 
 
-def test_close_for_restart_announces_instead_of_leaving(make_config, seed: blocking.Cluster) -> None:
+def test_close_for_restart_announces_instead_of_leaving(nodes, seed: blocking.Cluster) -> None:
     async def restarting(node) -> list[str]:
         return [node.membership.get(id).name for id in node.membership.restarting]
 
     async def main() -> None:
-        async with aio.Cluster(make_config("a")) as cluster:
+        async with aio.Cluster(nodes.config(name="a", join=[])) as cluster:
             await cluster.join([str(seed.local.address)])
             await cluster.close_for_restart(60)
 
     run(main)
-    with blocking.Cluster(make_config("b", stop_grace="1m")) as cluster:
+    with blocking.Cluster(nodes.config(name="b", join=[], stop_grace="1m")) as cluster:
         cluster.join([str(seed.local.address)])
         with pytest.raises(shoal.InvalidRequest, match="0 to 600"):
             cluster.close_for_restart(601)
@@ -67,11 +56,11 @@ def test_close_for_restart_announces_instead_of_leaving(make_config, seed: block
     assert sorted(seed.ask(restarting)) == ["a", "b"]
 
 
-def test_asyncio_interface_end_to_end(seed: blocking.Cluster, make_config: Callable[..., shoal.Config]) -> None:
+def test_asyncio_interface_end_to_end(seed: blocking.Cluster, nodes) -> None:
     """A program on asyncio joins, reads members, changes tags, offers a service, follows the changes, and leaves."""
 
     async def main() -> None:
-        async with aio.Cluster(make_config("a", seed.local.address)) as cluster:
+        async with aio.Cluster(nodes.config(name="a")) as cluster:
             await cluster.joined()
             assert {member.name for member in cluster.members(shoal.Status.ALIVE)} == {"seed", "a"}
             changes = cluster.watch()
@@ -81,25 +70,23 @@ def test_asyncio_interface_end_to_end(seed: blocking.Cluster, make_config: Calla
             assert change.kind is shoal.ChangeKind.UPDATE
             assert change.old is not None
             assert (dict(change.old.tags), dict(change.member.tags)) == ({}, {"role": "web"})
-            await cluster.publish(shoal.Service("web", "web", port=80), [shoal.CheckDefinition(ttl_s=60.0)])
-            (instance,) = await cluster.services("web")
+            await cluster.register("web", 80, checks=[shoal.CheckDefinition(ttl_s=60.0)])
+            (instance,) = await cluster.instances("web")
             assert (instance.address, instance.status) == ("127.0.0.1:80", shoal.CheckStatus.CRITICAL)
-            wait_until("the service is listed", lambda: seed.services("web"), SOON_S)
-            assert await cluster.withdraw("web")
-            assert await cluster.services("web") == []
+            wait_until("the service is listed", lambda: seed.instances("web"), SOON_S)
+            assert await cluster.deregister("web")
+            assert await cluster.instances("web") == []
             assert await cluster.ask(lambda node: node.set_tags({}, ["role"])) == {}
 
     run(main)
     wait_until("a has left", lambda: [member.name for member in seed.members(shoal.Status.LEFT)] == ["a"], SOON_S)
 
 
-def test_blocked_application_loop_causes_no_suspicion(
-    seed: blocking.Cluster, make_config: Callable[..., shoal.Config]
-) -> None:
+def test_blocked_application_loop_causes_no_suspicion(seed: blocking.Cluster, nodes) -> None:
     changes = seed.watch(timeout=SOON_S)
 
     async def main() -> None:
-        async with aio.Cluster(make_config("a", seed.local.address)) as cluster:
+        async with aio.Cluster(nodes.config(name="a")) as cluster:
             await cluster.joined()
             time.sleep(PAUSED_S)
 
@@ -113,10 +100,8 @@ def test_blocked_application_loop_causes_no_suspicion(
     assert seen == [shoal.ChangeKind.JOIN, shoal.ChangeKind.LEAVE]
 
 
-def test_workers_get_separate_temporary_directories(
-    seed: blocking.Cluster, make_config: Callable[..., shoal.Config]
-) -> None:
-    config = make_config("worker", seed.local.address)
+def test_workers_get_separate_temporary_directories(seed: blocking.Cluster, nodes) -> None:
+    config = nodes.config(name="worker")
     with blocking.Cluster(config, is_temporary=True) as one, blocking.Cluster(config, is_temporary=True) as other:
         one.joined()
         other.joined()
@@ -125,29 +110,25 @@ def test_workers_get_separate_temporary_directories(
     assert not config.data_dir.exists()
 
 
-def test_joined_reports_unreachable_seeds_and_returns_immediately_without_seeds(
-    make_config: Callable[..., shoal.Config], closed_address: str
-) -> None:
-    with blocking.Cluster(make_config("first")) as first:
+def test_joined_reports_unreachable_seeds_and_returns_immediately_without_seeds(nodes, closed_address: str) -> None:
+    with blocking.Cluster(nodes.config(name="first")) as first:
         first.joined(timeout=0.0)
-    alone = blocking.Cluster(make_config("a", closed_address))
+    alone = blocking.Cluster(nodes.config(name="a", join=[closed_address]))
     with alone, pytest.raises(TimeoutError, match=closed_address):
         alone.joined(timeout=0.5)
 
 
-def test_node_errors_propagate_to_the_caller(make_config: Callable[..., shoal.Config], seed: blocking.Cluster) -> None:
+def test_node_errors_propagate_to_the_caller(nodes, seed: blocking.Cluster) -> None:
     with pytest.raises(shoal.InvalidRequest, match="--region"):
         seed.set_tags({"region": "x"})
     with pytest.raises(shoal.StoreError, match="in use"):
-        blocking.Cluster(make_config("seed")).start()
+        blocking.Cluster(nodes.config(name="seed")).start()
     assert [member.name for member in seed.members()] == ["seed"]
 
 
 @pytest.mark.parametrize("call", [aio.Cluster.members, blocking.Cluster.members])
-def test_cluster_raises_before_start_and_after_close(
-    make_config: Callable[..., shoal.Config], call: Callable[[Any], object]
-) -> None:
-    cluster = blocking.Cluster(make_config("a"))
+def test_cluster_raises_before_start_and_after_close(nodes, call: Callable[[Any], object]) -> None:
+    cluster = blocking.Cluster(nodes.config(name="a"))
     with pytest.raises(shoal.NodeEnded, match="not started"):
         call(cluster)
     cluster.start()
@@ -190,8 +171,8 @@ def test_cancellation_propagates_to_the_node(seed: blocking.Cluster) -> None:
     assert ended.wait(SOON_S)
 
 
-def test_pending_call_raises_when_the_cluster_closes(make_config: Callable[..., shoal.Config]) -> None:
-    cluster = blocking.Cluster(make_config("a")).start()
+def test_pending_call_raises_when_the_cluster_closes(nodes) -> None:
+    cluster = blocking.Cluster(nodes.config(name="a")).start()
     future = cluster._engine.submit(lambda node: node.ending.wait())
     changes = cluster.watch()
     cluster.close()
@@ -200,8 +181,8 @@ def test_pending_call_raises_when_the_cluster_closes(make_config: Callable[..., 
     assert list(changes) == []
 
 
-def test_rejoined_node_is_in_its_own_ring(seed: blocking.Cluster, make_config: Callable[..., shoal.Config]) -> None:
-    with blocking.Cluster(make_config("a", seed.local.address)) as cluster:
+def test_rejoined_node_is_in_its_own_ring(seed: blocking.Cluster, nodes) -> None:
+    with blocking.Cluster(nodes.config(name="a")) as cluster:
         cluster.joined()
         cluster.leave()
         assert [member.name for member in cluster.members(shoal.Status.LEFT)] == ["a"]
@@ -226,11 +207,8 @@ def test_ring_of_a_lone_node_reports_its_leave(seed: blocking.Cluster) -> None:
     assert next(events) is None
 
 
-def test_pruned_member_is_reported_as_left(seed: blocking.Cluster, make_config: Callable[..., shoal.Config]) -> None:
-    gone = blocking.Cluster(make_config("a", seed.local.address)).start()
-    gone.joined()
-    gone.close()
-    wait_until("the member has failed", lambda: seed.members(shoal.Status.FAILED), SOON_S)
+def test_pruned_member_is_reported_as_left(seed: blocking.Cluster, nodes) -> None:
+    nodes.crash(nodes.add(name="a"))
     changes = seed.watch(timeout=SOON_S)
     seed.ask(lambda node: node.force_leave("a", prune=True))
     change = next(changes)
@@ -238,8 +216,8 @@ def test_pruned_member_is_reported_as_left(seed: blocking.Cluster, make_config: 
     assert (change.member.name, change.member.status) == ("a", shoal.Status.LEFT)
 
 
-def test_canceled_start_stops_the_node(make_config: Callable[..., shoal.Config]) -> None:
-    cluster = aio.Cluster(make_config("a"))
+def test_canceled_start_stops_the_node(nodes) -> None:
+    cluster = aio.Cluster(nodes.config(name="a"))
 
     async def main() -> None:
         starting = asyncio.create_task(cluster.start())
@@ -256,10 +234,10 @@ def test_canceled_start_stops_the_node(make_config: Callable[..., shoal.Config])
         cluster.members()
 
 
-def test_exiting_child_keeps_the_parents_temporary_directory(make_config: Callable[..., shoal.Config]) -> None:
-    with blocking.Cluster(make_config("a"), is_temporary=True) as cluster:
+def test_exiting_child_keeps_the_parents_temporary_directory(nodes) -> None:
+    with blocking.Cluster(nodes.config(name="a"), is_temporary=True) as cluster:
         directory = cluster.read(lambda node: node.config.data_dir)
-        child = programs.run(sys.executable, "-c", FORKS, str(make_config("b").key_file))
+        child = programs.run(sys.executable, "-c", FORKS, str(nodes.config(name="b").key_file))
         assert child.stdout == "True\n", child.stderr
     assert not directory.exists()
 
@@ -301,7 +279,7 @@ def test_directory_of_a_killed_process_is_removed(tmp_path: Path, monkeypatch: p
 
 def test_call_from_the_node_thread_raises_instead_of_deadlocking(seed: blocking.Cluster) -> None:
     with pytest.raises(RuntimeError, match="own thread"):
-        seed.read(lambda node: seed.services("web"))
+        seed.read(lambda node: seed.instances("web"))
 
 
 def test_join_raises_if_no_address_responds(seed: blocking.Cluster, closed_address: str) -> None:
@@ -321,19 +299,19 @@ def test_slow_reader_gets_a_loss_count_and_then_the_newest_events() -> None:
     assert (subscription.take(), subscription.take()) == (Lost(2), None)
 
 
-def test_watch_reports_services_and_checks_only_on_request(seed, make_config):
+def test_watch_reports_services_and_checks_only_on_request(seed, nodes):
     """A reader that asks for them sees another member's registration; a default reader sees only members."""
     members, services = seed.watch(0.0), seed.watch(SOON_S, kinds=["service"])
     checks = seed.watch(SOON_S, kinds="check")
-    with blocking.Cluster(make_config("other", seed.local.address)) as other:
+    with blocking.Cluster(nodes.config(name="other")) as other:
         other.joined()
-        other.publish(shoal.Service("web", "web", port=80), [shoal.CheckDefinition(id="up", name="up", ttl_s=60.0)])
+        other.register("web", 80, checks=[shoal.CheckDefinition(id="up", name="up", ttl_s=60.0)])
         registered = next(services)
         assert (registered.kind, registered.node) == (shoal.ServiceChangeKind.REGISTERED, "other")
         assert registered.service.port == 80
         change = next(change for change in checks if change is None or change.check.id == "up")
         assert (change.previous, change.status) == (None, shoal.CheckStatus.CRITICAL)
-        other.withdraw("web")
+        other.deregister("web")
         assert next(services).kind is shoal.ServiceChangeKind.DEREGISTERED
     assert {type(change) for change in iter(members.__next__, None)} == {MemberChange}
     with pytest.raises(shoal.InvalidRequest):

@@ -7,9 +7,8 @@ from itertools import islice
 import pytest
 
 import shoal
-from shoal import aio, blocking
+from shoal import aio, blocking, testing
 from shoal.node.events import bus
-from shoal.node.storage.key_file import write_key_file
 from tests.shoal.embedding.forking import child
 from tests.shoal.embedding.harness import SOON_S, run
 from tests.support.polling import wait_until
@@ -18,21 +17,11 @@ pytestmark = [pytest.mark.end_to_end, pytest.mark.filterwarnings("ignore:.*fork:
 
 
 @pytest.fixture(scope="module")
-def make_config(tmp_path_factory):
-    """Return a function that configures a node of one cluster."""
-    directory = tmp_path_factory.mktemp("messaging")
-    write_key_file(key_file := directory / "cluster.key")
-    return lambda name, *join: shoal.Config.local(
-        name=name, bind="127.0.0.1:0", join=list(join), key_file=key_file, data_dir=directory / name, tags={"is": name}
-    )
-
-
-@pytest.fixture(scope="module")
-def pair(make_config):
-    """Run two nodes that know each other."""
-    with blocking.Cluster(make_config("a")) as a, blocking.Cluster(make_config("b", a.local.address)) as b:
-        wait_until("a and b have met", lambda: a.member("b") and b.member("a"), SOON_S)
-        yield a, b
+def pair():
+    with testing.cluster(0) as nodes:
+        for name in "ab":
+            nodes.add(name=name, tags={"is": name})
+        yield nodes
 
 
 def test_subscribers_get_their_events_in_order(pair):
@@ -49,10 +38,10 @@ def test_subscribers_get_their_events_in_order(pair):
     assert next(b.subscribe("deploy", replay=True, timeout=SOON_S)) == first
 
 
-def test_slow_subscriber_is_told_what_it_lost(make_config, monkeypatch):
+def test_slow_subscriber_is_told_what_it_lost(monkeypatch):
     """The lost and the delivered events add up."""
     monkeypatch.setattr(bus, "USER_RING_MAX", 4)
-    with blocking.Cluster(make_config("slow")) as cluster:
+    with testing.cluster(1) as (cluster,):
         slow, prompt = cluster.subscribe(timeout=SOON_S), cluster.subscribe(timeout=SOON_S)
         for number in range(10):
             cluster.fire("tick", bytes([number]))
@@ -131,12 +120,12 @@ def test_invalid_calls_raise_in_the_caller(pair):
         a.send("nobody", b"")
 
 
-def test_asyncio_program_can_cancel_any_read(pair, make_config):
+def test_asyncio_program_can_cancel_any_read(pair):
     """Each operation works in both directions, and a canceled read loses nothing."""
     a, _ = pair
 
     async def main():
-        async with aio.Cluster(make_config("c", a.local.address)) as c, c.respond() as queries:
+        async with aio.Cluster(pair.config(name="c")) as c, c.respond() as queries:
             wait_until("a and c have met", lambda: a.member("c") and c.member("a"), SOON_S)
             events, messages = c.subscribe("ping"), c.messages()
             for stream in (events, messages, queries):
@@ -161,10 +150,10 @@ def test_asyncio_program_can_cancel_any_read(pair, make_config):
     run(main)
 
 
-def test_closing_wakes_the_readers(make_config):
+def test_closing_wakes_the_readers():
     """Closing a stream or the cluster ends iteration, but a query that is cut short raises."""
     with ThreadPoolExecutor(5) as pool:
-        with blocking.Cluster(make_config("closing")) as cluster:
+        with testing.cluster(1) as (cluster,):
             streams = [cluster.subscribe(), cluster.messages(), cluster.subscribe(), cluster.messages()]
             readers = [pool.submit(list, stream) for stream in streams]
             for stream, reader in zip(streams[:2], readers, strict=False):
