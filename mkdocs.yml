@@ -27,7 +27,29 @@ theme:
       accent: teal
       toggle: {icon: material/weather-night, name: Switch to system preference}
 
-plugins: [offline, search]
+plugins:
+  - offline
+  - search
+  - mkdocstrings:
+      enabled: !ENV [DOCS_PYTHON_API, true]  # it parses the whole package, so `make test` turns it off
+      handlers:
+        python:
+          options:
+            extensions: [tools/pages/current_names.py]
+            filters: ["!^_"]
+            inherited_members: true
+            members_order: source
+            merge_init_into_class: true
+            docstring_options: {returns_multiple_items: false, warn_missing_types: false}
+            docstring_section_style: list
+            separate_signature: true
+            show_signature_annotations: true
+            signature_crossrefs: true
+            line_length: 80
+            show_root_heading: true
+            show_bases: false
+            show_source: false
+            show_overloads: false
 
 markdown_extensions:
   - tables
@@ -71,12 +93,21 @@ nav:
       - Security: security.md
   - Develop:
       - Embedding a node: embedding.md
+      - Testing your program: testing.md
       - HTTP API: http.md
       - Simulator: simulations.md
   - Reference:
       - Settings: settings.md
       - Commands: commands.md
       - Service reference: services-reference.md
+      - Embedding reference: embedding-reference.md
+      - Python API:
+          - Shared types: python.md
+          - Threads: python-blocking.md
+          - asyncio: python-aio.md
+          - Trio: python-trio.md
+          - HTTP client: python-client.md
+          - Testing: python-testing.md
       - Performance: performance.md
       - Changelog: changelog.md
   - Internals:
