@@ -58,6 +58,8 @@ class MemberView:
     """None if the member has published none, as is usual when all members are close together."""
     restarting_until: float | None = None
     """When the member must be back, if it has announced a restart."""
+    is_missing: bool = False
+    """Whether it counts as failed only because it has not responded since this node started."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,6 +167,7 @@ class Members:
             created_at=ulid_time_ms(member.id),
             coordinate=node.catalog.of(member.id).coordinate,
             restarting_until=None if back_by is None else node.unix_time(back_by),
+            is_missing=entry.is_gone and not entry.has_verdict,
         )
 
 

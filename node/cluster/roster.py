@@ -16,7 +16,7 @@ from typing import Final
 
 import trio
 
-from shoal.node.cluster.roster_entry import MISSING, RosterEntry, combine
+from shoal.node.cluster.roster_entry import MISSING, REPORTED, RosterEntry, combine
 from shoal.node.storage.members import ClockReading
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver, MembersChanged
@@ -50,6 +50,8 @@ class Roster:
         self._remembered: set[MemberId] = set()
         self._names = NameIndex()
         """The names of the remembered members."""
+        self._reported: dict[MemberId, Evidence] = {}
+        """The failures of listed members that this run only heard of. The engine drops their time when they end."""
         self._saved: dict[MemberId, Status] = {}
         self._unsaved: set[MemberId] = set()
         self._offset_s = 0.0
@@ -71,7 +73,7 @@ class Roster:
         """Return a member by ID."""
         member, past = self._membership.get(id), self._past.get(id)
         if member is not None:
-            return combine(member, past)
+            return combine(member, past, self._reported.get(id))
         return past if past is not None and id in self._remembered and past.is_gone else None
 
     def statuses(self) -> list[tuple[Member, Status]]:
@@ -89,6 +91,10 @@ class Roster:
     def find_remembered(self, text: str) -> Member | None:
         """Find a remembered member, even one that is not shown yet."""
         return self._names.find(text, lambda id: self._past[id].member if id in self._remembered else None)
+
+    def awaited(self) -> list[Member]:
+        """Return the remembered members that were live, and that still have time to respond."""
+        return [self._past[id].member for id in self._remembered if not self._past[id].is_gone]
 
     def shown_name(self, member: Member) -> str:
         """Return a member's name, with a suffix if another member owns it."""
@@ -168,8 +174,11 @@ class Roster:
                 self._on_listed(member)
             elif id not in self._remembered:
                 self._past.pop(id, None)
+                self._reported.pop(id, None)
                 self._context.verdicts.pop(id, None)
             entry = self.get(id) or self._past.get(id)
+            if member is not None and entry is not None:
+                self._reported.update((id, one) for one in entry.evidence if one.event == REPORTED)
             if (None if entry is None else entry.status) not in (self._saved.get(id), Status.SUSPECT):
                 urgent.append(id)
             elif member is not None:

@@ -91,8 +91,11 @@ class RosterEntry:
         )
 
 
-def combine(member: Member, past: RosterEntry | None) -> RosterEntry:
-    """Return the entry of a member that the engine lists. Learning again what `past` says is not a change."""
+def combine(member: Member, past: RosterEntry | None, reported: Evidence | None = None) -> RosterEntry:
+    """Return the entry of a member that the engine lists. Learning again what `past` says is not a change.
+
+    `reported` is the `REPORTED` evidence in an earlier result.
+    """
     status, since, evidence = member.status, member.since, list(member.evidence)
     verdict_incarnation = past.member.incarnation if past is not None and past.has_verdict else None
     arrived_accused = member.listed_accused_incarnation == member.incarnation and status is not Status.ALIVE
@@ -107,9 +110,11 @@ def combine(member: Member, past: RosterEntry | None) -> RosterEntry:
     elif arrived_accused and member.gone_at < member.first_seen:
         was_evicted_later = status is Status.LEFT and any(one.status is Status.FAILED for one in evidence)
         since = since if was_evicted_later else member.gone_at
-        evidence.insert(0, Evidence(member.gone_at, REPORTED, member.incarnation, Status.SUSPECT))
+        reported = Evidence(member.gone_at, REPORTED, member.incarnation, Status.SUSPECT)
     elif member.record.has_left and is_unchanged and not evidence:
         evidence.append(Evidence(since, ChangeKind.LEAVE.value, member.incarnation, status, by=member.id))
+    if reported is not None and (past is None or reported not in past.evidence):
+        evidence.insert(0, reported)
 
     if past is None:
         return RosterEntry(member, status, since, member.record_at, tuple(evidence), member.evidence.dropped)

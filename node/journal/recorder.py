@@ -21,7 +21,7 @@ from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.protocol.address import format_host_port
 from shoal.protocol.catalog.check import SERF_HEALTH_ID, is_pending_id, maintenance_reason
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import LISTED_ACCUSED
+from shoal.protocol.swim.detector.evidence import LISTED_ACCUSED, REPLACED
 from shoal.protocol.swim.effects import Change, ChangeKind, OthersDropped
 from shoal.protocol.ulid import MemberId, format_ulid
 
@@ -154,7 +154,9 @@ class Recorder:
             if kind is ChangeKind.FAILED:
                 at, note = self._unix_time(found.since), LISTED_ACCUSED
         text = _TEXTS[kind]
-        if kind is ChangeKind.LEAVE and change.evidence is not None and change.evidence.by != change.id:
+        if kind is ChangeKind.LEAVE and note == REPLACED:
+            text = "was replaced"
+        elif kind is ChangeKind.LEAVE and change.evidence is not None and change.evidence.by != change.id:
             text = f"was marked as left by {self._name_of(change.evidence.by)}"
         entry = Entry(
             MEMBER,

@@ -17,6 +17,7 @@ class Kind(StrEnum):
 
     ISOLATED = "isolated"
     NOT_JOINED = "not-joined"
+    NOT_SYNCED = "not-synced"
     MEMBER_FAILED = "member-failed"
     MEMBER_FLAPPING = "member-flapping"
     MEMBER_UNRESPONSIVE = "member-unresponsive"
@@ -44,7 +45,8 @@ class Kind(StrEnum):
 ADVICE: Final[dict[str, str]] = {
     Kind.ISOLATED: "Check its network and firewall. If its peers are gone for good, `shoal force-leave` each of them.",
     Kind.NOT_JOINED: "See `shoal logs` for details, and join through a live member with `shoal join ADDRESS`.",
-    Kind.MEMBER_FAILED: "See `shoal explain {member}`. Restart it, or remove it with `shoal force-leave {member}`.",
+    Kind.NOT_SYNCED: "Try again in a few seconds, or ask another member.",
+    Kind.MEMBER_FAILED: "See `shoal explain {member}`. Fix its host or network, or run `shoal force-leave {member}`.",
     Kind.MEMBER_FLAPPING: "See `shoal history {member}`, and check for a crash loop, overload or an unstable link.",
     Kind.MEMBER_UNRESPONSIVE: "Try again in a few seconds. If it persists, see `shoal explain {member}`.",
     Kind.ADDRESS_UNREACHABLE: "Correct its `--advertise` address, or allow incoming UDP and TCP on the gossip port.",

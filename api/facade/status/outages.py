@@ -5,8 +5,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from shoal.node.events.bus import STATUS_CHANGES
+from shoal.node.isolation import PEERS_MIN
 from shoal.node.node import Node
 from shoal.protocol.status import Status
+from shoal.protocol.swim.detector.evidence import PathResult, dial_result
 from shoal.protocol.swim.effects import Change, ChangeKind
 from shoal.protocol.ulid import MemberId, format_ulid
 
@@ -28,7 +30,9 @@ class _History:
     last: Change
     outages: tuple[float, ...] = ()
     refutations: tuple[float, ...] = ()
-    """By its current process."""
+    """By its current process, since it last acknowledged a probe."""
+    rtt_s: float | None = None
+    """The smoothed round-trip time as of `last`. Every acknowledged probe changes it."""
 
 
 class Outages:
@@ -50,9 +54,15 @@ class Outages:
         before, history.last = history.last, change
         self._histories[change.id] = history
         has_restarted = before.incarnation < member.record.begun
-        if change.kind is ChangeKind.FAILED or (has_restarted and before.status is Status.SUSPECT):
+        is_outage = change.kind is ChangeKind.FAILED or (has_restarted and before.status is Status.SUSPECT)
+        node = self._node
+        may_be_our_fault = len(node.membership) > PEERS_MIN and node.catalog_sync.isolation.is_unconfirmed(change.id)
+        if is_outage and not may_be_our_fault:
             history.outages = (*history.outages, change.at)[-FLAPS_MIN:]
-        if has_restarted:
+        earlier_rtt_s, history.rtt_s = history.rtt_s, node.engine.round_trip_s(change.id)
+        is_refused = change.evidence is not None and dial_result(change.evidence.paths) is PathResult.REFUSED
+        has_exited = is_refused and node.engine.gossip.proofs.is_proven(change.id, change.address)
+        if has_restarted or has_exited or may_be_our_fault or history.rtt_s != earlier_rtt_s:
             history.refutations = ()
         elif before.status in DOWN and change.status is Status.ALIVE:
             history.refutations = (*history.refutations, change.at)[-REFUTATIONS_MIN:]

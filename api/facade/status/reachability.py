@@ -15,6 +15,7 @@ from shoal.api.facade.members import MemberView
 from shoal.api.facade.status.finding import Finding, Kind, describe_duration, list_names
 from shoal.api.facade.status.outages import FLAP_WINDOW_S, FLAPS_MIN, Outages
 from shoal.api.facade.status.report import Report
+from shoal.node.clock import MINUTE_S
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 
@@ -46,9 +47,7 @@ def diagnose_members(
         down = list_names(member.name for member in flapping if member.id in failed)
         yield _finding(Kind.MEMBER_FLAPPING, flapping, summary + (f" Down now: {down}." if down else ""))
     if dead := take(failed):
-        ages = sorted(time.time() - member.since for member in dead)
-        age = " to ".join(dict.fromkeys(map(describe_duration, (ages[0], ages[-1]))))
-        yield _finding(Kind.MEMBER_FAILED, dead, f"failed {age} ago.")
+        yield _finding(Kind.MEMBER_FAILED, dead, f"failed {_describe_when(dead)}.")
     for condition, (kind, fault) in PATH_FAULTS.items():
         peers: defaultdict[str, set[str]] = defaultdict(set)
         for id in reports.keys() & pending.keys():
@@ -70,6 +69,14 @@ def diagnose_members(
 def _finding(kind: Kind, members: Sequence[MemberView], predicate: str) -> Finding:
     names = tuple(member.name for member in members)
     return Finding(kind, f"{list_names(names)} {predicate}", names)
+
+
+def _describe_when(failed: Sequence[MemberView]) -> str:
+    ages = sorted(time.time() - member.since for member in failed)
+    if any(member.is_missing for member in failed):
+        return f"at least {describe_duration(ages[0])} ago"
+    ends = (ages[0], ages[-1]) if ages[-1] - ages[0] > MINUTE_S else ages[-1:]
+    return f"{' to '.join(dict.fromkeys(map(describe_duration, ends)))} ago"
 
 
 def _blame(peers: Mapping[str, set[str]]) -> set[str]:

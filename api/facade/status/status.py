@@ -16,6 +16,7 @@ from shoal.api.facade.status.report import Problem, Report
 from shoal.api.facade.status.self_check import OWN_KINDS, Subjects, check_self
 from shoal.api.facade.status.services import ServiceHealth, ServiceState
 from shoal.api.facade.status.survey import Surveyor
+from shoal.node.isolation import PEERS_MIN
 from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.status import Status
@@ -70,7 +71,11 @@ class ClusterStatus:
         yield
 
         findings = list(_merge_problems(by_name))
-        if not own.has(Kind.ISOLATED):  # otherwise everything else seems to be down
+        hears_nobody = len(reports) == 1 and not (outdated or own.paths or own.has(Kind.ISOLATED))
+        if hears_nobody and len(silent) >= (1 if self._node.catalog_sync.cut_off_reason else PEERS_MIN):
+            summary = f"{names[own_id]} may be cut off from the cluster: no other member responded."
+            findings.append(Finding(Kind.ISOLATED, summary, (names[own_id],), is_critical=True))
+        elif not own.has(Kind.ISOLATED):  # otherwise everything else seems to be down
             unexplained = set() if own.has(Kind.ADDRESS_UNREACHABLE) else silent
             findings += diagnose_members(members, reports, unexplained, self._outages)
             findings += yield from gather(services.findings())
@@ -79,6 +84,7 @@ class ClusterStatus:
         findings += compare_clocks(offsets)
         findings += compare_versions(live, outdated)
         findings += compare_settings(by_name)
+        findings = findings or list(self._check_view(names[own_id]))
         return Assessment(
             members=Counter(member.status for member in members),
             services=services.counts(),
@@ -88,6 +94,13 @@ class ClusterStatus:
             unresponsive=sorted(names[id] for id in silent),
             outdated=sorted(names[id] for id in outdated),
         )
+
+    def _check_view(self, own_name: str) -> Iterator[Finding]:
+        """Keep a node with an incomplete view from calling the cluster healthy."""
+        awaited = [member.name for member in self._node.presence.roster.awaited()]
+        if awaited or self._node.is_partial:
+            what = f"heard from {list_names(awaited)} since it started" if awaited else "synced with the cluster yet"
+            yield Finding(Kind.NOT_SYNCED, f"{own_name} has not {what}.", tuple(sorted(awaited)) or (own_name,))
 
     def _notes(self, live: list[MemberView], reports: Mapping[str, Report], services: ServiceHealth) -> Iterator[str]:
         if self._node.is_partial and not self._node.is_isolated:

@@ -15,8 +15,8 @@ from shoal.protocol.catalog.check import Check, CheckStatus, maintenance_check
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
 from tests.api.http_client import fetch, fetch_app, make_app
-from tests.api.memory_node import MemoryNode, member_id, remote_service, token_of
-from tests.node.cut_off import lose
+from tests.api.memory_node import MemoryNode, identity, member_address, member_id, remote_service, token_of
+from tests.node.cut_off import lose, regain
 
 PATH = "/v1/cluster/status"
 HEALTHY = Report(0, "lan", 3, 4, 10, "")
@@ -95,6 +95,33 @@ async def test_isolated_node_blames_nobody_else(view):
     offer(view, "n2", "passing")
     lose(view, 2, 3, 4, 5)
     assert await findings(view) == [("isolated", "critical", "n1")]
+
+
+async def test_node_that_hears_nobody_doubts_itself(view, autojump_clock):
+    view.remote_responders = dict.fromkeys(range(2, 6))
+    assert await findings(view) == [("isolated", "critical", "n1")]
+
+
+async def test_own_outages_do_not_make_other_members_flap(view):
+    for _ in range(3):
+        lose(view, 2, 3, 4, 5)
+        for number in range(2, 6):
+            regain(view, number)
+    assert await findings(view) == []
+
+
+async def test_crash_after_refuted_suspicions_is_an_ordinary_failure(view):
+    view.node.engine.gossip.proofs.prove(identity(2).id, member_address(2))
+    for status in (Status.SUSPECT, Status.ALIVE) * 3:
+        view.set_status(2, status)
+    lose(view, 2, has_exited=True)
+    assert await findings(view) == [("member-failed", "warning", "n2")]
+
+
+async def test_node_that_has_not_synced_does_not_vouch_for_the_cluster():
+    view = MemoryNode(1)
+    view.catalog.sync.expect_peers([identity(2).id])
+    assert await findings(view) == [("not-synced", "warning", "n1")]
 
 
 async def test_members_without_a_report_are_named(view, autojump_clock, nursery):

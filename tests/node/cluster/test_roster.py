@@ -136,6 +136,9 @@ async def test_failure_during_the_downtime_has_the_time_that_others_saw(restart,
     end_suspicion(view, 3)
     assert (age_h(view, "n3"), events(view, 3)) == (0.5, ["member-suspect", "member-failed"])
     assert age_h(await restart(view), "n3") == 1.5
+    view.receive(3, cluster._next_record(3, {}))
+    assert statuses(view)["n3"] == "alive"
+    assert str(evidence(view, "n3")).count("'reported'") == 1
 
 
 async def test_failure_that_nobody_saw_dates_from_the_start(restart, monkeypatch):
