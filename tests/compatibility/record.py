@@ -409,6 +409,7 @@ def record_response(agent: Agent, name: str, request: tuple[str, str, str, Any])
 
 def record_responses(agent: Agent, other: Agent) -> Section:
     """Fill the agent, then read every route that has a GET."""
+    other.request("http", "GET", "/v1/cluster/identity")  # it is slow to accept an invitation until its apps are loaded
     found: Section = {}
     for listener, method, target, body in SETUP:
         text = json.dumps([listener, method, target, body])
