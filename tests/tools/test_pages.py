@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 import pytest
 
+from shoal.cli.lazy_group import split_shared_options
 from shoal.cli.root import COMMANDS, shoal
 from shoal.node.storage.schema import MIGRATIONS
 from shoal.protocol.version import PROTOCOL
@@ -37,6 +38,8 @@ def _commands(text: str) -> list[str]:
 )
 def test_documented_commands_and_flags_exist(page: str, typed: str) -> None:
     arguments = re.split(r" \|| && | > ", typed)[0].split()
+    shared, rest = split_shared_options(arguments)
+    arguments = rest + shared
     assert arguments[0] in COMMANDS, page
     command = shoal.get_command(click.Context(shoal), arguments[0])
     if isinstance(command, click.Group) and len(arguments) > 1:
