@@ -1,11 +1,28 @@
 """The main program of the fork server: import every command, then run the requested one in each child."""
 
+import atexit
+import gc
 import os
 import socket
 import sys
+from contextlib import suppress
 from importlib import import_module
 
+_exit_code: object = None
+
+
+def _skip_teardown() -> None:
+    """Exit without freeing the imported modules, which would copy the pages that a child shares with the server."""
+    if isinstance(_exit_code, int):
+        with suppress(OSError, ValueError):  # the interpreter reports a failed flush
+            sys.stdout.flush()
+            sys.stderr.flush()
+            os._exit(_exit_code)
+
+
 if __name__ == "__main__":
+    atexit.register(_skip_teardown)  # registered before the imports, so it runs after their exit handlers
+    gc.disable()  # imports leave almost no garbage
     from shoal.cli.root import COMMANDS, run
     from shoal.up.fork_server import serve, show_command_line
 
@@ -16,5 +33,10 @@ if __name__ == "__main__":
     for location, _ in COMMANDS.values():
         import_module(location.partition(":")[0])
     show_command_line([sys.executable, "-m", "shoal.cli.preload"])
+    gc.enable()
     if request := serve(socket.socket(fileno=os.dup(0))):
-        run(request.arguments)
+        try:
+            run(request.arguments)
+        except SystemExit as stop:
+            _exit_code = stop.code
+            raise

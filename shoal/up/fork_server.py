@@ -6,9 +6,9 @@ generators and shows its own command line in `ps`. Children do share Python's ha
 clients can reach should be executed instead.
 
 The server runs on Linux as `python -m shoal.cli.preload PADDING`, with a SOCK_SEQPACKET socket as standard input.
-Each message is a `StartRequest` in JSON with three descriptors: standard output, standard error and a status pipe. The
-server writes two lines to that pipe: the child's PID and, later, its exit code (negative for a signal). It exits when
-the socket closes, which also ends the children that are tied to it.
+Each message is a `StartRequest` in JSON with three descriptors: standard output, standard error and a status pipe. An
+optional fourth is the child's network namespace. The server writes two lines to the pipe: the child's PID and, later,
+its exit code (negative for a signal). It exits when the socket closes, which also ends the children tied to it.
 """
 
 import gc
@@ -30,7 +30,9 @@ from shoal.node.process import parent_death
 
 REQUEST_SIZE_MAX = 256 * 1024
 """More than the socket accepts in one message, which is about 200 KiB."""
-DESCRIPTORS = 3
+DESCRIPTORS = 4
+NETWORK = Path("/proc/thread-self/ns/net")
+"""The network namespace of the calling thread."""
 COMMAND = (sys.executable, "-m", "shoal")
 """The command that runs this installation of Shoal."""
 
@@ -90,7 +92,7 @@ def serve(control: socket.socket) -> StartRequest | None:
         text, descriptors, _, _ = socket.recv_fds(control, REQUEST_SIZE_MAX, DESCRIPTORS)
         if not text:
             return None
-        request, (output, errors, report) = StartRequest(**json.loads(text)), descriptors
+        request, (output, errors, report, *networks) = StartRequest(**json.loads(text)), descriptors
         child = os.fork()
         if not child:
             signal.set_wakeup_fd(-1)
@@ -102,12 +104,24 @@ def serve(control: socket.socket) -> StartRequest | None:
                 os.close(descriptor)
             for generator in generators:
                 generator.seed()
+            for network in networks:
+                _enter_network(network)
             request.apply()
             return request
-        os.close(output)
-        os.close(errors)
+        for descriptor in (output, errors, *networks):
+            os.close(descriptor)
         reports[child] = report
         _report(report, child)
+
+
+def _enter_network(descriptor: int) -> None:
+    """Move this process into a network namespace, unless it is there already, and close the descriptor."""
+    if not os.path.samestat(os.fstat(descriptor), NETWORK.stat()):
+        import ctypes
+
+        if ctypes.CDLL(None, use_errno=True).setns(descriptor, 0):
+            raise OSError(ctypes.get_errno(), "cannot enter the network namespace")
+    os.close(descriptor)
 
 
 def _report_exits(reports: dict[int, int]) -> None:

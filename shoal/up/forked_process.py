@@ -16,7 +16,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import IO, Any
 
-from shoal.up.fork_server import StartRequest
+from shoal.up.fork_server import NETWORK, StartRequest
 
 CAN_FORK = sys.platform == "linux"
 """On other platforms, system libraries may not survive a fork."""
@@ -83,17 +83,25 @@ class ForkServer:
     def start(
         self, arguments: Sequence[str], *, stdout: IO[Any], stderr: IO[Any], env: Mapping[str, str]
     ) -> ForkedProcess:
-        """Run `shoal` in the current directory. Raises OSError if the server has exited or `env` is too large."""
+        """Run `shoal` in the current directory and this thread's network namespace.
+
+        Raises:
+            OSError: the server has exited, or `env` is too large.
+        """
         files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
         request = json.dumps(asdict(StartRequest(list(arguments), dict(env), str(Path.cwd()), files_max))).encode()
         reading, writing = os.pipe()
+        passed = [writing]
         try:
-            socket.send_fds(self._control, [request], [stdout.fileno(), stderr.fileno(), writing])
+            with suppress(FileNotFoundError, PermissionError):  # /proc is not mounted, or is restricted
+                passed.append(os.open(NETWORK, os.O_RDONLY))
+            socket.send_fds(self._control, [request], [stdout.fileno(), stderr.fileno(), *passed])
         except OSError:
             os.close(reading)
             raise
         finally:
-            os.close(writing)
+            for descriptor in passed:
+                os.close(descriptor)
         return ForkedProcess(reading)
 
     def close(self) -> None:

@@ -107,9 +107,8 @@ class AgentProcess(ChildAgent):
         return self.directory / f"{self.name}.err"
 
     def _launch(self, arguments: list[str], log: IO[bytes]) -> Process:
-        is_here = self.run_in is nullcontext and not self.launcher and self.command == COMMAND
-        # A forked child shares the fork server's namespace and program.
-        command = None if self.is_forked and is_here else (*self.launcher, *self.command)
+        is_plain = not self.launcher and self.command == COMMAND  # a forked child runs the fork server's program
+        command = None if self.is_forked and is_plain else (*self.launcher, *self.command)
         with self.run_in(), self.stderr_path.open("wb") as errors:
             self.started_at = time.monotonic()
             return start_shoal(command, arguments, log, self.terminal or errors, child_environ() | self.environ)
@@ -260,7 +259,7 @@ class AgentProcess(ChildAgent):
         """Run a `shoal` command against this agent."""
         words = (*arguments, "--http", self.url, "--data-dir", str(self.data_dir))
         with self.ask_from():
-            return run_shoal(*words, is_forked=CAN_FORK and self.ask_from is nullcontext)
+            return run_shoal(*words)
 
 
 def run_shoal(*arguments: str, timeout_s: float = 40.0, is_forked: bool = CAN_FORK) -> subprocess.CompletedProcess[str]:

@@ -68,7 +68,7 @@ class Lan:
             ("--key-file", self.key(key), "--discover", discover),
             bind=bind or f"{address_of(host)}:7946",
             http_bind=f"127.0.0.1:{8000 + len(self.agents)}",
-            launcher=self.network.launcher(host),
+            run_in=partial(inside, self.network.hosts[host - 1]),
             ask_from=partial(inside, self.network.hosts[host - 1]),
         )
         self.agents.append(agent)

@@ -40,7 +40,6 @@ def test_responses_match_the_openapi_document(tmp_path: Path) -> None:
         cluster = Cluster(tmp_path, ("--profile", "local", *CONSUL))
         stack.callback(cluster.take_down)
         agent = cluster.make("n1")
-        agent.is_forked = False  # a forked agent would be in the fork server's network
         agent.start()
         for url in (agent.url, f"http://127.0.0.1:{consul_port(agent)}"):
             command = (*RUN, "--header", f"Authorization: Bearer {agent.token}", f"{url}/openapi.json")

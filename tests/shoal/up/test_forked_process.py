@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 from typing import IO
 
@@ -14,6 +15,7 @@ import pytest
 
 from shoal.node.process import parent_death
 from shoal.node.version import VERSION
+from shoal.simulations.processes.private_network import CURRENT, PrivateNetwork, why_no_network
 from shoal.up.forked_process import ForkedProcess, ForkServer, fork_server
 from tests.shoal.cli.fake_node import is_running, wait_for_end
 from tests.support import programs
@@ -93,6 +95,21 @@ def test_forked_agent_has_its_own_command_line_and_inherits_the_file_limit(tmp_p
         process.kill()
     assert process.wait(END_TIMEOUT_S) == -signal.SIGKILL
     process.kill()  # the process is gone
+
+
+def test_forked_agent_runs_in_the_network_namespace_of_the_caller(tmp_path: Path) -> None:
+    if reason := why_no_network():
+        pytest.skip(reason)
+    server = fork_server()
+    with PrivateNetwork() as network:
+        for enter in (network.inside, nullcontext):
+            with enter():
+                process = _start_agent(server, tmp_path)
+                try:
+                    assert CURRENT.samefile(f"/proc/{process.pid}/ns/net")
+                finally:
+                    process.kill()
+                    process.wait()
 
 
 def test_forked_agents_end_with_their_server(tmp_path: Path, output: IO[bytes]) -> None:
