@@ -1,6 +1,7 @@
 """The answer to an unknown path: one sentence, what there is instead, on both listeners."""
 
 import re
+from functools import cache
 from typing import Final
 
 import pytest
@@ -14,6 +15,7 @@ BY_SEGMENT: Final = {"/v1/agent/join", "/v1/agent/force-leave"}
 """Served by both in different forms: a Consul redirects the path without a segment, and has all paths below it."""
 
 
+@cache
 def _rules(listener: ListenerKind) -> set[str]:
     app = make_app(MemoryNode()) if listener is ListenerKind.HTTP else make_consul_app(MemoryNode())
     return {rule.rule for rule in app.url_map.iter_rules()}
