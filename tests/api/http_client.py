@@ -1,45 +1,76 @@
 """HTTP requests to an app: through Quart's test client, or over a socket of the loopback interface."""
 
 import json
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any, ClassVar
 from urllib.parse import unquote
 
 import trio
 from quart_trio import QuartTrio
+from werkzeug.routing import Map
 
+import shoal.api.app
 from shoal.api.app import HttpSettings, build_consul_app, build_http_app
 from shoal.api.facade import Facade
-from shoal.api.http.quart_app import HttpApp, Rule, make_blueprint
+from shoal.api.http.quart_app import HttpApp, make_blueprint
 from shoal.api.http.server import CONNECTIONS_MAX, ListenConfig, serve
 from shoal.protocol.address import Address
 from tests.api.memory_node import ADMIN_TOKEN
 
 ADMIN = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
 
+TIME_DEPENDENT = re.compile("metrics|agent/self|cluster/members|coordinate|near|index")
+"""Targets whose responses an app caches or delays for some time."""
+
 server = "asgi"
 """What `fetch` goes through: "asgi" calls the app directly; "h11" and "hypercorn" serve it on a socket."""
 
 
-class KnownRule(Rule):
-    """A route whose pattern is parsed once for all apps: the tests make thousands, and parsing is most of the cost."""
+class SharedMapApp(HttpApp):
+    """Shares its URL map with apps that have the same rules: tests build thousands, and the map is most of the cost.
 
-    READ = ("_parts", "_trace", "_converters", "arguments", "_build", "_build_unknown")
-    """The attributes that parsing sets."""
-    read: ClassVar[dict[tuple[str, str], dict[str, Any]]] = {}
-    """Their values, by pattern and endpoint."""
+    Views, hooks and caches are never shared. An app that gains a rule after its map was read gets a map of its own.
+    """
 
-    def compile(self) -> None:
-        key = (self.rule, str(self.endpoint))
-        if key not in self.read:
-            super().compile()
-            self.read[key] = {name: vars(self)[name] for name in self.READ}
-        vars(self).update(self.read[key])
+    maps: ClassVar[dict[tuple, Map]] = {}
+
+    @property
+    def url_map(self) -> Map:
+        if self._shared is None and self._deferred:
+            key = tuple((rule, endpoint, *options["methods"]) for rule, endpoint, _, options in self._deferred)
+            if key not in self.maps:
+                deferred = self._deferred
+                self.maps[key] = self._build_map()
+                self._deferred = deferred
+            self._shared = self.maps[key]
+        return self._shared or self._own
+
+    @url_map.setter
+    def url_map(self, url_map: Map) -> None:
+        self._own, self._shared, self._deferred = url_map, None, []
+
+    def add_url_rule(self, rule, endpoint=None, view_func=None, **options) -> None:
+        if self._shared is not None:
+            self._build_map()
+        if self._deferred is None:
+            super().add_url_rule(rule, endpoint, view_func, **options)
+        else:
+            self._deferred.append((rule, endpoint, view_func, options))
+            self.view_functions[endpoint] = view_func
+
+    def _build_map(self) -> Map:
+        deferred, self._deferred, self._shared = self._deferred, None, None
+        self._own = self.url_map_class(converters=self._own.converters, merge_slashes=self._own.merge_slashes)
+        for *arguments, options in deferred:
+            self.add_url_rule(*arguments, **options)
+        return self._own
 
 
-HttpApp.url_rule_class = KnownRule
+shoal.api.app.HttpApp = SharedMapApp
 
 
 @dataclass(frozen=True)
@@ -72,6 +103,18 @@ def add_routes(app, routes):
     app.register_blueprint(make_blueprint(f"test{len(app.blueprints)}", routes))
 
 
+@lru_cache(maxsize=4)
+def _recent_app(make, view, acl, _trio_run):
+    return make(view, acl=acl)
+
+
+def _app_for(make, view, acl, target):
+    """Reuse the app of the test's earlier requests, unless the response would then depend on the test's speed."""
+    if TIME_DEPENDENT.search(target):
+        return make(view, acl=acl)
+    return _recent_app(make, view, acl, trio.lowlevel.current_trio_token())
+
+
 async def fetch(
     view: Facade,
     method: str,
@@ -80,8 +123,8 @@ async def fetch(
     body: bytes = b"",
     acl: bool = False,
 ) -> HttpResponse:
-    """Send one request to a new app, without a socket."""
-    return await fetch_app(make_app(view, acl=acl), method, target, headers, body)
+    """Send one request to the app of the main listener, without a socket."""
+    return await fetch_app(_app_for(make_app, view, acl, target), method, target, headers, body)
 
 
 def make_consul_app(view: Facade, acl: bool = False) -> QuartTrio:
@@ -97,9 +140,9 @@ async def fetch_consul(
     headers: dict[str, str] | None = None,
     acl: bool = False,
 ) -> HttpResponse:
-    """Send one request to a new app of Consul's dialect; a body that is not bytes is sent as JSON."""
+    """Send one request to the app of Consul's dialect; a body that is not bytes is sent as JSON."""
     data = body if isinstance(body, bytes) else b"" if body is None else json.dumps(body).encode()
-    return await fetch_app(make_consul_app(view, acl), method, target, headers, data)
+    return await fetch_app(_app_for(make_consul_app, view, acl, target), method, target, headers, data)
 
 
 async def fetch_app(

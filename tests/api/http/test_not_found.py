@@ -16,9 +16,13 @@ BY_SEGMENT: Final = {"/v1/agent/join", "/v1/agent/force-leave"}
 
 
 @cache
+def _app(listener: ListenerKind):
+    """Return an app that all tests share. Their requests match no route, so they change nothing."""
+    return make_app(MemoryNode()) if listener is ListenerKind.HTTP else make_consul_app(MemoryNode())
+
+
 def _rules(listener: ListenerKind) -> set[str]:
-    app = make_app(MemoryNode()) if listener is ListenerKind.HTTP else make_consul_app(MemoryNode())
-    return {rule.rule for rule in app.url_map.iter_rules()}
+    return {rule.rule for rule in _app(listener).url_map.iter_rules()}
 
 
 def _concrete(rule: str) -> str:
@@ -35,8 +39,7 @@ FOREIGN: Final = [
 
 
 async def _explain(listener: ListenerKind, path: str, method: str = "GET") -> str:
-    app = make_app(MemoryNode()) if listener is ListenerKind.HTTP else make_consul_app(MemoryNode())
-    answer = await fetch_app(app, method, path)
+    answer = await fetch_app(_app(listener), method, path)
     assert answer.status == 404
     if listener is ListenerKind.CONSUL and not path.startswith("/v1/cluster"):
         assert int(answer.headers.get("x-consul-index", 1)) > 0

@@ -152,7 +152,7 @@ async def test_missing_trailing_slash_redirects() -> None:
 @pytest.mark.parametrize("make", [make_app, make_consul_app])
 def test_no_url_builders_are_compiled(make, monkeypatch) -> None:
     """Compiling them would take nine tenths of the time needed to create an app."""
-    monkeypatch.setattr("tests.api.http_client.KnownRule.read", {})
+    monkeypatch.setattr("tests.api.http_client.SharedMapApp.maps", {})
     monkeypatch.setattr("werkzeug.routing.Rule._compile_builder", lambda *_: pytest.fail("compiled"))
     assert len(list(make(MemoryNode()).url_map.iter_rules())) > 40
 

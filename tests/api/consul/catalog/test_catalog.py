@@ -233,6 +233,12 @@ async def test_missing_name_returns_400(path: str, sentence: str) -> None:
     assert (answer.status, answer.text) == (400, sentence)
 
 
+@pytest.fixture(scope="module")
+def shared_app():
+    """An app for requests that are rejected, and so change nothing."""
+    return make_consul_app(MemoryNode())
+
+
 @pytest.mark.parametrize("path", LISTINGS)
 @pytest.mark.parametrize(
     ("query", "sentence"),
@@ -247,8 +253,8 @@ async def test_missing_name_returns_400(path: str, sentence: str) -> None:
         ("stale=1&consistent=1", "Cannot specify ?stale with ?consistent, conflicting semantics."),
     ],
 )
-async def test_all_listings_reject_malformed_options_alike(path: str, query: str, sentence: str) -> None:
-    answer = await fetch_consul(MemoryNode(), "GET", f"{path}?{query}")
+async def test_all_listings_reject_malformed_options_alike(shared_app, path: str, query: str, sentence: str) -> None:
+    answer = await fetch_app(shared_app, "GET", f"{path}?{query}")
     assert (answer.status, answer.text) == (400, sentence)
 
 
