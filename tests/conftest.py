@@ -7,11 +7,11 @@ import os
 import signal
 import tempfile
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, settings, strategies
 
 from shoal.node.process.repeat_limit import REPEATS
 from tests.support import ROOT
@@ -75,20 +75,31 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return None
 
 
+@contextmanager
+def _locked(path: Path) -> Iterator[None]:
+    with path.open("rb") as file:
+        with suppress(OSError):  # some file systems have no locks
+            fcntl.flock(file, fcntl.LOCK_EX)
+        yield
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector: pytest.Collector):
     """Let one worker at a time import a file, so that the first compiles it and the others load its bytecode."""
     if not isinstance(collector, pytest.Module):
         return (yield)
-    with collector.path.open("rb") as file:
-        with suppress(OSError):  # some file systems have no locks
-            fcntl.flock(file, fcntl.LOCK_EX)
+    with _locked(collector.path):
         return (yield)
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]):
     """Begin with whole benchmarks and scenarios: a file with one test of half a minute must not come last."""
     items.sort(key=lambda item: item.path.is_relative_to(WHOLE_AGENTS))
+    with _locked(Path(__file__)):  # the first worker fills Hypothesis's caches of source constants and Unicode tables
+        yield
+        if any(item.get_closest_marker("hypothesis") for item in items):
+            strategies.text().validate()
 
 
 def pytest_collection() -> None:

@@ -17,7 +17,7 @@ KUBERNETES = DEPLOY / "kubernetes"
 
 def read_yaml(file: Path) -> Any:
     """Read a file with one document."""
-    return yaml.safe_load(file.read_text())
+    return yaml.load(file.read_text(), getattr(yaml, "CSafeLoader", yaml.SafeLoader))
 
 
 def find_errors(schema_name: str, document: Any) -> list[str]:

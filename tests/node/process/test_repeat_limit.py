@@ -126,7 +126,9 @@ def test_records_with_mismatched_arguments_pass(log: Log) -> None:
 def _calls() -> Iterator[tuple[str, str, str, int]]:
     """Yield each warning and error in the source: its place, its logger's name, its sentence and its arguments."""
     for file in sorted(file for folder in ("node", "api") for file in (ROOT / folder).rglob("*.py")):
-        tree = ast.parse(file.read_text())
+        if "_log." not in (text := file.read_text()):
+            continue
+        tree = ast.parse(text)
         name = next(iter(_logger_names(tree)), "")
         for call in (found for found in ast.walk(tree) if isinstance(found, ast.Call)):
             match call:
