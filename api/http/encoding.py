@@ -2,21 +2,20 @@
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from io import BytesIO
-from typing import Annotated, Any, Final, Literal, TypeAlias
+from typing import Annotated, Any, Final, TypeAlias
 
 import msgspec
 from msgspec import Meta
 
+from shoal.api.facade.moments import format_moment as format_moment  # noqa: PLC0414  # re-exported
+from shoal.api.facade.moments import format_second as format_second  # noqa: PLC0414  # re-exported
 from shoal.node.runtime.scheduler import Steps
 
 PRETTY_INDENT: Final = 4
 
 Moment = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]
 
-LAST_MOMENT: Final = 253_402_300_799.0
-"""The end of the year 9999. A later time, which an ID can encode, is shown as this one."""
 
 Keep: TypeAlias = Callable[[Mapping[str, Any]], bool]
 
@@ -95,18 +94,3 @@ def _encode(value: object, margin: bytes) -> bytes:
     if not margin:
         return plain
     return msgspec.json.format(plain, indent=PRETTY_INDENT).replace(b"\n", margin)  # newlines in strings are escaped
-
-
-def format_moment(at: float) -> str:
-    """Format a Unix time with milliseconds: 2026-11-21T02:28:23.369Z."""
-    return _format(at, "milliseconds")
-
-
-def format_second(at: float) -> str:
-    """Format a Unix time in whole seconds, as the Peers API does: 2026-11-21T02:28:23Z."""
-    return _format(at, "seconds")
-
-
-def _format(at: float, timespec: Literal["milliseconds", "seconds"]) -> str:
-    moment = datetime.fromtimestamp(min(max(0.0, at), LAST_MOMENT), UTC)
-    return moment.isoformat(timespec=timespec).replace("+00:00", "Z")

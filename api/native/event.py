@@ -12,10 +12,8 @@ User events (`?kind=user`) can be selected by `?name=`. Reports of lost events a
 unknown. `?replay=true` goes back further than index 0, to events from before this node joined or restarted.
 """
 
-import re
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
-from datetime import datetime
 from functools import lru_cache, partial
 from typing import Final
 
@@ -39,19 +37,19 @@ from shoal.api.facade.events import (
     UserEvent,
     parse_kinds,
 )
+from shoal.api.facade.moments import read_moment
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, format_moment
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
 from shoal.api.http.request import Request, parse_index
-from shoal.api.http.responses import OpenStreams, Response, quote_input, write_response
+from shoal.api.http.responses import OpenStreams, Response, write_response
 from shoal.api.native.answers import AnyEventAnswer, CheckEventAnswer, EventAnswer, EventHeader, HistoryAnswer
 from shoal.api.native.handlers import Handlers
 from shoal.api.native.service import maintenance_answer
 from shoal.api.openapi.parameters import EVENT_KIND, EVENT_NAME, EVENTS_INDEX, PRETTY, REPLAY, SINCE
 from shoal.node.runtime.scheduler import Steps, yield_if_busy
-from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import format_ulid
 
@@ -127,24 +125,6 @@ class EventRoutes(Handlers):
         events = JsonList(Raw(_event_json(event)) for event in bus.after(read_moment(query.first("since") or "1h")))
         fields = {"whole_since": format_moment(bus.whole_since()), "index": bus.index, "events": events}
         return write_response(JsonObject(fields.items()), query.is_pretty)
-
-
-def read_moment(text: str, name: str = "since") -> float:
-    """Parse an RFC 3339 time with its zone, or an age such as `1h30m` or `2d`, into Unix time."""
-    try:
-        hours = re.sub(r"^([0-9]{1,5})d", lambda days: f"{int(days[1]) * 24}h", text)  # Go's durations have no days
-        return time.time() - parse_duration(hours) / SECOND
-    except ValueError:
-        pass
-    try:
-        moment = datetime.fromisoformat(text.replace(" ", "+"))  # an unescaped plus sign arrives as a space
-        if moment.tzinfo is not None:
-            return moment.timestamp()
-    except (ValueError, OverflowError):
-        pass
-    raise InvalidRequest(
-        f"{name}: invalid time {quote_input(text)}: use a timestamp (2026-11-21T02:28:23Z) or an age (15m)"
-    )
 
 
 async def follow(

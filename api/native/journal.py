@@ -1,38 +1,25 @@
 """Searches of the journal, the history that a node keeps on disk."""
 
-from collections.abc import Callable
-from math import inf
-from typing import Any, Final
+from typing import Final
 
 import trio
 
 from shoal.api.facade import Facade
-from shoal.api.facade.journal import Search
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import JsonList, JsonObject, format_moment
 from shoal.api.http.operation import Parameter, operation
-from shoal.api.http.request import Request, parse_index
+from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, quote_input, write_response
 from shoal.api.native.answers import JournalAnswer
-from shoal.api.native.event import read_moment
 from shoal.api.native.handlers import Handlers
+from shoal.api.native.reports import LIMIT, LIMIT_MAX, SCOPES, entry_answer, read_search
 from shoal.api.openapi.parameters import PRETTY
 from shoal.node.runtime.scheduler import run_job
 from shoal.protocol.error import InvalidRequest
 
-LIMIT: Final = 200
-LIMIT_MAX: Final = 1_000
 SEARCHES_MAX: Final = 16
 """Searches run one at a time, and each holds one of the listener's slots for writes while it waits."""
-
-SCOPES: Final = {
-    "member": Scope.NODE_READ,
-    "service": Scope.SERVICE_READ,
-    "check": Scope.SERVICE_READ,
-    "admin": Scope.ADMIN,
-    "agent": Scope.NODE_READ,
-}
 
 PARAMETERS: Final = (
     Parameter(
@@ -86,29 +73,3 @@ class JournalRoutes(Handlers):
             if kind not in SCOPES:
                 raise InvalidRequest(f"unknown kind {quote_input(kind)}: choose from {', '.join(SCOPES)}")
         return [kind for kind in SCOPES if kind in wanted]
-
-
-def read_search(parameter: Callable[[str], str | None], kinds: list[str]) -> Search:
-    """Build a search from its parameters, which `parameter` returns by name."""
-    since = read_moment(text) if (text := parameter("since")) else -inf
-    until = read_moment(text, "until") if (text := parameter("until")) else inf
-    if since > until:
-        raise InvalidRequest("since is later than until: swap them")
-    try:
-        limit = parse_index(parameter("limit") or str(LIMIT))
-    except ValueError:
-        limit = 0
-    if not 1 <= limit <= LIMIT_MAX:
-        raise InvalidRequest(f"limit must be a whole number from 1 to {LIMIT_MAX}")
-    try:
-        cursor = parse_index(text) if (text := parameter("cursor")) else None
-    except ValueError:
-        raise InvalidRequest("invalid cursor: pass the `next` field of the previous page") from None
-    return Search(kinds, limit, parameter("name") or "", since, until, cursor)
-
-
-def entry_answer(fields: dict[str, Any]) -> dict[str, Any]:
-    """Return a stored entry as a `JournalEntryAnswer`."""
-    if "until" in fields:
-        fields["until"] = format_moment(fields["until"])
-    return {"time": format_moment(fields.pop("at")), "kind": fields["kind"], "event": fields["event"], **fields}

@@ -5,10 +5,9 @@ from functools import partial
 from typing import cast
 
 from shoal.api.facade import Facade
-from shoal.api.http.encoding import format_moment
+from shoal.api.facade.moments import format_moment
 from shoal.api.native.answers import JournalAnswer, JournalEntryAnswer, StatusAnswer
-from shoal.api.native.journal import SCOPES, entry_answer, read_search
-from shoal.api.native.status import status_answer
+from shoal.api.native.reports import SCOPES, entry_answer, read_search, status_answer
 from shoal.node.arguments import as_texts, invalid
 from shoal.node.runtime.scheduler import run_job
 
