@@ -1,6 +1,7 @@
 """Every route of every app with every method: the scope that it requires, and the errors."""
 
 import re
+from functools import cache
 from unittest.mock import AsyncMock
 
 import pytest
@@ -80,11 +81,18 @@ def test_access_table_is_complete(name: str) -> None:
     assert found == {rule: set(methods) for rule, methods in routes.items()}
 
 
+@cache
+def _shared_app(name: str, acl: bool) -> QuartTrio:
+    """Return an app for requests that are rejected, and so change nothing."""
+    build, _ = APPS[name]
+    return build(_node(), acl)
+
+
 @pytest.mark.parametrize("acl", [*long_cases(False), True], ids=["open", "acl"])
 @pytest.mark.parametrize(("name", "rule"), CASES)
 async def test_method_is_checked_before_the_scope(name: str, rule: str, acl: bool) -> None:
-    build, routes = APPS[name]
-    app = build(_node(), acl)
+    _, routes = APPS[name]
+    app = _shared_app(name, acl)
     for method in set(METHODS) - set(routes[rule]) - BEHIND.get(rule, set()):
         answer = await _ask(app, method, rule, {})
         assert answer.status == 405
