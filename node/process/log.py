@@ -18,8 +18,8 @@ LOGGERS = (
     *(
         f"shoal.{name}"
         for name in (
-            "address", "agent", "catalog", "check", "dns", "driver", "events", "handler", "http", "join", "license",
-            "member", "node", "rpc", "service", "state", "stream", "token", "trace",
+            "address", "agent", "catalog", "check", "dns", "driver", "events", "handler", "http", "join", "journal",
+            "license", "member", "node", "rpc", "service", "state", "stream", "token", "trace",
         )
     ),
 )  # fmt: skip
