@@ -75,7 +75,7 @@ def test_declared_versions_work(tmp_path, version, choose):
     run(base, "-m", "venv", "--without-pip", "environment")
     python = tmp_path / "environment" / "bin" / "python"
     extras = PROJECT["optional-dependencies"]
-    requirements = map(choose, PROJECT["dependencies"] + extras["matches"] + extras["fastapi"])
+    requirements = map(choose, PROJECT["dependencies"] + extras["matches"] + extras["fastapi"] + extras["discover"])
     run(sys.executable, "-m", "pip", "--python", python, "install", "--no-compile", *requirements)
     (packages,) = tmp_path.glob("environment/lib/python*/site-packages")
     (packages / "checkout.pth").write_text(str(ROOT))
