@@ -43,6 +43,8 @@ ADDRESS = Address("127.0.0.1", 1)
 REAP_AFTER_S = 60
 
 STATIC = re.compile(r"/ui|/docs|/openapi")
+SURVEYS = {"/v1/cluster/status"}
+"""Its response is never cached. It waits for other members, which would take forever on this test's clock."""
 PARAMETERS = {
     "node": ("a", "b", "x", "me", "a.north", f"a~{format_ulid(MEMBERS[1].id)[-4:]}", format_ulid(MEMBERS[0].id)),
     "state": ("any", "critical"),
@@ -219,11 +221,11 @@ class History:
 
 
 def find_targets(apps, rng):
-    """Return a request forevery read route of both listeners, and further ones with a sample of the queries."""
+    """Return a request for every read route of both listeners, and further ones with a sample of the queries."""
     targets = []
     for name, app in apps.items():
         rules = {rule.rule for rule in app.url_map.iter_rules() if "GET" in rule.methods}
-        for rule in sorted(rules - SLOW[name].keys()):
+        for rule in sorted(rules - SLOW[name].keys() - SURVEYS):
             if not STATIC.match(rule):
                 values = next((values for word, values in PARAMETERS.items() if word in rule and "<" in rule), ())
                 paths = [concrete(rule, value) for value in values] or [target_of(rule)]
