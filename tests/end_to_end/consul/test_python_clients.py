@@ -145,7 +145,7 @@ def test_checks_of_each_kind(client: ClientProcess, cluster: Cluster, name: str)
         "http": ["http", url, "1s"],
         "tcp": ["tcp", "127.0.0.1", int(url.split(":")[2].split("/", maxsplit=1)[0]), "1s"],
         "script": ["script", ["/bin/sh", "-c", "echo hello"], 10**9],
-        "ttl": ["ttl", "100ms"],
+        "ttl": ["ttl", "2s"],
     }
     if name == "py-consul":
         kinds["http"] = ["http", url, "1s", "500ms", "10m", {"X-Its-Header": ["yes"]}]

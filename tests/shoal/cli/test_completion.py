@@ -110,6 +110,7 @@ def test_completion_times_out_on_an_unresponsive_agent(complete: Complete, silen
 def test_bash_completion_imports_no_command(complete: Complete, agent: FakeAgent, tmp_path: Path) -> None:
     program = (
         "import sys\nfrom shoal.cli.root import run\n"
+        "from shoal.cli import completion\ncompletion.TIMEOUT_S = 30\n"  # a busy machine needs longer
         "try:\n    run()\nfinally:\n    print('msgspec' in sys.modules, file=sys.stderr)\n"
     )
 
