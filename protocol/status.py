@@ -7,7 +7,7 @@ class Status(str, Enum):  # noqa: UP042  # StrEnum would change what programs pr
     """A member's status, derived from signed statements and this node's suspicion timer.
 
     In order of severity: alive, suspect, failed, left. Only the native API shows `suspect`; the Nomad and Consul APIs
-    report it as alive, as Serf does. Each status equals its string, as in `member.status == "alive"`.
+    report it as alive, as Serf does.
     """
 
     ALIVE = "alive"
