@@ -19,7 +19,6 @@ from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 
-import psutil
 import trio
 from zeroconf import (  # type: ignore[attr-defined]  # the DNS classes are exported, but missing from __all__
     DNSOutgoing,
@@ -201,6 +200,8 @@ def _start(host: str) -> Zeroconf:
 def _bind_to_interface(zeroconf: Zeroconf, host: str) -> None:
     """Ignore other interfaces. Zeroconf listens on the wildcard address, and would respond to queries from anywhere."""
     if sys.platform == "linux":
+        import psutil
+
         for label, entries in psutil.net_if_addrs().items():
             if any(entry.address == host for entry in entries):
                 device = label.partition(":")[0].encode()
