@@ -94,4 +94,7 @@ def as_flag(what: str, value: object) -> bool:
 def as_definition(name: object, port: object, fields: Mapping[str, object]) -> dict[str, Any]:
     """Return the arguments of `register` as a service definition. One tag or check needs no list."""
     lists = {key: as_list(fields[key]) for key in ("tags", "checks") if key in fields}
-    return {"name": as_text("the service's name", name), "port": as_count("port", port), **fields, **lists}
+    definition = {"name": as_text("the service's name", name), "port": as_count("port", port), **fields, **lists}
+    if check := definition.pop("check", None):
+        definition["checks"] = [*as_list(check), *lists.get("checks", ())]
+    return definition

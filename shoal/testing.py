@@ -18,6 +18,7 @@ from typing import Generic, TypeVar, Unpack
 import trio
 
 from shoal import aio, blocking
+from shoal.embedding.member import Member
 from shoal.embedding.temporary import temporary_directory
 from shoal.embedding.trio_node import Node, open_node
 from shoal.node.config.config import Config, Given
@@ -100,8 +101,8 @@ class _BaseNodes(Generic[N]):
             raise InvalidRequest(f"{config.name} is already running: choose another name, or crash it first")
         return config
 
-    def _mark_crashed(self, node: N | str) -> N:
-        found = self[node] if isinstance(node, str) else node
+    def _mark_crashed(self, node: N | Member | str) -> N:
+        found = self[node.name] if isinstance(node, Member) else self[node] if isinstance(node, str) else node
         if found not in self.alive:
             names = [one.config.name for one in self.alive]
             raise InvalidRequest(f"only a live node of this test cluster can crash; those are {names}")
@@ -147,7 +148,7 @@ class Nodes(_BaseNodes[blocking.Cluster]):
             time.sleep(delay_s)
         return node
 
-    def crash(self, node: blocking.Cluster | str) -> None:
+    def crash(self, node: blocking.Cluster | Member | str) -> None:
         """Stop a node without any announcement, and wait until all live nodes have declared it failed.
 
         Raises:
@@ -198,7 +199,7 @@ class AsyncNodes(_BaseNodes[N]):
             await self._sleep(delay_s)
         return node
 
-    async def crash(self, node: N | str) -> None:
+    async def crash(self, node: N | Member | str) -> None:
         """Stop a node and wait until it is declared failed, as `Nodes.crash` does."""
         found = self._mark_crashed(node)
         await self._stops[found]()

@@ -42,11 +42,16 @@ def check_index(index: object, advice: str) -> None:
         raise ClientError(f"index must be the index of an earlier response, not {index!r}: {advice}")
 
 
+def as_query_values(what: str, value: object) -> list[str]:
+    """Accept one string or several. A number stands for its digits, as anywhere in a URL."""
+    return as_texts(what, [str(one) if isinstance(one, int | float) else one for one in arguments.as_list(value)])
+
+
 def member_filters(*given: object) -> list[tuple[str, str]]:
     """Return the query parameters for any mix of statuses, mappings of filters and lists of pairs."""
     params = []
     for filters in given:
         for one in filters.items() if isinstance(filters, Mapping) else arguments.as_list(filters or None):
             key, values = one if isinstance(one, tuple | list) and len(one) == 2 else ("status", one)
-            params += [(key, text.value if isinstance(text, Status) else text) for text in as_texts(key, values)]
+            params += [(key, text.value if isinstance(text, Status) else text) for text in as_query_values(key, values)]
     return params

@@ -12,6 +12,7 @@ from shoal.client.arguments import (
     as_addresses,
     as_count,
     as_definition,
+    as_query_values,
     as_seconds,
     as_tags,
     as_text,
@@ -646,7 +647,7 @@ def _addressed(
 
 
 def _instances_query(service: str, tags: Iterable[str], passing: bool) -> tuple[str, list[tuple[str, str]]]:
-    params = [("tag", tag) for tag in as_texts("tags", tags)] + ([("passing", "true")] if passing else [])
+    params = [("tag", tag) for tag in as_query_values("tags", tags)] + ([("passing", "true")] if passing else [])
     return f"/v1/cluster/services/{segment(service)}", params
 
 

@@ -328,7 +328,7 @@ class Cluster(BaseCluster):
 
     async def withdraw(self, service_id: str) -> bool:
         """Deprecated name for `deregister`."""
-        return await self.deregister(service_id)
+        return await self.deregister(service_id or "")
 
     async def services(self, name: str, *, passing: bool = False) -> list[Instance]:
         """Deprecated name for `instances`."""

@@ -372,7 +372,7 @@ class Cluster(BaseCluster):
 
     def withdraw(self, service_id: str) -> bool:
         """Deprecated name for `deregister`."""
-        return self.deregister(service_id)
+        return self.deregister(service_id or "")
 
     def services(self, name: str, *, passing: bool = False) -> list[Instance]:
         """Deprecated name for `instances`."""

@@ -85,7 +85,7 @@ class BaseCluster:
 
     def member(self, name: str) -> Member | None:
         """Return the member with this name or ID, or None. Raises the same errors as `members`."""
-        name = identify(name)
+        name = identify(name or "")
         return next((member for member in self.members() if name in (member.name, member.id)), None)
 
     @property

@@ -5,12 +5,10 @@ from dataclasses import dataclass, field
 from typing import NoReturn
 
 from shoal.api.facade.members import MemberView
-from shoal.node.arguments import (
-    as_text,
-)
+from shoal.node.arguments import as_text
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.member import Member as MemberEntry
-from shoal.protocol.ulid import format_ulid
+from shoal.protocol.ulid import ULID_SIZE, format_ulid
 
 
 class FrozenTags(dict[str, str]):
@@ -75,8 +73,10 @@ def convert_member(view: MemberView) -> Member:
     )
 
 
-def identify(member: Member | MemberEntry | str) -> str:
+def identify(member: Member | MemberEntry | str | bytes) -> str:
     """Return the ID of a member, or the name or ID that was given."""
     if isinstance(member, Member):
         return member.id
+    if isinstance(member, bytes) and len(member) == ULID_SIZE:
+        return format_ulid(member)
     return format_ulid(member.id) if isinstance(member, MemberEntry) else as_text("a member's name or ID", member)

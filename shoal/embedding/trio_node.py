@@ -137,7 +137,7 @@ class Node(BaseNode):
 
     def member(self, name: str) -> Member | None:
         """Return the member with this name or ID, or None."""
-        return self.membership.find(identify(name))
+        return self.membership.find(identify(name or ""))
 
     async def joined(self, timeout: float = JOIN_TIMEOUT_S) -> None:  # noqa: ASYNC109  # unlike a cancel, it gives a reason
         """Wait until another member is alive. Returns immediately if the node has no seeds and remembers no peers.
@@ -337,7 +337,7 @@ class Node(BaseNode):
 
     async def withdraw(self, service_id: str) -> bool:
         """Deprecated name for `deregister`."""
-        return await self.deregister(service_id)
+        return await self.deregister(service_id or "")
 
     def watch_service(
         self, name: str, *, tags: Iterable[str] = (), passing: bool = False

@@ -197,3 +197,19 @@ async def test_ring_follows_a_trio_node(tmp_path):
             moved = (await anext(changes)).moved(keys)
             assert list(moved) == [key for key in keys if Ring(second).owner(key).is_local] != []
             assert await first.force_leave(member=first.member("b"))
+
+
+def test_single_check_is_accepted_everywhere(call):
+    call("register", "checked", 80, check={"ttl": "30s"})
+    assert (len(call("instances", "checked")), len(call("instances", "checked", passing=True))) == (1, 0)
+    call("deregister", "checked")
+
+
+def test_loose_arguments_that_released_versions_accepted_still_work(interfaces):
+    cluster, client = interfaces["blocking"], interfaces["client"]
+    assert (cluster.member(None), cluster.withdraw(None)) == (None, False)
+    assert (client.members({"name": 5})["members"], client.instances("web", tags=[1])["instances"]) == ([], [])
+
+
+def test_trio_node_accepts_the_ids_of_its_own_entries(interfaces):
+    assert interfaces["blocking"].read(lambda node: node.member(node.local.id).name) == "n1"
