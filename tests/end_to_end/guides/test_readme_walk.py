@@ -203,23 +203,26 @@ def test_readme_installs_and_joins_two_machines(tmp_path: Path) -> None:
     assert section is not None
     commands = re.findall(r"^    (.+)$", section[1], re.MULTILINE)
     places = {"/opt/shoal": f"{tmp_path}/shoal"}
-    places |= {f"10.0.0.{number}:7946": f"127.0.0.1:{free_port()}" for number in (1, 2)}
     source, environ = copy_source(tmp_path / "source"), _environ()
     running: list[Terminal] = []
     try:
-        for number, command in enumerate(commands):
+        for command in commands:
             typed = re.sub("|".join(map(re.escape, places)), lambda found: places[found[0]], command)
             if typed.startswith("export PATH="):
                 environ["PATH"] = typed.removeprefix("export PATH=").replace("$PATH", environ["PATH"])
                 continue
-            machine = {"SHOAL_NAME": f"n{number}", "SHOAL_DATA_DIR": f"{tmp_path}/n{number}", "SHOAL_HTTP": "off"}
+            name = "n2" if "--join" in typed else "n1"
+            machine = {"SHOAL_NAME": name, "SHOAL_DATA_DIR": f"{tmp_path}/{name}"}
+            machine |= {variable: f"127.0.0.1:{free_port()}" for variable in ("SHOAL_BIND", "SHOAL_HTTP")}
             running.append(Terminal(typed, source, environ | machine))
             if "pip install" in typed and "Successfully" not in running[-1].wait_for(INSTALLED):
                 pytest.skip("no packages to be had here")
             if " agent " not in typed:
                 assert running[-1].process.wait(PATIENCE_S) == 0, typed
-            if "--join" in typed:
-                running[-1].wait_for("member-join")
+            else:
+                running[-1].wait_for("member-join" if name == "n2" else "listening")
+            if "join-token create" in typed:
+                places["TOKEN"] = max(running[-1].wait_for(r"\S{80,}\s").split(), key=len)
     finally:
         for terminal in reversed(running):
             terminal.end()

@@ -110,20 +110,20 @@ def test_completion_times_out_on_an_unresponsive_agent(complete: Complete, silen
 def test_bash_completion_imports_no_command(complete: Complete, agent: FakeAgent, tmp_path: Path) -> None:
     program = (
         "import sys\nfrom shoal.cli.root import run\n"
-        "from shoal.cli import completion\ncompletion.TIMEOUT_S = 30\n"  # a busy machine needs longer
         "try:\n    run()\nfinally:\n    print('msgspec' in sys.modules, file=sys.stderr)\n"
     )
 
-    def press_tab(line: str) -> tuple[list[str], str]:
+    def press_tab(line: str, setup: str = "") -> tuple[list[str], str]:
         asked = {
             "_SHOAL_COMPLETE": "bash_complete",
             "COMP_WORDS": f"shoal {line}",
             "COMP_CWORD": str(line.count(" ") + 1),
         }
         environ = os.environ | asked | {"HOME": str(tmp_path)}
-        command = [sys.executable, "-c", program]
+        command = [sys.executable, "-c", setup + program]
         done = programs.run(*command, env=environ)
         return done.stdout.splitlines(), done.stderr.strip()
 
-    assert press_tab("explain n") == ([f"plain,n{number}" for number in (1, 2, 3)], "True")
+    patient = "from shoal.cli import completion; completion.TIMEOUT_S = 30\n"  # for a busy machine
+    assert press_tab("explain n", patient) == ([f"plain,n{number}" for number in (1, 2, 3)], "True")
     assert press_tab("") == ([f"plain,{name}" for name in COMMANDS], "False")
