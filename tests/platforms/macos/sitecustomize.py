@@ -19,6 +19,7 @@ import time
 import urllib.request  # noqa: F401  # on macOS it imports a module that Linux lacks
 from types import SimpleNamespace
 
+import psutil  # noqa: F401  # its Linux build has no backend for macOS
 import trio._core._io_epoll
 
 LINUX_ONLY = {
