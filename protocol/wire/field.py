@@ -34,6 +34,11 @@ PACK_BUFFER_SIZE = 4_096
 """The packer's initial buffer size. It grows as needed; msgpack's default is 256 KiB."""
 SCAN_SIZE_MIN = 128
 """Shorter input cannot make msgpack allocate more than the 40 KiB that scanning it would take."""
+REUSED_SCANNER_SIZE = 2_048
+"""Scanners are reused for input up to this size, because creating one costs half as much as decoding a datagram."""
+
+_idle_scanners: list[msgpack.Unpacker] = []
+"""At most one for each thread that decodes. A scanner is put back only after valid input, which leaves it empty."""
 
 pack: Callable[[object], bytes] = msgpack.Packer(use_bin_type=True, buf_size=PACK_BUFFER_SIZE).pack
 """Encode lists, tuples, ints, bools, strings and bytes deterministically.
@@ -51,13 +56,13 @@ def unpack(data: bytes, array_max: int = ARRAY_MAX) -> Any:
     Raises:
         MalformedMessage: the data is invalid, exceeds a bound, or contains a map or an extension type.
     """
-    size = len(data)
+    size, scanner = len(data), None
     try:
         if size >= SCAN_SIZE_MIN:
-            scanner = msgpack.Unpacker(max_buffer_size=size)
+            scanner = _take_scanner() if size <= REUSED_SCANNER_SIZE else msgpack.Unpacker(max_buffer_size=size)
             scanner.feed(data)
             scanner.skip()
-        return msgpack.unpackb(
+        value = msgpack.unpackb(
             data,
             use_list=False,
             raw=False,
@@ -69,6 +74,16 @@ def unpack(data: bytes, array_max: int = ARRAY_MAX) -> Any:
         )
     except (ValueError, TypeError, msgpack.UnpackException, RecursionError) as error:
         raise MalformedMessage(f"invalid or oversized msgpack value: {str(error) or type(error).__name__}") from None
+    if scanner is not None and size <= REUSED_SCANNER_SIZE:
+        _idle_scanners.append(scanner)
+    return value
+
+
+def _take_scanner() -> msgpack.Unpacker:
+    try:
+        return _idle_scanners.pop()
+    except IndexError:
+        return msgpack.Unpacker(max_buffer_size=REUSED_SCANNER_SIZE)
 
 
 def expect_tuple(value: Any, what: str, size: int) -> tuple[Any, ...]:
