@@ -70,7 +70,7 @@ class RepeatLimit(logging.Filter):
             return True
         with self._lock:
             repeated = self._templates.setdefault((record.name, record.levelno, str(record.msg)), _Repeated())
-            key = text if record.exc_info is None else f"{text}: {record.exc_info[0]}"
+            key = f"{text}: {record.exc_info[0]}" if record.exc_info else text
             message = repeated.messages.get(key)
             if message is None:
                 return self._admit(repeated, key, text, now)
