@@ -23,7 +23,7 @@ PRINTED = {
     "watch_service(": "[]\n[('127.0.0.1', 8080)]\n",
     "serve_http=True": "200\n",
     "watch(timeout": "['n2']\n",
-    "ring.fence(": "n3 ['n3']\nTrue\n",
+    "ring.owners(": "n3 ['n3']\nTrue\n",
     "print([(member.name, member.status.value) for member in cluster.members()])": "[('n1', 'alive')]\n",
 }
 """What a program prints, by something that it contains."""
