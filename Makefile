@@ -142,7 +142,7 @@ format: setup
 
 docs: export NO_MKDOCS_2_WARNING = 1
 docs: setup
-	@$(BIN)/python -m mkdocs build --quiet
+	@$(BIN)/python -m mkdocs build
 	@echo "the site is in site/: open site/index.html"
 
 release: test test-long docs

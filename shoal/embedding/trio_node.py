@@ -174,9 +174,8 @@ class Node(BaseNode):
         """Mark a failed member as left. Returns False if there is no such member.
 
         Args:
-            member: The member, or its name or ID.
+            member: The member, or its name or ID. It can be the first positional argument.
             prune: Also remove it from the member list.
-            node: `member` as a positional argument.
         """
         if (node is _OMITTED) == (member is _OMITTED):
             raise TypeError("force_leave() takes one member")
