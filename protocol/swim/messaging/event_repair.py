@@ -3,7 +3,7 @@
 Runs with gaps take turns, so a long backlog from one sender does not delay another. A peer that lacks the first missing
 segment responds with its head, which counts as a denial. A gap is given up, and its events are reported as lost, when:
 
-* the sender itself has evicted it, or a peer has evicted it because of its age;
+* the sender itself has evicted it to make room, or a peer has evicted it because of its age;
 * a peer has read past it, and `DENIERS_MAX` peers (or all, including failed ones) have denied it;
 * it has been denied for `GIVE_UP_S`, which outlasts a short partition from its only holder.
 """
@@ -15,7 +15,7 @@ from shoal.protocol.budget import Budget
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.messaging.event_peers import EventPeers
 from shoal.protocol.swim.messaging.event_reader import EventReader
-from shoal.protocol.swim.messaging.event_window import WINDOW_S, EventWindow
+from shoal.protocol.swim.messaging.event_window import WINDOW_S, EventWindow, may_be_full
 from shoal.protocol.swim.messaging.run_log import Floor, RunLog, age_ms
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
@@ -103,7 +103,9 @@ class EventRepair:
         if head.floor > log.end:
             floor = Floor(head.floor, head.floor_number, now - head.floor_age_ms / 1_000)
             gap.floor = min(floor, gap.floor or floor)
-            if now - floor.at >= WINDOW_S or (peer == log.sender and self._window.is_running(log)):
+            # A restarted sender's floor is only its stored cursor, and this node may not know of the restart yet.
+            is_evicted_by_sender = peer == log.sender and self._window.is_running(log) and may_be_full(head)
+            if is_evicted_by_sender or now - floor.at >= WINDOW_S:
                 self._window.skip(now, log, floor)
         if gap.index == log.end:
             self._consider_giving_up(now, log, gap)

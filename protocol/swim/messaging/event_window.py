@@ -18,7 +18,7 @@ from shoal.protocol.swim.messaging.run_log import LONG_AGO, Floor, RunKey, RunLo
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.field import U63_MAX, pack
-from shoal.protocol.wire.segment import SEGMENT_SIZE_MAX, Segment
+from shoal.protocol.wire.segment import SEGMENT_SIZE_MAX, Head, Segment
 
 WINDOW_S = 600.0
 SENDER_SEGMENTS_MAX = 4_096
@@ -35,6 +35,12 @@ SWEEP_S = 10.0
 def run_of(start: int) -> int:
     """Return the run of the process with this start ID."""
     return start & U63_MAX
+
+
+def may_be_full(head: Head) -> bool:
+    """Return whether a head spans enough segments for the per-sender limits to have evicted the one before them."""
+    count = head.end - head.floor + 1
+    return Usage(count, count * SEGMENT_SIZE_MAX).share > 1
 
 
 @dataclass(slots=True)

@@ -10,7 +10,8 @@ from shoal.protocol.swim.messaging import event_peers, event_window
 from shoal.protocol.swim.messaging.event import EventFilter
 from shoal.protocol.swim.messaging.event_repair import GIVE_UP_S
 from shoal.protocol.swim.messaging.event_writer import HOLD_S
-from shoal.protocol.wire.segment import SegmentPush
+from shoal.protocol.wire.message import Packet
+from shoal.protocol.wire.segment import LogHeads, SegmentPush
 from tests.protocol.swim.messaging.event_cluster import EventCluster
 
 FULL = bytes(1_000)
@@ -218,3 +219,38 @@ def test_a_restarted_sender_reads_its_earlier_run_without_acknowledging_to_itsel
     cluster.run(5)
     assert cluster.events[0] == fired
     assert all(source != target for source, target, _ in cluster.sent)
+
+
+@pytest.mark.parametrize("unsaved", [0, 2])
+def test_a_restarted_senders_cursor_is_not_mistaken_for_an_eviction(unsaved):
+    cluster = EventCluster(3)
+    cluster.isolate(2)
+    fired = [cluster.fire(0, FULL)]
+    cluster.run(1)
+    saved = dict(cluster.cursors[0])
+    fired += [cluster.fire(0, FULL) for _ in range(unsaved)]
+    cluster.run(1)
+    (log,) = cluster.engines[0].events.window.logs.values()
+
+    # The head of the sender's next process can arrive before the record that announces the restart.
+    (cursor,) = saved.values()
+    head = log.head(cluster.now)._replace(floor=cursor.segment, floor_number=cursor.number, floor_age_ms=0)
+    cluster.perform(2, cluster.engines[2].handle_packet(cluster.now, log.sender, Packet((LogHeads((head,)),))))
+    cluster.cursors[0] = saved
+    cluster.start(0)
+    cluster.heal()
+    cluster.run(5)
+    assert (cluster.events[2], cluster.lost[2]) == (fired, 0)
+
+
+@pytest.mark.parametrize(("limit", "value"), [("SENDER_SEGMENTS_MAX", 16), ("SENDER_SIZE_MAX", 20_000)])
+def test_an_eviction_by_the_sender_needs_no_other_denial(monkeypatch, limit, value):
+    monkeypatch.setattr(event_window, limit, value)
+    cluster = EventCluster(3)
+    cluster.isolate(2)
+    fired = [cluster.fire(0, bytes(8_000)) for _ in range(4)]
+    cluster.run(2 * HOLD_S + 2)
+    cluster.isolate(1)
+    cluster.run(5)
+    assert cluster.lost[2] > 0
+    assert cluster.events[2] == fired[cluster.lost[2] :]
