@@ -90,7 +90,8 @@ async def test_children_are_killed_on_timeout_or_cancellation(tmp_path, mock_clo
         if is_canceled:
             nursery.cancel_scope.cancel()
         else:
-            mock_clock.jump(seed_command.TIMEOUT_S)
+            mock_clock.rate = seed_command.TIMEOUT_S  # a jump could come before the deadline is set
+    mock_clock.rate = 1
     await until(lambda: has_exited(int(file.read_text())), 20)
 
 
