@@ -99,7 +99,7 @@ PROCESS_TESTS := -n $(PROCESS_WORKERS) --dist loadfile --no-loadscope-reorder
 
 test: export DOCS_PYTHON_API = false
 test: lint python-clients
-	$(PYTEST) -n $(WORKERS) --durations 10 -m "not end_to_end and not long"
+	$(PYTEST) -n $(WORKERS) --dist worksteal --durations 10 -m "not end_to_end and not long"
 	$(PYTEST) $(PROCESS_TESTS) --durations 10 -m "end_to_end and not long"
 
 INTEROP_TESTS := \

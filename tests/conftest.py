@@ -104,7 +104,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]):
 
 def pytest_collection() -> None:
     """Collect garbage less often: with the default thresholds it takes a large share of the suite's CPU time."""
-    gc.set_threshold(20_000, 10, 10)
+    gc.set_threshold(400_000, 10, 10)
 
 
 def pytest_collection_finish() -> None:

@@ -12,6 +12,7 @@ from shoal.simulations.checkers import Watch
 from shoal.simulations.checkers.verdict import VerdictInTime
 from shoal.simulations.world import Node, ObjectTransport, World
 from shoal.simulations.world.sealed_transport import SealedTransport
+from tests.support.effort import long_cases
 
 FAULT_AT = 2.0
 both_transports = pytest.mark.parametrize("transport", [ObjectTransport, SealedTransport])
@@ -45,13 +46,14 @@ def test_dead_host_gets_the_host_timeout(transport, setting, timeout_s):
         assert failed.evidence.note == HOST_SILENT
 
 
-def test_dead_rack_is_found_at_once():
-    with cluster(100) as (world, nodes):
-        for victim in nodes[:25]:
+@pytest.mark.parametrize(("size", "dead"), [(40, 10), *long_cases((100, 25))])
+def test_dead_rack_is_found_at_once(size, dead):
+    with cluster(size) as (world, nodes):
+        for victim in nodes[:dead]:
             world.crash(victim, host=True)
         world.run(9)
-    assert len(changes(nodes[25:])) == 25 * 75
-    assert {change.id for change in changes(nodes, ChangeKind.SUSPECT)} == {node.id for node in nodes[:25]}
+    assert len(changes(nodes[dead:])) == dead * (size - dead)
+    assert {change.id for change in changes(nodes, ChangeKind.SUSPECT)} == {node.id for node in nodes[:dead]}
 
 
 def test_each_half_of_a_split_fails_only_the_other_and_stays_healthy():
@@ -66,7 +68,8 @@ def test_each_half_of_a_split_fails_only_the_other_and_stays_healthy():
 
 
 @pytest.mark.parametrize(
-    ("size", "cut", "outage_s", "setting"), [(100, 1, 3, None), (100, 25, 3, None), (10, 1, 28, 30)]
+    ("size", "cut", "outage_s", "setting"),
+    [(100, 1, 3, None), (40, 10, 3, None), (10, 1, 28, 30), *long_cases((100, 25, 3, None))],
 )
 def test_outage_shorter_than_the_host_timeout_fails_nobody(size, cut, outage_s, setting):
     with cluster(size, host_timeout_s=setting) as (world, nodes):
@@ -78,11 +81,13 @@ def test_outage_shorter_than_the_host_timeout_fails_nobody(size, cut, outage_s, 
     assert not changes(nodes)
 
 
-@both_transports
+@pytest.mark.parametrize(
+    ("transport", "size"), [(ObjectTransport, 100), (SealedTransport, 30), *long_cases((SealedTransport, 100))]
+)
 @pytest.mark.parametrize("accept_queue", [128, 8])
-def test_six_second_pause_fails_nobody_even_with_a_full_accept_queue(transport, accept_queue, monkeypatch):
+def test_six_second_pause_fails_nobody_even_with_a_full_accept_queue(transport, size, accept_queue, monkeypatch):
     monkeypatch.setattr("shoal.simulations.world.node.ACCEPT_QUEUE_MAX", accept_queue)
-    with cluster(100, transport, host_timeout_s=2) as (world, nodes):
+    with cluster(size, transport, host_timeout_s=2) as (world, nodes):
         world.pause(nodes[0], 6)
         world.run(12)
     assert changes(nodes, ChangeKind.SUSPECT)

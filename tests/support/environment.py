@@ -22,7 +22,9 @@ def install(source: Path, folder: Path) -> Path:
     venv.create(environment, with_pip=False, symlinks=True)
     (wheel,) = folder.glob("shoal-*.whl")
     python = environment / "bin" / "python"
-    done = run(sys.executable, "-m", "pip", "--python", python, "install", "--no-deps", wheel, cwd=folder)
+    done = run(
+        sys.executable, "-m", "pip", "--python", python, "install", "--no-deps", "--no-compile", wheel, cwd=folder
+    )
     assert done.returncode == 0, done.stderr
     (packages,) = environment.glob("lib/python*/site-packages")
     assert {entry.name for entry in packages.iterdir() if not entry.name.endswith((".dist-info", ".pth"))} == {"shoal"}

@@ -160,7 +160,7 @@ def test_every_route_is_documented_with_its_scope(name: str) -> None:
 
 
 @pytest.mark.parametrize(("name", "path", "method"), CASES)
-async def test_handlers_read_exactly_the_documented_inputs(
+async def test_handlers_have_exactly_the_documented_inputs_and_responses(
     name: str, path: str, method: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     recorder = Recorder(monkeypatch)
@@ -178,6 +178,7 @@ async def test_handlers_read_exactly_the_documented_inputs(
         assert recorder.types == [stated.body]
     else:
         assert recorder.fields == {name.lower() for name in _field_names(stated.body)}
+    _check_response(path, stated, answer)
 
 
 def _field_names(type_: Any) -> Iterator[str]:
@@ -190,10 +191,7 @@ def _field_names(type_: Any) -> Iterator[str]:
             yield from _field_names(hint)
 
 
-@pytest.mark.parametrize(("name", "path", "method"), CASES)
-async def test_responses_match_their_documented_schemas(name: str, path: str, method: str) -> None:
-    stated = _operation(name, path, method)
-    answer = await ask(name, path, method)
+def _check_response(path: str, stated: Operation, answer: HttpResponse) -> None:
     if path in SPARES and answer.status == 400:
         return
     assert answer.status in (stated.status, *stated.also), answer.text
