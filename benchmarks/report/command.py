@@ -31,7 +31,7 @@ OUTPUTS = (RESULTS_FILE, CHART_FILE, *PAGES)
 def command(only: tuple[str, ...], render: bool, is_tiny: bool) -> int:
     """Measure the published figures and regenerate their tables and chart.
 
-    Updates docs/performance.md, its chart and the table in README.md. A full run takes about 45 minutes. Run it as root
+    Updates docs/performance.md, its chart and the table in README.md. A full run takes about an hour. Run it as root
     on an otherwise idle Linux machine, after `make peers clients`.
 
     Each part is saved to docs/performance.json as soon as it finishes. If a part fails, the others still run and the

@@ -151,4 +151,4 @@ PARTS = {
     "journal": Part("journal", "", _read_figures, is_optional=True),
     "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
 }
-"""Sized so that all of them together take about 45 minutes on two cores."""
+"""Sized so that all of them together take about an hour on two cores."""

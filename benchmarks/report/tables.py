@@ -311,7 +311,6 @@ def render_blocks(results: Results) -> dict[str, str]:
     """Return the text of every generated block, by the name in its marker."""
     return (
         {name: NOT_MEASURED.format(name) for name in PARTS}
-        | {"rack160": ""}  # no prose refers to this table, so it can be left out
         | {name: table.render(name) for name, table in _tables(results).items()}
         | {"headlines": _headlines(results), "memory": _memory(results), "environment": _environment(results)}
     )
