@@ -9,7 +9,6 @@ The logic lives in the components. Each one subscribes to the engine effects (`D
 (`EventBus.subscribe`) that it needs. Storage and the catalog know neither, so `Node._connect` subscribes them.
 """
 
-import time
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import get_args
@@ -51,6 +50,7 @@ from shoal.node.journal.journal import Journal
 from shoal.node.journal.recorder import Recorder
 from shoal.node.messaging.messaging import Messaging
 from shoal.node.process import log
+from shoal.node.runtime.host import wall_time
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.external_registry import ExternalRegistry
@@ -126,7 +126,7 @@ class Node:
         self.streams = streams
         self.keyring = keyring
         self.licensing = licensing if licensing is not None else ClusterLicense(None, (), state.store)
-        self.started_at = time.time()
+        self.started_at = wall_time()
         self.is_reloaded = True
         """Whether the last configuration reload succeeded."""
         self.ended: NodeEnded | None = None
@@ -236,7 +236,7 @@ class Node:
     def _on_others_dropped(self, _: OthersDropped) -> None:
         self._changes += 1
         self.catalog.rebuild()
-        self.event_log.cut(time.time())
+        self.event_log.cut(wall_time())
 
     def _on_sync_state(self) -> None:
         """Invalidate cached responses and wake blocking queries: the known-leader header may have changed."""
@@ -312,7 +312,7 @@ class Node:
 
     def unix_time(self, at: float) -> float:
         """Convert a time on the engine's monotonic clock, such as `Member.since`, to Unix time."""
-        return time.time() - (self.driver.now - at)
+        return wall_time() - (self.driver.now - at)
 
     # --- health ---------------------------------------------------------------------------------
 

@@ -1,12 +1,9 @@
 """Starts and stops a node. The order is files, sockets, engine, tasks."""
 
 import logging
-import os
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
-from random import Random
 from typing import TypeVar, cast
 
 import trio
@@ -25,6 +22,7 @@ from shoal.node.process import log_queue
 from shoal.node.process.green_threads import reject_green_threads
 from shoal.node.process.inherited_loop import close_event_loop_in_children
 from shoal.node.process.repeat_limit import REPEATS
+from shoal.node.runtime.host import current_host, new_rng, random_bytes, run_in_thread, wall_time
 from shoal.node.services.restore import open_services
 from shoal.node.storage.error import StoreError, describe_damage
 from shoal.node.storage.secret_file import is_placeholder
@@ -101,7 +99,7 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
         InvalidRequest, StoreError: as `open_node`.
     """
     if config.discover is not None:
-        await trio.to_thread.run_sync(require_mdns)  # other nodes may share this event loop
+        await run_in_thread(require_mdns)  # other nodes may share this event loop
     if config.license is not None:
         read_license_file(config.license, trusted_issuers(config))  # refused before anything is created
     key_file = None if config.key_file is None or is_placeholder(config.key_file) else config.key_file
@@ -114,7 +112,7 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
         try:
             advertised = advertise_address(datagrams.address, config.advertise)
             node = await _make_node(config, state, datagrams, advertised, node_type)
-            stream_listener = trio.SocketListener(trio.socket.from_stdlib_socket(listener))
+            stream_listener = trio.SocketListener(current_host().to_trio_socket(listener))
             async with trio.open_nursery() as nursery:
                 await _start_tasks(nursery, node, state, stream_listener)
                 try:
@@ -134,7 +132,7 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
         REPEATS.report(is_last=True)
         if not log_queue.is_flushed():
             with trio.CancelScope(shield=True):  # other nodes may share this event loop, so wait in a thread
-                await trio.to_thread.run_sync(log_queue.flush)
+                await run_in_thread(log_queue.flush)
 
 
 async def _start_tasks(nursery: trio.Nursery, node: Node, state: State, stream_listener: trio.SocketListener) -> None:
@@ -177,7 +175,7 @@ async def _make_node(
         config.engine_settings(license_id=license_id),
         incarnation=incarnation,
         sign=signer.sign,
-        rng=Random(int.from_bytes(os.urandom(16), "big")),
+        rng=new_rng(),
         room=link.room,
         credit=link.credit,
     )
@@ -236,7 +234,7 @@ def _compose_profile(config: Config, state: State, advertised: Address, license_
         public_key=state.identity.public_key,
         name=config.name,
         address=advertised,
-        start=int.from_bytes(os.urandom(8), "big"),
+        start=int.from_bytes(random_bytes(8), "big"),
         version=VERSION,
         protocol_range=PROTOCOL._replace(current=config.protocol),
         license_id=license_id,
@@ -249,7 +247,7 @@ def _follow_license(licensing: ClusterLicense, engine: Engine) -> None:
     """Set the engine's limits by the license in force, now and whenever it is renewed or expires."""
 
     def change_terms(license: License) -> None:
-        expired = licensing.has_expired(time.time())
+        expired = licensing.has_expired(wall_time())
         engine.change_terms(Terms(license.identity, license.max_nodes, expired=expired))
 
     licensing.on_change = change_terms

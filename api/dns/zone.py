@@ -4,7 +4,6 @@ A service resolves to the instances that /v1/health/service lists as not critica
 name: one that exists gets NOERROR for every type, with the SOA record if it has no records of that type.
 """
 
-import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -24,6 +23,7 @@ from shoal.api.dns.reverse import REVERSE_WATCHES, REVERSE_ZONES, find_pointer
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, Offer, TopicWatch, own_service
 from shoal.api.facade.service_health import Instance, read_instances
+from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.check import CheckStatus
@@ -317,7 +317,7 @@ class Zone:
     def _soa(self, domain: Labels) -> Record:
         server, _ = self._name_server(domain)
         mailbox = encode_name(("hostmaster", *domain))
-        return records.soa_record(encode_name(domain), self._options.negative_ttl, server, mailbox, int(time.time()))
+        return records.soa_record(encode_name(domain), self._options.negative_ttl, server, mailbox, int(wall_time()))
 
     def _answer_apex(self, lookup: _Lookup) -> Answer:
         lookup.sources.is_cacheable = False  # the serial number is the current time

@@ -1,8 +1,7 @@
 """The cluster's license."""
 
-import time
-
 from shoal.node.node import Node
+from shoal.node.runtime.host import wall_time
 from shoal.protocol.license.license import License
 
 
@@ -23,7 +22,7 @@ class Licensing:
 
     def warnings(self) -> tuple[str, ...]:
         """Return warnings if the license expires within 30 days, has expired, or has fewer seats than members."""
-        return self._node.licensing.warnings(time.time(), self.seats_taken)
+        return self._node.licensing.warnings(wall_time(), self.seats_taken)
 
     async def apply(self, text: str) -> License:
         """Replace the license with a later one of the same identity, given as the text of its file."""

@@ -1,6 +1,5 @@
 """The node's metrics, independent of any exposition format."""
 
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import accumulate
@@ -8,6 +7,7 @@ from typing import Literal
 
 from shoal.node.node import Node
 from shoal.node.process import log_queue
+from shoal.node.runtime.host import wall_time
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.path_condition import PathCondition
@@ -92,7 +92,7 @@ def measure_certificate(expires_at: float | None) -> tuple[Metric, ...]:
     if expires_at is None:
         return ()
     help = "Time until the HTTPS certificate expires; negative once it has expired."
-    return (_gauge("shoal_certificate_expires_seconds", help, expires_at - time.time()),)
+    return (_gauge("shoal_certificate_expires_seconds", help, expires_at - wall_time()),)
 
 
 def measure_dns(stats: DnsStats | None) -> tuple[Metric, ...]:
@@ -256,7 +256,7 @@ def _license(node: Node) -> tuple[Metric, ...]:
         ),
     ]
     if license.expires_at_ms is not None:
-        left_s = license.expires_at_ms / 1000 - time.time()
+        left_s = license.expires_at_ms / 1000 - wall_time()
         figures.append(
             _gauge(
                 "shoal_license_expires_seconds", "Time until the license expires; negative once it has expired.", left_s

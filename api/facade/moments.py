@@ -1,10 +1,10 @@
 """Reads and formats points in time."""
 
 import re
-import time
 from datetime import UTC, datetime
 from typing import Final, Literal
 
+from shoal.node.runtime.host import wall_time
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.catalog.text import shorten
 from shoal.protocol.error import InvalidRequest
@@ -17,7 +17,7 @@ def read_moment(text: str, name: str = "since") -> float:
     """Parse an RFC 3339 time with its zone, or an age such as `1h30m` or `2d`, into Unix time."""
     try:
         hours = re.sub(r"^([0-9]{1,5})d", lambda days: f"{int(days[1]) * 24}h", text)  # Go's durations have no days
-        return time.time() - parse_duration(hours) / SECOND
+        return wall_time() - parse_duration(hours) / SECOND
     except ValueError:
         pass
     try:

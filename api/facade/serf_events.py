@@ -10,7 +10,6 @@ failure or leave, followed by the successor's join, whichever came first.
 """
 
 import math
-import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
@@ -23,6 +22,7 @@ from shoal.node.config.handlers import handler_specs
 from shoal.node.config.selector import SERF_MEMBER_KINDS, Selector, parse_selector
 from shoal.node.events.event import Event
 from shoal.node.messaging.coalescer import HOLD_S_MAX, QUIET_S
+from shoal.node.runtime.host import wall_time
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change
 from shoal.protocol.swim.members.name_index import SUFFIX_LENGTH
@@ -137,7 +137,7 @@ class MemberFeed:
             self._add(MemberEvent(UPDATE, (member,), *self._now()))
 
     def _now(self) -> tuple[int, float]:
-        return self._index, time.time()
+        return self._index, wall_time()
 
     def _add(self, event: MemberEvent) -> None:
         [member] = event.members

@@ -1,6 +1,5 @@
 """The metrics routes of Consul and Nomad: the JSON of go-metrics' in-memory sink, or Prometheus text."""
 
-import time
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
@@ -13,6 +12,7 @@ from shoal.api.http.encoding import encode_json
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.responses import Response
 from shoal.api.metrics.prometheus import exposition_answer, http_metrics
+from shoal.node.runtime.host import wall_time
 
 PROMETHEUS: Final = "prometheus"
 
@@ -65,7 +65,7 @@ class Telemetry:
         self._text = RecentResponse(partial(metrics_version, facade), lambda: exposition_answer(facade, counter))
 
         def measure(is_pretty: bool) -> Response:
-            now = time.time()
+            now = wall_time()
             metrics = (*facade.metrics(), *http_metrics(counter), *more())
             return Response(encode_json(metrics_answer(metrics, now, now - facade.started_at), is_pretty))
 

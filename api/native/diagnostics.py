@@ -2,7 +2,6 @@
 
 import logging
 import platform
-import time
 from dataclasses import asdict
 from typing import Any, Final
 
@@ -23,6 +22,7 @@ from shoal.api.native.event import EVENTS_TYPE, HEARTBEAT_S, event_answer
 from shoal.api.native.handlers import Handlers
 from shoal.api.native.member import member_answer
 from shoal.api.openapi.parameters import PRETTY
+from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
@@ -78,7 +78,7 @@ class DiagnosticRoutes(Handlers):
         troubled = [member.id for member in members if member.status in (Status.SUSPECT, Status.FAILED)]
         explanations = filter(None, map(facade.members.explain, troubled[:EXPLAINED_MAX]))
         fields = {
-            "time": format_moment(time.time()),
+            "time": format_moment(wall_time()),
             "name": facade.members.local().name,
             "id": facade.members.local_id,
             "version": facade.version,

@@ -12,7 +12,6 @@ User events (`?kind=user`) can be selected by `?name=`. Reports of lost events a
 unknown. `?replay=true` goes back further than index 0, to events from before this node joined or restarted.
 """
 
-import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import lru_cache, partial
 from typing import Final
@@ -49,6 +48,7 @@ from shoal.api.native.answers import AnyEventAnswer, CheckEventAnswer, EventAnsw
 from shoal.api.native.handlers import Handlers
 from shoal.api.native.service import maintenance_answer
 from shoal.api.openapi.parameters import EVENT_KIND, EVENT_NAME, EVENTS_INDEX, PRETTY, REPLAY, SINCE
+from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps, yield_if_busy
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import format_ulid
@@ -143,7 +143,7 @@ async def follow(
     """
     yield b"retry: 2000\nid: %d\n\n" % index
     for start in range(0, len(earlier), BATCH_MAX):
-        yield b"".join(_event_text(Event(index, time.time(), one)) for one in earlier[start : start + BATCH_MAX])
+        yield b"".join(_event_text(Event(index, wall_time(), one)) for one in earlier[start : start + BATCH_MAX])
         await yield_if_busy()
     while not closing.is_set():
         if not may_follow():

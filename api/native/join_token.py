@@ -1,6 +1,5 @@
 """Routes that create, list and revoke join tokens. A token is shown only once, on creation."""
 
-import time
 from typing import TypedDict
 
 import msgspec
@@ -16,6 +15,7 @@ from shoal.api.http.responses import Problem, Response
 from shoal.api.native.answers import Moment, RevokedTokenAnswer
 from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.parameters import PRETTY
+from shoal.node.runtime.host import wall_time
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
 
@@ -89,7 +89,7 @@ class JoinTokenRoutes(Handlers):
 def _answer(token: StoredJoinToken) -> JoinTokenAnswer:
     return {
         "id": token.id,
-        "status": token_status(token, time.time()),
+        "status": token_status(token, wall_time()),
         "address": token.address,
         "uses": token.uses,
         "used_by": list(token.used_by.values()),

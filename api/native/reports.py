@@ -1,6 +1,5 @@
 """The parts of the status and journal routes that need no HTTP, which embedded nodes use too."""
 
-import time
 from collections.abc import Callable
 from math import inf
 from typing import Any, Final, get_args
@@ -12,6 +11,7 @@ from shoal.api.facade.status.finding import Finding
 from shoal.api.facade.status.services import ServiceState
 from shoal.api.facade.tokens import Scope
 from shoal.api.native.answers import FindingAnswer, StatusAnswer
+from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
@@ -36,7 +36,7 @@ def status_answer(facade: Facade, *, with_services: bool, has_acl: bool) -> Step
     found = yield from facade.status.assess(with_services=with_services)
     return StatusAnswer(
         verdict=found.verdict,
-        time=format_moment(time.time()),
+        time=format_moment(wall_time()),
         node=facade.members.local().name,
         members={status.value: found.members[status] for status in Status},
         services={state: found.services[state] for state in get_args(ServiceState)},

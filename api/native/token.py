@@ -1,7 +1,5 @@
 """Routes that create, list and revoke tokens. A secret is shown only once, on creation."""
 
-import time
-
 import msgspec
 import trio
 
@@ -15,6 +13,7 @@ from shoal.api.http.responses import Problem, Response
 from shoal.api.native.answers import NewTokenAnswer, RevokedTokenAnswer, TokenAnswer, TokensAnswer
 from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.parameters import PRETTY
+from shoal.node.runtime.host import wall_time
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
 
@@ -41,7 +40,7 @@ class TokenRoutes(Handlers):
     def list(self, request: Request) -> Response:
         """List local and cluster tokens, including expired ones, oldest first. Secrets are not included."""
         self._access.require(Scope.ADMIN, request)
-        now = time.time()
+        now = wall_time()
         tokens = [token_answer(token, now) for token in self._facade.tokens.list()]
         return json_response(request, {"tokens": tokens})
 
@@ -74,7 +73,7 @@ class TokenRoutes(Handlers):
         body = read_body(request, GrantRequest)
         with trio.CancelScope(shield=True):
             held = await self._facade.tokens.register(body.grant)
-        return json_response(request, token_answer(held, time.time()), status=201)
+        return json_response(request, token_answer(held, wall_time()), status=201)
 
     @operation(Scope.ADMIN, PRETTY, answer=RevokedTokenAnswer)
     async def revoke(self, request: Request, token_id: str) -> Response:

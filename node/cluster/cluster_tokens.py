@@ -11,7 +11,6 @@ evicted token has expired, and an eviction never undoes a revocation.
 """
 
 import logging
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -25,6 +24,7 @@ from shoal.node.cluster.revoker import NotActive
 from shoal.node.cluster.token_replicas import TokenReplicas
 from shoal.node.config.config import Config
 from shoal.node.events.bus import STATUS_CHANGES, EventBus
+from shoal.node.runtime.host import wall_time
 from shoal.node.storage.data_files import RETRY_S
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.store import Store, StoredToken
@@ -105,7 +105,7 @@ class ClusterTokens:
         """Return a token and record its use, or return None if it is invalid, expired or revoked."""
         if not self._is_enabled:
             return None
-        secret_hash, now = hash_secret(secret), time.time()
+        secret_hash, now = hash_secret(secret), wall_time()
         token = self._presented.get(secret_hash) or self._admit(secret, secret_hash)
         if token is None or token.is_revoked or token.has_expired(now):
             return None
@@ -177,7 +177,7 @@ class ClusterTokens:
         check_name(grant.name)
         if grant.expires_ms - grant.created_ms > LIFETIME_MAX_MS:
             raise InvalidRequest("a cluster token's lifetime must be at most 87600h (ten years)")
-        if grant.expires_ms <= time.time() * 1000:
+        if grant.expires_ms <= wall_time() * 1000:
             raise InvalidRequest("the token has already expired by this node's clock: check the clocks of both hosts")
         if self._driver.engine.local.has_left:
             raise NotActive("this node has left the cluster: rejoin first")
@@ -308,7 +308,7 @@ class ClusterTokens:
 
 
 def _is_obsolete(record: TokenRecord) -> bool:
-    return time.time() >= record.grant.expires_ms / 1000 + RETAINED_S
+    return wall_time() >= record.grant.expires_ms / 1000 + RETAINED_S
 
 
 def _rank(record: TokenRecord) -> tuple[bool, int]:

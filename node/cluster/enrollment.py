@@ -13,6 +13,7 @@ from shoal.node.config.config import Config
 from shoal.node.config.inherited import read_shared_settings
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.runtime.decoding import decode_text
+from shoal.node.runtime.host import random_bytes
 from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.file import sync_path
@@ -187,7 +188,7 @@ async def _fetch(name: str, token: JoinToken, identity: Identity, address: Addre
         hello = OwnHello(name, "", Address(canonical_host(host), port), Process(0, 0), Purpose.JOIN)
         keys = TokenKeys(token.cluster_id, {bytes.fromhex(token.id): token.secret})
         try:
-            result = await _exchange(stream, Initiator(identity, keys, hello, os.urandom, token.issuer))
+            result = await _exchange(stream, Initiator(identity, keys, hello, random_bytes, token.issuer))
         except (HandshakeFailed, MalformedMessage) as error:
             raise TokenRejected(f"the join token cannot be used: {token.address} {_explain(error)}") from None
     if isinstance(result, Rejection):

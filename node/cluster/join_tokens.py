@@ -5,14 +5,13 @@ can therefore present the token again until it expires, and a crash of the issue
 """
 
 import logging
-import os
-import time
 from collections.abc import Callable
 
 import trio
 from msgspec.structs import replace
 
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
+from shoal.node.runtime.host import random_bytes, wall_time
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.store import Store, StoredJoinToken
 from shoal.node.transport.driver import Driver
@@ -97,9 +96,9 @@ class JoinTokens:
         address = _check_address(address) if address else str(engine.local.profile.address)
         async with self._lock:
             await self._evict_spent()
-            secret, now = os.urandom(KEY_SIZE), time.time()
+            secret, now = random_bytes(KEY_SIZE), wall_time()
             while derive_key_id(secret) in self.secrets() | keyring.all_keys():
-                secret = os.urandom(KEY_SIZE)
+                secret = random_bytes(KEY_SIZE)
             token = JoinToken(keyring.cluster_id, engine.membership.own_id, address, secret)
             stored = StoredJoinToken(token.id, secret, address, now, now + expires_in_s, uses)
             await self._save(stored)
@@ -127,7 +126,7 @@ class JoinTokens:
             elif self._driver.engine.membership.revocations.is_revoked(peer.id):
                 rejection = Rejection.NODE_REVOKED
             else:
-                rejection = Rejection.ISSUER_LEFT if self._is_away else find_rejection(token, time.time(), member)
+                rejection = Rejection.ISSUER_LEFT if self._is_away else find_rejection(token, wall_time(), member)
             if token is not None and rejection is None and member not in token.used_by:
                 try:
                     await self._save(replace(token, used_by=token.used_by | {member: peer.name}))
@@ -154,7 +153,7 @@ class JoinTokens:
     async def _evict_spent(self) -> None:
         if len(self._tokens) < JOIN_TOKENS_MAX:
             return
-        now = time.time()
+        now = wall_time()
         oldest = next((token for token in self.list() if find_rejection(token, now)), None)
         if oldest is None:
             raise InvalidRequest(f"this node already has {JOIN_TOKENS_MAX} valid join tokens: revoke some")

@@ -3,7 +3,6 @@
 This module adds the disk and the clock to `protocol.swim.keys`, which has the rules.
 """
 
-import os
 from collections.abc import Sequence
 from itertools import count
 from typing import cast
@@ -12,6 +11,7 @@ import trio
 
 from shoal.node.clock import unix_ms
 from shoal.node.cluster.operator_key import OperatorKeyRequired
+from shoal.node.runtime.host import random_bytes
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
@@ -80,7 +80,7 @@ class ClusterKeys:
             OperatorKeyRequired: only the operator's key changes keys here. Likewise in `use` and `retire`.
             StoreError: the disk is full or failing; nothing changed. Likewise in `use` and `retire`.
         """
-        change = self._sign(KeyStep.ADD, os.urandom(CLUSTER_KEY_SIZE) if key is None else key)
+        change = self._sign(KeyStep.ADD, random_bytes(CLUSTER_KEY_SIZE) if key is None else key)
         await self.apply(change)
         return change.key_id
 
@@ -224,7 +224,7 @@ class ClusterKeys:
         def sign(step: KeyStep, key: bytes) -> KeyChange:
             return prepared.get((step, key)) or self._sign(step, key, rotates=True)
 
-        key = next((change.key for change in signed if change.step is KeyStep.ADD), os.urandom(CLUSTER_KEY_SIZE))
+        key = next((change.key for change in signed if change.step is KeyStep.ADD), random_bytes(CLUSTER_KEY_SIZE))
         async with self._rotation_lock:
             steps = rotate(self._driver.keys, lambda: self._driver.now, key, sign)
             refused: InvalidRequest | None = None

@@ -7,7 +7,6 @@ under the old one would reject the node.
 """
 
 import logging
-import time
 from collections.abc import Callable, Collection, Iterator
 
 import trio
@@ -15,6 +14,7 @@ import trio
 from shoal.node.clock import HOUR_S
 from shoal.node.cluster.license_file import describe_expiry, read_license_file
 from shoal.node.config.config import Config
+from shoal.node.runtime.host import wall_time
 from shoal.node.storage.error import StoreError, describe_damage
 from shoal.node.storage.store import Store
 from shoal.protocol.error import InvalidRequest
@@ -138,7 +138,7 @@ class ClusterLicense:
 
     # --- warnings -------------------------------------------------------------------------------
 
-    async def run(self, seats_taken: Callable[[], int], now: Callable[[], float] = time.time) -> None:
+    async def run(self, seats_taken: Callable[[], int], now: Callable[[], float] = wall_time) -> None:
         """Log new warnings, and call `on_change` when the license expires, until canceled."""
         while True:
             self.check(now(), seats_taken())

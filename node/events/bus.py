@@ -9,7 +9,6 @@ neither evicts member events nor wakes a reader that only follows members.
 """
 
 import heapq
-import time
 from bisect import bisect
 from collections import defaultdict, deque
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -21,6 +20,7 @@ import trio
 
 from shoal.node.events.event import KIND_OF, MEMBERS, AnyChange, ChangeBatch, Event, EventKind, Kinds, UserEvent
 from shoal.node.events.member_times import MemberTimes
+from shoal.node.runtime.host import wall_time
 from shoal.protocol.swim.effects import Change, Changed, ChangeKind
 
 RING_MAX = 4_096
@@ -79,11 +79,11 @@ class EventBus:
 
     def publish(self, change: AnyChange) -> None:
         """Publish a change that has just happened."""
-        self.add(time.time(), change)
+        self.add(wall_time(), change)
 
     def handle_changed(self, effect: Changed) -> None:
         """Publish a member change reported by the engine."""
-        self.add(time.time() - (self._clock() - effect.change.at), effect.change)
+        self.add(wall_time() - (self._clock() - effect.change.at), effect.change)
 
     def add(self, at: float, change: AnyChange) -> Event:
         """Publish a change that happened at the given Unix time."""

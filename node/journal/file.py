@@ -9,7 +9,6 @@ import logging
 import os
 import sqlite3
 import threading
-import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from itertools import count
@@ -21,6 +20,7 @@ import trio
 from shoal.node.journal.entry import AGENT, Entry
 from shoal.node.journal.tables import PAGE_SIZE, VERSION, Tables
 from shoal.node.process import inherited
+from shoal.node.runtime.host import run_in_thread, wall_time
 from shoal.node.storage.error import StoreError, store_errors
 from shoal.node.storage.schema import BUSY_TIMEOUT_S, remove_database
 
@@ -42,7 +42,7 @@ class JournalFile:
         """The file's modification time before this process first opened it."""
         self._node_name = node_name
         self._is_in_place = is_in_place
-        self._whole_since = time.time()
+        self._whole_since = wall_time()
         """From when a new file would have every entry."""
         self._serials = count()
         self._lock = threading.Lock()
@@ -55,12 +55,12 @@ class JournalFile:
         Raises:
             StoreError: nothing was changed.
         """
-        return await trio.to_thread.run_sync(self._transact, work, limiter=self._limiter)
+        return await run_in_thread(self._transact, work, limiter=self._limiter)
 
     async def touch(self) -> None:
         """Set the modification time, from which the next run learns when this one crashed. It needs no free space."""
         with suppress(OSError):
-            await trio.to_thread.run_sync(self._touch, limiter=self._limiter)
+            await run_in_thread(self._touch, limiter=self._limiter)
 
     def _touch(self) -> None:
         if self._is_in_place():
@@ -97,7 +97,7 @@ class JournalFile:
                 tables.create(self._whole_since)
             result = work(tables)
             connection.execute("COMMIT")
-        self._whole_since = time.time()
+        self._whole_since = wall_time()
         return result
 
     def _connect(self) -> AbstractContextManager[sqlite3.Connection]:

@@ -1,7 +1,6 @@
 """Queues entries in memory, writes them in batches, and keeps track of when the node was running."""
 
 import logging
-import time
 from collections import Counter
 from collections.abc import Callable
 
@@ -12,6 +11,7 @@ from shoal.node.journal.entry import ADMIN, AGENT, ROUTINE, Budget, Entry, Obser
 from shoal.node.journal.file import JournalFile
 from shoal.node.journal.tables import Tables
 from shoal.node.process.periodic import sleep_until_due
+from shoal.node.runtime.host import wall_time
 from shoal.node.storage.error import StoreError
 from shoal.node.version import VERSION
 
@@ -42,7 +42,7 @@ class Journal:
         """Entries that did not fit in the queue."""
         self._node_name = node_name
         self._retention = retention
-        self._started_at = self._written_at = time.time()
+        self._started_at = self._written_at = wall_time()
         self._is_start_written = False
         self._queue: list[Observation] = []
         self._counts: Counter[Budget] = Counter()
@@ -60,7 +60,7 @@ class Journal:
             self._queue.append(seen)
         else:
             self.dropped_count += 1
-            now, text = time.time(), f"dropped {budget.kind} entries that could not be written in time"
+            now, text = wall_time(), f"dropped {budget.kind} entries that could not be written in time"
             since = self._gaps[budget].at if budget in self._gaps else now
             self._gaps[budget] = Entry(AGENT, since, "journal-gap", self._node_name, text, until=now)
         self._is_due.set()
@@ -69,7 +69,7 @@ class Journal:
         """Record an administrative action and who requested it. No argument may contain a secret."""
         by = current_requester() or Requester("")
         entry = Entry(
-            ROUTINE if is_routine else ADMIN, time.time(), event, name, text, id, address=by.address, via=by.via
+            ROUTINE if is_routine else ADMIN, wall_time(), event, name, text, id, address=by.address, via=by.via
         )
         if token := by.find_token():
             entry = entry._replace(token=token.stored.name, token_id=token.id)
@@ -89,7 +89,7 @@ class Journal:
         """
         if not self.failure:
             await self.flush()
-        oldest = time.time() - self._retention().age_s
+        oldest = wall_time() - self._retention().age_s
         return await self.file.transact(lambda tables: tables.search(search, oldest))
 
     async def run(self) -> None:
@@ -103,13 +103,13 @@ class Journal:
                     await self.flush()
         finally:
             self._is_due.set()
-            await self.flush(stopped_at=time.time())
+            await self.flush(stopped_at=wall_time())
 
     async def _mark_running(self) -> None:
         while True:
-            before = time.time()
+            before = wall_time()
             await sleep_until_due(TOUCH_S)
-            now = time.time()
+            now = wall_time()
             if now - before > PAUSE_MIN_S:
                 text = "was suspended, or its clock was set forward"
                 self.record(Observation(Entry(AGENT, before, "agent-down", self._node_name, text, until=now)))
@@ -140,7 +140,7 @@ class Journal:
 
     async def _write(self, stopped_at: float | None) -> None:
         batch, counts, gaps, epoch = self._queue.copy(), self._counts.copy(), self._gaps.copy(), self._settled_epoch
-        retention, now = self._retention(), time.time()
+        retention, now = self._retention(), wall_time()
 
         def write(tables: Tables) -> None:
             if not self._is_start_written and (last_run := tables.last_run()):

@@ -3,7 +3,6 @@
 User events, check output and the values of tags and metadata are left out, because they may contain secrets.
 """
 
-import time
 from collections.abc import Callable
 from zlib import crc32
 
@@ -16,6 +15,7 @@ from shoal.node.journal.actions import current_requester
 from shoal.node.journal.entry import CHECK, MEMBER, SERVICE, Entry, Observation
 from shoal.node.journal.evidence import summarize
 from shoal.node.journal.journal import Journal
+from shoal.node.runtime.host import wall_time
 from shoal.node.storage.services import Edit
 from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.protocol.address import format_host_port
@@ -61,7 +61,7 @@ class Recorder:
         self._names = driver.names
         self._unix_time = unix_time
         self._own_id = format_ulid(engine.context.own_id)
-        self._epoch = time.time_ns()
+        self._epoch = int(wall_time() * 1e9)
         self._is_catching_up = False
         self._following = trio.CancelScope()
         self._gone: set[MemberId] = set()

@@ -9,7 +9,6 @@ so each message still goes to one reader, and a reader that stalls or vanishes h
 import threading
 from collections import OrderedDict, deque
 from itertools import count
-from secrets import randbits
 from typing import NamedTuple, Self
 
 import trio
@@ -22,6 +21,7 @@ from shoal.node.messaging.values import (
     check_seconds,
     identify,
 )
+from shoal.node.runtime.host import new_rng
 from shoal.node.transport.driver import Driver
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.swim.messaging.delivery import DeliveryError, MessageEnded, MessageReceived
@@ -97,7 +97,7 @@ class Inbox:
         self._lock = threading.Lock()
         """Guards the two fields above, because `remove` may run in another thread."""
         self._acknowledged: dict[int, Message] = {}
-        self._ids = count(randbits(FIRST_ID_BITS) + 1)
+        self._ids = count(new_rng().getrandbits(FIRST_ID_BITS) + 1)
         self._readers = trio.lowlevel.ParkingLot()
         driver.engine.admit_message = self._admit
         driver.subscribe(self._on_received, MessageReceived)

@@ -10,7 +10,6 @@ The node's manifest, if there is one, follows the failing service checks.
 """
 
 import logging
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
@@ -18,6 +17,7 @@ from typing import Protocol
 
 import trio
 
+from shoal.node.runtime.host import wall_time
 from shoal.node.services.timers import Timers
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.manifest import (
@@ -55,7 +55,7 @@ class _Published:
 class ServicePublisher:
     """Calls `publish` once for each change. Call `flush` after a batch of changes."""
 
-    def __init__(self, unix_time: Callable[[], float] = time.time) -> None:
+    def __init__(self, unix_time: Callable[[], float] = wall_time) -> None:
         self.publish: Publish = lambda *_: None
         self._unix_time = unix_time
         self._services: dict[str, bytes] = {}

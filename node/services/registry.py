@@ -5,7 +5,6 @@ scheduled. If the write fails, nothing changes.
 """
 
 import logging
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
@@ -16,6 +15,7 @@ import trio
 from shoal.node.config.config import Definitions
 from shoal.node.process.log import log_event
 from shoal.node.process.periodic import sleep_until_due
+from shoal.node.runtime.host import wall_time
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.checks.runner import CheckRunner, Perform, perform
@@ -50,7 +50,7 @@ class ServiceRegistry:
         rng: Random,
         *,
         scripts_enabled: bool,
-        unix_time: Callable[[], float] = time.time,
+        unix_time: Callable[[], float] = wall_time,
         perform: Perform = perform,
     ) -> None:
         self.scripts_enabled = scripts_enabled

@@ -6,7 +6,6 @@ gives them. Anything invalid is logged and dropped, so that one damaged definiti
 """
 
 import logging
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -16,6 +15,7 @@ from typing import Any, TypeVar
 
 from shoal.node.config.config import Config, Definitions
 from shoal.node.config.load import log_warnings
+from shoal.node.runtime.host import new_rng, wall_time
 from shoal.node.services.checks.states import HEARTBEAT_EVERY_S
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.storage.services import CONFIGURED, NODE, Edit, ServiceStore, StoredServices, StoredState
@@ -40,7 +40,7 @@ async def open_services(
     config: Config,
     store: Store,
     rng: Random | None = None,
-    unix_time: Callable[[], float] = time.time,
+    unix_time: Callable[[], float] = wall_time,
     *,
     is_dry_run: bool = False,
 ) -> ServiceRegistry:
@@ -53,7 +53,7 @@ async def open_services(
         StoreError: the database cannot be read or written.
     """
     services = ServiceStore(store)
-    rng = rng or Random()
+    rng = rng or new_rng()
     registry = ServiceRegistry(services, rng, scripts_enabled=config.enable_script_checks, unix_time=unix_time)
     found = services.load()
     now, heartbeat = unix_time(), services.load_heartbeat()

@@ -16,6 +16,7 @@ import trio
 from shoal.node.process.periodic import sleep_until_due
 from shoal.node.process.regular_file import open_file
 from shoal.node.process.shell import quote_path
+from shoal.node.runtime.host import run_in_thread
 from shoal.node.storage.database import Database, file_number
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
@@ -73,7 +74,7 @@ class DataFiles:
         if self._database.failure:
             return
         async with self.keyring_lock:
-            failure = await trio.to_thread.run_sync(self._restore, self._find_keyring().copy(), limiter=self._threads)
+            failure = await run_in_thread(self._restore, self._find_keyring().copy(), limiter=self._threads)
         if failure:
             _log.error("the data directory needs repair: %s", failure)
         elif self.failure:
@@ -109,7 +110,7 @@ class DataFiles:
     async def write_key_file(self, keyring: Keyring) -> None:
         """Write a keyring to the key file. The caller must hold `keyring_lock`."""
         data = encode_key_file(keyring).encode()
-        await trio.to_thread.run_sync(write_secret, self._directory / KEY_FILE_NAME, data, limiter=self._threads)
+        await run_in_thread(write_secret, self._directory / KEY_FILE_NAME, data, limiter=self._threads)
 
     async def renew_key_file(self, *, is_keyring_new: bool) -> None:
         """Write the key file at startup if the keyring is new, or the file is missing, damaged or outdated.
@@ -117,7 +118,7 @@ class DataFiles:
         It is not synced: after a power cut, the next start writes it again.
         """
         renew = partial(self._renew_key_file, self._find_keyring().copy(), sync=False, force=is_keyring_new)
-        await trio.to_thread.run_sync(renew, limiter=self._threads)
+        await run_in_thread(renew, limiter=self._threads)
 
     def _renew_key_file(self, keyring: Keyring, *, sync: bool, force: bool = False) -> bool:
         """Rewrite the key file if it is behind the keyring, and return whether it was written.

@@ -11,7 +11,6 @@ import logging
 import os
 import sqlite3
 import threading
-import time
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
@@ -21,6 +20,7 @@ from typing import Any, Self
 import trio
 
 from shoal.node.process import inherited
+from shoal.node.runtime.host import run_in_thread, wall_time
 from shoal.node.storage.error import StoreError, describe_sqlite_error, store_errors
 from shoal.node.storage.file import draft_of, publish, sync_path
 from shoal.node.storage.lock import DirectoryLock, prepare_directory
@@ -132,7 +132,7 @@ class Database:
     async def commit_start(self) -> None:
         """Commit the startup transaction, and sync new directory entries. Later saves commit on their own."""
         with trio.CancelScope(shield=True):
-            await trio.to_thread.run_sync(self._commit_start, limiter=self._limiter)
+            await run_in_thread(self._commit_start, limiter=self._limiter)
 
     def _commit_start(self) -> None:
         with self._connection_lock, store_errors(self.path):
@@ -230,7 +230,7 @@ class Database:
             async with self._save_lock:
                 if not batch.done:
                     self._waiting = Batch()
-                    await trio.to_thread.run_sync(self._commit, batch, limiter=self._limiter)
+                    await run_in_thread(self._commit, batch, limiter=self._limiter)
                     if not self._is_starting:  # during startup the error is fatal instead
                         self._set_failure(batch.failure)
         if batch.failure:
@@ -267,9 +267,9 @@ class Database:
         """Check whether a write would succeed, and update `failure`."""
         if self.failure:
             with suppress(StoreError):
-                await self._save(("INSERT OR REPLACE INTO meta VALUES ('tried_at', ?)", (time.time(),)))
+                await self._save(("INSERT OR REPLACE INTO meta VALUES ('tried_at', ?)", (wall_time(),)))
             return
-        failure = await trio.to_thread.run_sync(self._find_failure, limiter=self._limiter)
+        failure = await run_in_thread(self._find_failure, limiter=self._limiter)
         if failure and not self._closed:
             self._set_failure(failure)
 

@@ -4,17 +4,14 @@ Times are seconds on a clock that continues from one run to the next. A single `
 ties it to the machine's clocks. Setting the wall clock therefore never leaves some rows wrong and others right.
 """
 
-import time
 from typing import Self
 
 import msgspec
 
 from shoal.node.clock import boot_id
+from shoal.node.runtime.host import current_host, wall_time
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.evidence import Evidence
-
-_UPTIME_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-"""Both include the time that the machine was suspended, the first on Linux and the second on macOS."""
 
 
 class StoredMember(msgspec.Struct, frozen=True):
@@ -43,7 +40,7 @@ class ClockReading(msgspec.Struct, frozen=True):
     @classmethod
     def take(cls, at: float) -> Self:
         """Read the machine's clocks."""
-        return cls(at, time.time(), boot_id(), time.clock_gettime(_UPTIME_CLOCK))
+        return cls(at, wall_time(), boot_id(), current_host().uptime_s())
 
     def age_s(self) -> float:
         """Return the time since the reading, which is never negative. It depends on the wall clock after a reboot."""

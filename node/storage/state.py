@@ -5,8 +5,6 @@ The engine's persistence effects are queued and written in batches by one task. 
 """
 
 import logging
-import os
-import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeVar
@@ -15,6 +13,7 @@ import msgspec
 import trio
 
 from shoal.node.clock import unix_ms
+from shoal.node.runtime.host import random_bytes, wall_time
 from shoal.node.storage.data_files import KEY_FILE_NAME, RETRY_S, DataFiles
 from shoal.node.storage.database import file_number
 from shoal.node.storage.error import StoreError
@@ -112,7 +111,7 @@ class State:
         """
         if self.left:
             return None
-        if self._joined_ms is None or (age_s := time.time() - self._joined_ms / 1_000) < 0:
+        if self._joined_ms is None or (age_s := wall_time() - self._joined_ms / 1_000) < 0:
             return float("-inf")
         return now - age_s
 
@@ -129,9 +128,9 @@ class State:
             case PersistPresence(left):
                 self._meta["left"] = left
             case PersistJoinTime():
-                self._meta["joined_ms"] = int(time.time() * 1_000)
+                self._meta["joined_ms"] = int(wall_time() * 1_000)
             case PersistContact(contact):
-                self._contacts[contact.id] = (contact, time.time())
+                self._contacts[contact.id] = (contact, wall_time())
             case ForgetContact(id):
                 self._contacts[id] = None
             case RevocationMerged(revocation):
@@ -364,8 +363,8 @@ async def open_state(data_dir: Path, key_file: Path | None = None, enroll: Enrol
             _log.warning("%s is missing: this node is starting as a new member", data_dir / IDENTITY_FILE_NAME)
         if not has_identity and store.load_keyring() is None:  # a node that only lost its database may have had peers
             await store.save_meta({"lone": True})
-        identity = open_identity(data_dir, unix_ms(), os.urandom)
-        tokens = await open_tokens(data_dir, store, os.urandom)
+        identity = open_identity(data_dir, unix_ms(), random_bytes)
+        tokens = await open_tokens(data_dir, store, random_bytes)
         enrollment = None if enroll is None else await enroll(store, identity, given)
         keyring, changed = await _open_keyring(store, given if enrollment is None else enrollment.keyring, key_file)
         if enrollment is not None:
@@ -420,7 +419,7 @@ async def _open_keyring(store: Store, given: Keyring | None, key_file: Path | No
         lost = store.path.parent / KEY_FILE_NAME
         if lost.exists():  # the database was moved away: the node stays in its cluster
             return read_key_file(lost), True
-        keyring = Keyring.generate(unix_ms(), os.urandom)
+        keyring = Keyring.generate(unix_ms(), random_bytes)
         await store.save_meta({"lone": True})
         _log.info("created a new cluster: nodes with a copy of %s can join it", store.path.parent / KEY_FILE_NAME)
         return keyring, True

@@ -11,8 +11,8 @@ from dataclasses import astuple, dataclass, field
 from typing import Literal, TypeVar
 
 import msgspec
-import trio
 
+from shoal.node.runtime.host import run_in_thread
 from shoal.node.storage.database import Database, Statement
 from shoal.node.storage.error import StoreError, describe_damage
 from shoal.node.storage.members import ClockReading, StoredMember
@@ -265,7 +265,7 @@ class Store(Database):
             await self.drop_display_names([id])
             return
         query = "SELECT count(*) FROM display_names WHERE id <> ?"
-        [(count,)] = await trio.to_thread.run_sync(self._read, query, (id,), limiter=self._limiter)
+        [(count,)] = await run_in_thread(self._read, query, (id,), limiter=self._limiter)
         if count >= DISPLAY_NAMES_MAX:
             raise InvalidRequest(f"{DISPLAY_NAMES_MAX} display names are stored, which is the limit")
         await self._save(("INSERT OR REPLACE INTO display_names VALUES (?, ?)", (id, name)))

@@ -15,7 +15,6 @@ recreates `admin.token`.
 import hmac
 import logging
 import secrets
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from hashlib import blake2b
@@ -23,6 +22,7 @@ from pathlib import Path
 
 import trio
 
+from shoal.node.runtime.host import run_in_thread, wall_time
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
 from shoal.node.storage.secret_file import (
@@ -81,7 +81,7 @@ class HeldToken:
 class TokenStore:
     """Finds, creates and revokes tokens. Created by `open_tokens`."""
 
-    def __init__(self, data_dir: Path, store: Store, now: Callable[[], float] = time.time) -> None:
+    def __init__(self, data_dir: Path, store: Store, now: Callable[[], float] = wall_time) -> None:
         self._admin_file = data_dir / ADMIN_TOKEN_FILE_NAME
         self._store = store
         self._now = now
@@ -184,14 +184,14 @@ class TokenStore:
         if stored.name != ADMIN_TOKEN_NAME:
             await self._store.delete_token(stored.hash)
             return
-        is_aside = await trio.to_thread.run_sync(set_aside, self._admin_file, limiter=self._files)
+        is_aside = await run_in_thread(set_aside, self._admin_file, limiter=self._files)
         try:
             await self._store.delete_token(stored.hash)
         except StoreError:
             if is_aside:
-                await trio.to_thread.run_sync(put_back, self._admin_file, limiter=self._files)
+                await run_in_thread(put_back, self._admin_file, limiter=self._files)
             raise
-        await trio.to_thread.run_sync(drop_aside, self._admin_file, limiter=self._files)
+        await run_in_thread(drop_aside, self._admin_file, limiter=self._files)
 
     # --- last use -------------------------------------------------------------------------------
 
@@ -217,7 +217,7 @@ class TokenStore:
 
 
 async def open_tokens(
-    data_dir: Path, store: Store, entropy: Callable[[int], bytes], now: Callable[[], float] = time.time
+    data_dir: Path, store: Store, entropy: Callable[[int], bytes], now: Callable[[], float] = wall_time
 ) -> TokenStore:
     """Reconcile the table with the `admin.token` file, and load the tokens. This is safe to interrupt."""
     drop_aside(data_dir / ADMIN_TOKEN_FILE_NAME)

@@ -7,6 +7,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 
 import trio
 
+from shoal.node.runtime.host import current_host
 from shoal.node.runtime.sockets import ZONE_NEEDED, is_dual_stack, socket_address
 from shoal.protocol.address import Address, canonical_host, split_host_port
 from shoal.protocol.error import InvalidRequest
@@ -93,7 +94,7 @@ def default_route_host(version: int) -> str | None:
     """
     family = socket.AF_INET if version == 4 else socket.AF_INET6
     try:
-        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+        with current_host().open_socket(family, socket.SOCK_DGRAM) as probe:
             probe.connect((_ROUTE_PROBES[version], _ROUTE_PROBE_PORT))
             host: str = probe.getsockname()[0]
     except OSError:
@@ -110,7 +111,7 @@ def is_own_host(host: str) -> bool:
     """Return whether an IP address is one of this machine's."""
     family = socket.AF_INET if ip_address(host).version == 4 else socket.AF_INET6
     try:
-        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+        with current_host().open_socket(family, socket.SOCK_DGRAM) as probe:
             probe.bind(socket_address(Address(host, 0)))
     except OSError:
         return False

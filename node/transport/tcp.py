@@ -7,7 +7,6 @@ peer costs one task for a bounded time. Watch connections stay open, and the eng
 import errno
 import logging
 import math
-import os
 import socket
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
@@ -16,6 +15,7 @@ from contextlib import suppress
 import trio
 
 from shoal.node.process.inherited import close_in_children
+from shoal.node.runtime.host import current_host, random_bytes
 from shoal.node.transport.connection import ConnectionEnded, StreamConnection, name_peer
 from shoal.node.transport.contact_refusals import ContactRefusals
 from shoal.node.transport.driver import Driver
@@ -60,7 +60,7 @@ _log = logging.getLogger("shoal.stream")
 class StreamServer:
     """Owns all TCP streams. The engine refers to each by number."""
 
-    def __init__(self, driver: Driver, identity: Identity, entropy: Callable[[int], bytes] = os.urandom) -> None:
+    def __init__(self, driver: Driver, identity: Identity, entropy: Callable[[int], bytes] = random_bytes) -> None:
         self._driver = driver
         self._identity = identity
         self._entropy = entropy
@@ -280,7 +280,8 @@ async def connect(address: Address, timeout_s: float) -> trio.SocketStream:
         OSError: it could not be opened; TimeoutError after `timeout_s`.
     """
     family = trio.socket.AF_INET6 if ":" in address.host else trio.socket.AF_INET
-    connection = close_in_children(trio.socket.socket(family, trio.socket.SOCK_STREAM))
+    host = current_host()
+    connection = close_in_children(host.to_trio_socket(host.open_socket(family, socket.SOCK_STREAM)))
     try:
         with trio.fail_after(timeout_s):
             await connection.connect((address.host, address.port))

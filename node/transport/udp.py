@@ -17,6 +17,7 @@ from dataclasses import dataclass
 import trio
 
 from shoal.node.process.inherited import close_in_children
+from shoal.node.runtime.host import current_host
 from shoal.node.runtime.sockets import bound_address, socket_address
 from shoal.node.transport.resolver import describe_bind_error, ip_versions
 from shoal.protocol.address import Address
@@ -120,7 +121,7 @@ class DatagramSocket:
             return
         if self._other_sender is None:
             family = socket.AF_INET if self._versions[0] == 6 else socket.AF_INET6
-            self._other_sender = close_in_children(socket.socket(family, socket.SOCK_DGRAM))
+            self._other_sender = close_in_children(current_host().open_socket(family, socket.SOCK_DGRAM))
             self._other_sender.setblocking(False)
         self._other_sender.sendto(datagram, to)
 
@@ -146,7 +147,7 @@ class DatagramSocket:
     async def receive_forever(self, handle: Callable[[bytes], None]) -> None:
         """Handle datagrams as they come, until canceled."""
         while True:
-            await trio.lowlevel.wait_readable(self._socket)
+            await current_host().wait_readable(self._socket)
             self.receive(handle, trio.current_time())
 
     def receive(self, handle: Callable[[bytes], None], now: float) -> None:
@@ -223,7 +224,9 @@ def _bind_stream(address: Address) -> socket.socket:
 def _open_socket(address: Address, kind: socket.SocketKind) -> socket.socket:
     """Create an unbound socket for the IP versions that an address covers."""
     versions = ip_versions(address)
-    opened = close_in_children(socket.socket(socket.AF_INET6 if versions[0] == 6 else socket.AF_INET, kind))
+    opened = close_in_children(
+        current_host().open_socket(socket.AF_INET6 if versions[0] == 6 else socket.AF_INET, kind)
+    )
     try:
         if versions[0] == 6:
             opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, len(versions) == 1)

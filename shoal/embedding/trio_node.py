@@ -35,6 +35,7 @@ from shoal.node.events.event import Kinds, parse_kinds
 from shoal.node.messaging.direct import SEND_TIMEOUT_S
 from shoal.node.node import Node as BaseNode
 from shoal.node.node import NodeEnded
+from shoal.node.runtime.host import run_in_thread
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.startup import run_node
 from shoal.protocol.catalog.definition import CheckDefinition
@@ -62,7 +63,7 @@ def check_config(config: object) -> None:
 
 async def _load_reports() -> None:
     """Import in a worker thread, because an import would stall the node."""
-    await trio.to_thread.run_sync(import_module, "shoal.embedding.reports")
+    await run_in_thread(import_module, "shoal.embedding.reports")
 
 
 @asynccontextmanager

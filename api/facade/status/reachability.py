@@ -6,7 +6,6 @@ and finds UDP blocked to everyone. Each member therefore gets only the first dia
     unreachable address > flapping > failed > blocked UDP > small MTU > unresponsive
 """
 
-import time
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
@@ -16,6 +15,7 @@ from shoal.api.facade.status.finding import Finding, Kind, describe_duration, li
 from shoal.api.facade.status.outages import FLAP_WINDOW_S, FLAPS_MIN, Outages
 from shoal.api.facade.status.report import Report
 from shoal.node.clock import MINUTE_S
+from shoal.node.runtime.host import wall_time
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 
@@ -72,7 +72,7 @@ def _finding(kind: Kind, members: Sequence[MemberView], predicate: str) -> Findi
 
 
 def _describe_when(failed: Sequence[MemberView]) -> str:
-    ages = sorted(time.time() - member.since for member in failed)
+    ages = sorted(wall_time() - member.since for member in failed)
     if any(member.is_missing for member in failed):
         return f"at least {describe_duration(ages[0])} ago"
     ends = (ages[0], ages[-1]) if ages[-1] - ages[0] > MINUTE_S else ages[-1:]

@@ -15,6 +15,7 @@ from shoal.api.facade.tokens import Tokens
 from shoal.node.cluster.license import WARN_BEFORE_S as LICENSE_NOTICE_S
 from shoal.node.cluster.operator_key import operator_key
 from shoal.node.node import Node
+from shoal.node.runtime.host import wall_time
 from shoal.node.transport.driver import VERY_LATE_S
 from shoal.protocol.license.signing_key import format_public_key
 from shoal.protocol.license.utc_time import DAY_S
@@ -56,7 +57,7 @@ class Subjects(Protocol):
 
 def check_self(node: Node, facade: Subjects) -> Report:
     """Return this node's report."""
-    now, settings, key = time.time(), node.engine.context.settings, operator_key(node.config)
+    now, settings, key = wall_time(), node.engine.context.settings, operator_key(node.config)
     problems = chain(_membership(node, facade), _operation(node, facade), _expiries(facade, now))
     return Report(
         time=now,

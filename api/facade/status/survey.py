@@ -4,7 +4,6 @@ Each member that responds also gets one full-size ping. An idle cluster sends on
 would reveal a small MTU.
 """
 
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -17,6 +16,7 @@ from shoal.api.facade.status.report import Report, decode_report
 from shoal.node.messaging.responding import RESERVED_QUERY_PREFIX
 from shoal.node.messaging.values import QueryResponse, QuerySummary, identify
 from shoal.node.node import Node
+from shoal.node.runtime.host import wall_time
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import MemberId, parse_ulid
 
@@ -84,7 +84,7 @@ class Surveyor:
                 name, id = identify(node.membership, member.id)
                 ids[name], survey.asked[id] = id, member.record.begun
         needed_s = max(TIMEOUT_S, TIMEOUT_PER_MEMBER_S * len(ids), node.engine.context.settings.probe_timeout_s)
-        timeout_s, sent_at = min(needed_s, TIMEOUT_S_MAX), time.time()
+        timeout_s, sent_at = min(needed_s, TIMEOUT_S_MAX), wall_time()
         # The outer limit only applies if the engine has stopped, or has postponed its timers after a stall.
         with trio.move_on_after(TIMEOUT_S_MAX + 1), node.query(QUERY_NAME, timeout=timeout_s) as results:
             deadline, unverified = trio.current_time() + timeout_s, []
@@ -94,7 +94,7 @@ class Surveyor:
                     self._verify_paths(unverified)
                     with suppress(MalformedMessage):  # the member then counts as unresponsive
                         report = survey.reports[result.member_id] = decode_report(result.payload)
-                        survey.offsets[result.member_id] = (report.time - time.time(), report.time - sent_at)
+                        survey.offsets[result.member_id] = (report.time - wall_time(), report.time - sent_at)
                 elif isinstance(result, QuerySummary):
                     survey.outdated = {ids[name] for name in (*result.declined, *result.unsupported)}
             while (unverified or node.engine.datagram_check.is_busy) and trio.current_time() < deadline:

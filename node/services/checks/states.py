@@ -9,12 +9,12 @@ results were current, so the write rate does not grow with the number of checks.
 """
 
 import logging
-import time
 from collections.abc import Callable, Mapping
 from math import inf
 
 import trio
 
+from shoal.node.runtime.host import wall_time
 from shoal.node.storage.data_files import RETRY_S
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import ServiceStore, StoredState
@@ -29,7 +29,7 @@ _log = logging.getLogger("shoal.check")
 class CheckStates:
     """A write-behind cache of check states. Each is waiting, being written or stored."""
 
-    def __init__(self, store: ServiceStore, unix_time: Callable[[], float] = time.time) -> None:
+    def __init__(self, store: ServiceStore, unix_time: Callable[[], float] = wall_time) -> None:
         self._store = store
         self._unix_time = unix_time
         self._waiting: dict[str, StoredState] = {}

@@ -2,7 +2,6 @@
 
 import time
 from contextlib import suppress
-from types import SimpleNamespace
 
 import pytest
 import trio
@@ -162,7 +161,7 @@ async def test_clock_skew(nodes, monkeypatch):
 
     def respond(original=responders[survey.QUERY_NAME]):
         with monkeypatch.context() as patch:
-            patch.setattr(self_check, "time", SimpleNamespace(time=lambda: time.time() - 600))
+            patch.setattr(self_check, "wall_time", lambda: time.time() - 600)
             return original()
 
     responders[survey.QUERY_NAME] = respond

@@ -49,7 +49,7 @@ def start(tmp_path):
 def clock(monkeypatch):
     """Return an object whose `ahead_s` moves the table's wall clock."""
     clock = SimpleNamespace(ahead_s=0)
-    monkeypatch.setattr(cluster_tokens, "time", SimpleNamespace(time=lambda: time.time() + clock.ahead_s))
+    monkeypatch.setattr(cluster_tokens, "wall_time", lambda: time.time() + clock.ahead_s)
     return clock
 
 

@@ -1,7 +1,6 @@
 """A node that left skips the events that were fired while it was out, however it returns."""
 
 from contextlib import AsyncExitStack
-from types import SimpleNamespace
 
 import pytest
 import trio
@@ -62,7 +61,7 @@ async def test_restart_catches_up_although_the_clock_was_set_back(tmp_path, monk
         async with open_node(config) as b:
             await b.join([str(a.address)])
         missed = await a.fire("missed")
-        monkeypatch.setattr("shoal.node.storage.state.time", SimpleNamespace(time=lambda: 1.0))
+        monkeypatch.setattr("shoal.node.storage.state.wall_time", lambda: 1.0)
         async with open_node(config) as b:
             with trio.fail_after(30):
                 assert await anext(b.subscribe()) == missed

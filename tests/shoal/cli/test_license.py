@@ -87,8 +87,8 @@ def test_reissued_license_is_a_renewal(
     run: Run, tmp_path: Path, key_file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     issued = []
-    clock = count(1_790_000_000_000_000_000, 1_000_000)
-    monkeypatch.setattr("time.time_ns", lambda: next(clock))
+    clock = count(1_790_000_000, 0.002)
+    monkeypatch.setattr("time.time", lambda: next(clock))
     for name in ("a", "b"):
         run("license", "issue", str(tmp_path / name), "--id", "x", "--max-nodes", "1", "--issuer", str(key_file))
         issued.append(open_license((tmp_path / name).read_text(), ()))

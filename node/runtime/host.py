@@ -1,0 +1,115 @@
+"""What a node takes from its machine: sockets, the wall clock, worker threads and randomness.
+
+A node uses the host that is current when it starts, because its tasks inherit the context:
+
+    with running_on(host):
+        async with open_node(config) as node:
+            ...
+
+The default is the real machine. The whole-node simulation gives each node a virtual one, so use this module instead of
+`time.time`, `os.urandom`, `trio.to_thread` and `socket.socket` in code that it runs. Listeners for clients, health
+checks that dial, name resolution and mDNS always use the real machine. Monotonic time is Trio's clock.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import cached_property
+from pathlib import Path
+from random import Random
+from typing import TYPE_CHECKING, TypeVar, TypeVarTuple
+
+if TYPE_CHECKING:
+    import trio  # imported on use: commands read the clock too, and start faster without Trio
+
+T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
+
+_UPTIME_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+"""Both include the time that the machine was suspended, the first on Linux and the second on macOS."""
+
+
+class Host:
+    """The real machine."""
+
+    def wall_time(self) -> float:
+        """Return the Unix time in seconds."""
+        return time.time()
+
+    def uptime_s(self) -> float:
+        """Return the time since the machine booted."""
+        return time.clock_gettime(_UPTIME_CLOCK)
+
+    @cached_property
+    def boot_id(self) -> str:
+        """A string that changes when the machine reboots. Without /proc/sys, so does setting the clock."""
+        try:
+            return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+        except OSError:
+            return str(round(time.time() - time.monotonic(), -1))
+
+    def random_bytes(self, size: int) -> bytes:
+        """Return bytes that are fit for keys."""
+        return os.urandom(size)
+
+    async def run_in_thread(self, work: Callable[[], T], limiter: trio.CapacityLimiter | None) -> T:
+        """Run blocking work in a worker thread. Once it has begun, it cannot be canceled."""
+        import trio
+
+        return await trio.to_thread.run_sync(work, limiter=limiter)
+
+    def open_socket(self, family: socket.AddressFamily, kind: socket.SocketKind) -> socket.socket:
+        """Create a socket."""
+        return socket.socket(family, kind)
+
+    def to_trio_socket(self, opened: socket.socket) -> trio.socket.SocketType:
+        """Return the async form of a TCP socket from `open_socket`."""
+        import trio
+
+        return trio.socket.from_stdlib_socket(opened)
+
+    async def wait_readable(self, opened: socket.socket) -> None:
+        """Wait for a datagram on a UDP socket from `open_socket`."""
+        import trio
+
+        await trio.lowlevel.wait_readable(opened)
+
+
+_REAL = Host()
+HOST: ContextVar[Host] = ContextVar("shoal-host", default=_REAL)
+current_host = HOST.get
+
+
+@contextmanager
+def running_on(host: Host) -> Iterator[None]:
+    """Make a host current in the block, and in the tasks that the block starts."""
+    token = HOST.set(host)
+    try:
+        yield
+    finally:
+        HOST.reset(token)
+
+
+def wall_time() -> float:
+    """Return the current host's Unix time in seconds."""
+    return current_host().wall_time()
+
+
+def random_bytes(size: int) -> bytes:
+    """Return random bytes from the current host."""
+    return current_host().random_bytes(size)
+
+
+def new_rng() -> Random:
+    """Return a generator for jitter and sampling, seeded by the current host."""
+    return Random(int.from_bytes(random_bytes(16), "big"))
+
+
+async def run_in_thread(work: Callable[[*Ts], T], *arguments: *Ts, limiter: trio.CapacityLimiter | None = None) -> T:
+    """Like `trio.to_thread.run_sync`, on the current host."""
+    return await current_host().run_in_thread(lambda: work(*arguments), limiter)
