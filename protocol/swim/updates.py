@@ -323,6 +323,10 @@ class UpdateHandler:
             self._context.counters.corrections += 1
             self._replies.extend(member.claims(now))
 
+    def endorse(self, now: float, id: MemberId) -> list[Claim]:
+        """Return this node's equivalents of the statements about a member that a peer may be unable to verify."""
+        return self._suspicions.endorse(now, id)
+
     def send_forgotten(self, now: float, subject: MemberId) -> None:
         """Tell a peer the incarnation at which this node reaped or pruned it."""
         forgotten = self._context.membership.forgotten(subject)

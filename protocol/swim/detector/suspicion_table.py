@@ -99,9 +99,7 @@ class SuspicionTable:
             return
         else:
             host_silent = not suspicion.may_be_up
-        fields = (context.own_id, member.id, member.record.incarnation, host_silent)
-        body = encode_accusation(*fields)
-        claim = Claim(Accusation(self._sign(body) + body, *fields))
+        claim = Claim(self._sign_accusation(member, host_silent=host_silent))
         status_before = member.status
         context.membership.apply(now, claim)
         self.handle_accused(now, member, claim, status_before)
@@ -110,6 +108,11 @@ class SuspicionTable:
             lacks_nack = dial_result(paths) is PathResult.REFUSED and not suspicion.seen_gone
             if lacks_nack or not suspicion.may_be_up:
                 context.publish(now, MemberEvent.SUSPECTED, member.id)
+
+    def _sign_accusation(self, member: Member, *, host_silent: bool) -> Accusation:
+        fields = (self._context.own_id, member.id, member.record.incarnation, host_silent)
+        body = encode_accusation(*fields)
+        return Accusation(self._sign(body) + body, *fields)
 
     def _may_be_up(self, now: float, id: MemberId, paths: tuple[PathTried, ...] = ()) -> bool:
         """Return whether this node has its own reason not to take a member's host for dead."""
@@ -162,6 +165,25 @@ class SuspicionTable:
         body = encode_eviction(own, member.id, member.record.incarnation, prune)
         eviction = Eviction(self._sign(body) + body, own, member.id, member.record.incarnation, prune)
         return Claim(eviction, member.age_s(now) if not member.is_live else 0)
+
+    def endorse(self, now: float, id: MemberId) -> list[Claim]:
+        """Sign equivalents of the statements against a failed member whose authors are no longer listed.
+
+        A peer that never met an author lacks its key, and would take the member for alive, or for failed instead of
+        left. The equivalents need not be stored, because the view hash does not cover authors.
+        """
+        get = self._context.membership.get
+        member = get(id)
+        if member is None or member.serf_status is Status.ALIVE or member.record.has_left:
+            return []
+        accusations, eviction, age_s = member.entry.accusations, member.entry.eviction, member.age_s(now)
+        claims = []
+        if all(get(one.accuser) is None for one in accusations):
+            host_silent = all(one.host_silent for one in accusations)
+            claims.append(Claim(self._sign_accusation(member, host_silent=host_silent), age_s))
+        if eviction is not None and get(eviction.issuer) is None:
+            claims.append(Claim(self.evict(now, member, prune=eviction.prune).statement, age_s))
+        return claims
 
     def handle_accused(self, now: float, member: Member, claim: Claim, status_before: Status) -> None:
         """Open or confirm a suspicion, and rebroadcast the accusation if confirmations are still needed."""

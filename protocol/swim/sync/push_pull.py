@@ -86,13 +86,16 @@ EXPECTED: dict[SyncStage, tuple[type, ...]] = {
 
 
 class SyncListener(Protocol):
-    """Merges what a sync receives."""
+    """Merges what a sync receives, and completes what it sends."""
 
     def accept_all(self, now: float, sender: MemberId, claims: Sequence[Claim]) -> list[Claim]:
         """Merge a batch of claims. Return those whose subjects this node has reaped at that incarnation."""
 
     def handle_forgotten(self, now: float, id: MemberId, incarnation: int, age_s: int) -> None:
         """Handle the sender's tombstone for a reaped or pruned member."""
+
+    def endorse(self, now: float, id: MemberId) -> list[Claim]:
+        """Return claims to send along with a member's stored ones."""
 
 
 class PushPullSync:
@@ -346,6 +349,9 @@ class PushPullSync:
                 yield SyncClaims(tuple(part), (), (), last=False)
                 part, size = [], 0
             group = claims_about(self._context, self._now, key, to_newcomer=self._to_newcomer)
+            topic, id = key
+            if topic is Topic.MEMBER:
+                group = (*group, *self._listener.endorse(self._now, id))
             group_size = sum(map(encoded_claim_size, group))
             begins_facts = bool(group and part) and _is_fact(group[0]) and not _is_fact(part[-1])
             if part and (size + group_size > CLAIMS_SIZE_MAX or len(part) + len(group) > CLAIMS_MAX or begins_facts):
