@@ -39,6 +39,8 @@ MODULES = ("shoal", "shoal.aio", "shoal.blocking", "shoal.ring", "shoal.client",
 PROTOCOL_METHODS = ("__aenter__", "__aiter__", "__contains__", "__enter__", "__getitem__", "__iter__", "__len__")
 NODE_ATTRIBUTES = ("config", "started_at", "ended", "ending", "services", "catalog", "event_log", "journal")
 """Instance attributes of a Node that programs use. The others connect its internal parts."""
+UNDOCUMENTED = re.compile(r"\.Node\.(inherit|journal_failure|run_components)$|\.Config\.(given|masked_join)$")
+"""Attributes without an underscore that only Shoal's own packages use."""
 STRANGER = "01M7YK369WX3QVW8RXX885F0H2"
 """The id of a node that never joins."""
 ULID = re.compile(r"[0-7][0-9A-HJKMNP-TV-Z]{25}")
@@ -79,6 +81,10 @@ COMMANDS = (
     "keys list --json",
     "token list --json",
     "token create --name other --scope node:read --json",
+    "join-token create --json",
+    "join-token list --json",
+    "history --json --kind admin",
+    "owner some-key --json",
     "license show --json",
     "join {gossip} --json",
     "config show --json",
@@ -230,7 +236,8 @@ def record_python() -> Section:
             if inspect.isclass(value):
                 found |= dict(members(name, value))
                 found |= {f"{name} is a {base.__name__}": "base" for base in value.__mro__[1:] if _is_error(base)}
-    return found | trio.run(_record_running_node)
+    documented = {name: detail for name, detail in found.items() if not UNDOCUMENTED.search(name)}
+    return documented | trio.run(_record_running_node)
 
 
 def _is_error(cls: type) -> bool:
@@ -327,11 +334,12 @@ class Agent:
 
     def __init__(self, name: str, flags: str) -> None:
         self.name = name
-        line = f"agent --name {name} --data-dir {name} --key-file cluster.key --profile local --log-json {flags}"
+        cluster = "" if "--join-token" in flags else "--key-file cluster.key --profile local"
+        line = f"agent --name {name} --data-dir {name} {cluster} --log-json"
         listeners = "--bind 127.0.0.1:0 --http 127.0.0.1:0 --consul-http 127.0.0.1:0"
         self._log = Path(f"{name}.log")
         self._log.write_text("")
-        self.pid = fork(f"{line} {listeners}".split(), self._log)
+        self.pid = fork(f"{line} {listeners} {flags}".split(), self._log)
         self.listening: dict[str, str] = {}
 
     def read_listening(self) -> dict[str, str]:

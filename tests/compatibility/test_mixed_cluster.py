@@ -1,4 +1,4 @@
-"""Agents of 9033d749 and of this checkout form one cluster."""
+"""Agents of a release and of this checkout form one cluster."""
 
 import pytest
 
@@ -29,6 +29,7 @@ def shared_state(agent):
 
 
 @pytest.mark.parametrize("is_seed_released", [True, False], ids=["released seed", "current seed"])
+@pytest.mark.parametrize("released", ["9033d749", "602bdcf9"], indirect=True)
 def test_mixed_cluster_shares_state_and_upgrades(released, tmp_path, is_seed_released):
     """Each version sees the other's tags, services, revocations, key rotation, crash and leave."""
     cluster = Cluster(tmp_path, ("--profile", "lan", "--consul-http", "127.0.0.1:0"))

@@ -1,6 +1,7 @@
-"""`shoal status` names a released agent as too old to report, and does not disturb it."""
+"""`shoal status` includes the report of a released agent, or names it as too old to report."""
 
 import pytest
+import trio
 
 from shoal import Config, open_node
 from tests.api.http_client import fetch
@@ -18,4 +19,17 @@ async def test_released_agent_is_named_as_outdated(old, tmp_path):
         status = (await fetch(node.facade, "GET", "/v1/cluster/status")).json
     assert (status["outdated"], status["unresponsive"]) == (["old"], [])
     assert [one["members"] for one in status["findings"] if one["kind"] == "versions-differ"] == [["old"]]
+    assert old.drops("malformed") == 0
+
+
+@pytest.mark.parametrize("released", ["602bdcf9"], indirect=True)
+async def test_each_version_reads_the_report_of_the_other(old, tmp_path):
+    key_file = old.data_dir / "cluster.key"
+    config = Config.lan(name="new", data_dir=tmp_path / "new", bind="127.0.0.1:0", key_file=key_file, join=[old.gossip])
+    async with open_node(config) as node:
+        await until(lambda: len(node.members()) == 2 and not node.is_partial and old.sees("new", "alive"))
+        ours = (await fetch(node.facade, "GET", "/v1/cluster/status")).json
+        theirs = await trio.to_thread.run_sync(old.get, "/v1/cluster/status")
+    for status in (ours, theirs):
+        assert (status["responded"], status["outdated"], status["unresponsive"]) == (2, [], [])
     assert old.drops("malformed") == 0

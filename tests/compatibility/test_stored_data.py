@@ -45,7 +45,7 @@ def without_new_fields(now, before, depth=0):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["9033d749", "cb140179"])
+@pytest.mark.parametrize("release", ["9033d749", "cb140179", "602bdcf9"])
 def test_agent_serves_what_the_release_stored(tmp_path, release, source):
     """Identity, tags, keys, tokens, revocations, license, services and checks survive this start and the next."""
     flags = ("--license", str(tmp_path / "first.license"), "--acl", "--consul-http", "127.0.0.1:0")
@@ -66,18 +66,20 @@ def test_agent_serves_what_the_release_stored(tmp_path, release, source):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-def test_event_cursors_are_restored(tmp_path, source):
+@pytest.mark.parametrize("release", ["cb140179", "602bdcf9"])
+def test_event_cursors_are_restored(tmp_path, release, source):
     agent = AgentProcess("n1", tmp_path, ())
-    expected = unpack("cb140179", source, agent, tmp_path)
+    expected = unpack(release, source, agent, tmp_path)
     with closing(Store.open(agent.data_dir)) as store:
         assert cursor_rows(store) == expected["cursors"] != []
 
 
-def test_queued_webhooks_are_delivered(tmp_path):
+@pytest.mark.parametrize("release", ["cb140179", "602bdcf9"])
+def test_queued_webhooks_are_delivered(tmp_path, release):
     """Only the data directory has them: a backup omits the queues, so that a restored node repeats no delivery."""
     config = tmp_path / "handlers.toml"
     agent = AgentProcess("n1", tmp_path, ("--license", str(tmp_path / "first.license"), "--config", str(config)))
-    expected = unpack("cb140179", "data directory", agent, tmp_path)
+    expected = unpack(release, "data directory", agent, tmp_path)
     with receiving_webhooks() as (address, received):
         config.write_text(HANDLERS.format(address=address))
         try:

@@ -1,4 +1,4 @@
-"""A cluster that runs cb140179 is upgraded one node at a time."""
+"""A cluster that runs a release is upgraded one node at a time."""
 
 import signal
 
@@ -11,7 +11,7 @@ from tests.support.polling import hold_for, wait_until
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 
-@pytest.mark.parametrize("released", ["cb140179"], indirect=True)
+@pytest.mark.parametrize("released", ["cb140179", "602bdcf9"], indirect=True)
 def test_members_stay_healthy_throughout_a_rolling_upgrade(released, tmp_path):
     """Each node restarts twice, so that the remaining old members also receive a restart announcement."""
     cluster = Cluster(tmp_path, ("--profile", "lan"))

@@ -1,0 +1,107 @@
+"""The data of a released cluster member opens whole. `write_member` describes the archive."""
+
+import socket
+import sys
+import time
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
+from tests.compatibility.test_stored_data import unpack, without_new_fields
+from tests.compatibility.write_member import ADDRESSES, KINDS, inherited_settings, journal, members, tokens
+from tests.support.polling import wait_until
+
+pytestmark = pytest.mark.end_to_end
+
+DOWNTIME_S = 60
+SHOAL_IN_THE_PAST = """
+import time
+time_ns = time.time_ns
+time.time_ns = lambda: time_ns() - {age_s} * 10**9
+time.time = lambda: time.time_ns() / 10**9
+from shoal.cli import main
+main()
+"""
+
+
+@contextmanager
+def silent_peers():
+    """Bind the stored peers' ports, so that the agent dials no other program. Concurrent test runs take turns."""
+
+    def try_bind(held, address):
+        host, port = address.split(":")
+        try:
+            held.bind((host, int(port)))
+        except OSError:
+            return False
+        return True
+
+    with ExitStack() as stack:
+        for name in ("issuer", "crashed", "retired"):
+            for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
+                held, address = stack.enter_context(socket.socket(type=kind)), ADDRESSES[name]
+                held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)  # for TIME_WAIT
+                wait_until(f"{address} is free", lambda held=held, address=address: try_bind(held, address), 120)
+        yield
+
+
+def check_members(agent, expected):
+    """The member that was alive does not respond, so it is listed as failed after a while."""
+    listed = members(agent.get)
+    assert [listed[name] for name in ("n1", "crashed", "retired")] == [
+        expected[name] for name in ("n1", "crashed", "retired")
+    ]
+    wait_until("the silent member fails", lambda: agent.sees("issuer", "failed"), 60)
+    assert members(agent.get) == expected | {"issuer": expected["issuer"] | {"status": "failed"}}
+
+
+def check_settings(agent, expected):
+    shown = run_shoal("config", "show", "--json", "--data-dir", str(agent.data_dir))
+    assert inherited_settings(shown.stdout) == expected
+    assert agent.get("/v1/agent/members")["ServerRegion"] == expected["region"]
+    assert agent.client("").exchange("GET", "/v1/cluster/members").status == 401
+
+
+def check_tokens(agent, expected):
+    assert without_new_fields(tokens(agent.get), expected["tokens"]) == expected["tokens"]
+    for kind, status in (("valid", 200), ("revoked", 401)):
+        assert agent.client(expected["secrets"][kind]).exchange("GET", "/v1/cluster/members").status == status
+
+
+def check_journal(agent, expected):
+    assert {entry["kind"] for entry in expected} == set(KINDS)
+    assert list(map(without_new_fields, journal(agent.get), expected)) == expected
+
+
+def check_join_tokens_are_redeemed(agent, secrets):
+    newcomer = AgentProcess("newcomer", agent.directory, ())
+    newcomer.command = agent.command
+    try:
+        newcomer.start("--join-token", secrets["valid"])
+        wait_until("the newcomer joins", lambda: agent.sees("newcomer", "alive"), 60)
+    finally:
+        newcomer.kill()
+
+
+@pytest.mark.parametrize("source", ["data directory", "backup"])
+@pytest.mark.parametrize("release", ["602bdcf9"])
+def test_agent_serves_what_the_released_member_stored(tmp_path, release, source):
+    """Everything survives this start and the next. By the agent's clock, the archive is always a minute old."""
+    agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
+    expected = unpack(f"{release}-member", source, agent, tmp_path)
+    with silent_peers():
+        age_s = round(time.time() - expected["killed_at"] - DOWNTIME_S)
+        agent.command = (sys.executable, "-c", SHOAL_IN_THE_PAST.format(age_s=age_s))
+        try:
+            for _ in range(2):
+                agent.kill()
+                agent.start()
+                check_members(agent, expected["members"])
+                check_settings(agent, expected["settings"])
+                check_tokens(agent, expected)
+                if source == "data directory":  # a backup omits the journal
+                    check_journal(agent, expected["journal"])
+            check_join_tokens_are_redeemed(agent, expected["join_secrets"])
+        finally:
+            agent.kill()
