@@ -1,0 +1,134 @@
+"""A cluster of simulated machines, and the entry points that run a script on one."""
+
+import inspect
+import os
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial, wraps
+from pathlib import Path
+from random import Random
+from tempfile import TemporaryDirectory
+from typing import Any, TypeVar
+
+import trio
+
+from shoal.node.clock import unix_ms
+from shoal.node.runtime.host import running_on
+from shoal.node.storage.file import write_new_file
+from shoal.protocol.swim.keys.key_file import encode_key_file
+from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.simulations.operations.host import VirtualHost
+from shoal.simulations.operations.loop import run_virtually
+from shoal.simulations.operations.machine import Machine
+from shoal.simulations.operations.network import Interface, Network
+
+T = TypeVar("T")
+
+LATENCY_S = {"local": 0.0001, "lan": 0.001, "wan": 0.04}
+"""The mean one-way delay in each profile."""
+POLL_S = 0.1
+TIMEOUT_S = 120.0
+RAM_DISK = "/dev/shm"
+"""Where an fsync costs nothing."""
+
+
+class Cluster:
+    """Machines that share a network and a cluster key. `links` has the network's faults."""
+
+    def __init__(
+        self, network: Network, nursery: trio.Nursery, directory: Path, rng: Random, settings: dict[str, Any]
+    ) -> None:
+        self.links = network.links
+        self.machines: list[Machine] = []
+        key_file = directory / "cluster.key"
+        write_new_file(key_file, encode_key_file(Keyring.generate(unix_ms(), rng.randbytes)), 0o600)
+        self._settings = {"key_file": key_file, **settings}
+        self._new_machine = partial(Machine, network=network, nursery=nursery, directory=directory)
+        self._rng = rng
+
+    def __getitem__(self, name: str) -> Machine:
+        return {machine.name: machine for machine in self.machines}[name]
+
+    @property
+    def running(self) -> list[Machine]:
+        """The machines that have a process."""
+        return [machine for machine in self.machines if machine.is_running]
+
+    def create(self, **settings: Any) -> Machine:
+        """Add the next machine without starting it. `settings` override the cluster's; `name` renames only the node."""
+        name, rng = f"n{len(self.machines) + 1}", Random(self._rng.getrandbits(64))
+        self.machines.append(self._new_machine(name, rng=rng, settings=self._settings | settings))
+        return self.machines[-1]
+
+    async def add(self, join: Iterable[Machine] | None = None, **settings: Any) -> Machine:
+        """Create and start a machine. By default, the running ones are the seeds of its first start."""
+        machine = self.create(**settings)
+        await machine.start(self.running if join is None else join)
+        return machine
+
+    async def until(self, condition: Callable[[], object], timeout_s: float = TIMEOUT_S) -> float:
+        """Wait until a function, which may be async, returns a true value. Return the virtual seconds that it took.
+
+        Raises:
+            TimeoutError: it is still false after `timeout_s`.
+        """
+        began = trio.current_time()
+        while not (await result if inspect.isawaitable(result := condition()) else result):
+            if trio.current_time() - began > timeout_s:
+                views = {machine.name: machine.statuses() for machine in self.running}
+                raise TimeoutError(f"the condition is still false after {timeout_s:g} s; the member lists are {views}")
+            await trio.sleep(POLL_S)
+        return trio.current_time() - began
+
+    async def converge(self, timeout_s: float = TIMEOUT_S) -> float:
+        """Wait until every running node has a complete view, in which exactly the running nodes are live."""
+
+        def has_converged() -> bool:
+            nodes = [machine.node for machine in self.running]
+            ids = {node.local.id for node in nodes}
+            return all(
+                not node.is_partial and {one.id for one in node.members() if one.is_live} == ids for node in nodes
+            )
+
+        return await self.until(has_converged, timeout_s)
+
+
+def simulate(
+    script: Callable[[Cluster], Awaitable[T]], nodes: int = 0, *, seed: int = 1, profile: str = "lan", **settings: Any
+) -> T:
+    """Run a script on a converged cluster, and return its result. `settings` are arguments of every node's `Config`."""
+
+    async def main(directory: Path) -> T:
+        rng = Random(seed)
+        network = Network(Random(rng.getrandbits(64)), LATENCY_S[profile])
+        # The script has a host too, so that its direct calls on a node see the virtual wall clock.
+        with running_on(VirtualHost(network, Interface("script", []), Random(rng.getrandbits(64)), 0.0, directory)):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(network.run)
+                cluster = Cluster(network, nursery, directory, rng, {"profile": profile, **settings})
+                try:
+                    for _ in range(nodes):
+                        await cluster.add()
+                    await cluster.converge()
+                    result = await script(cluster)
+                finally:
+                    for machine in cluster.machines:
+                        machine.resume()
+                nursery.cancel_scope.cancel()
+        return result
+
+    with TemporaryDirectory(prefix="shoal-", dir=RAM_DISK if os.access(RAM_DISK, os.W_OK) else None) as directory:
+        return run_virtually(partial(main, Path(directory)), seed)
+
+
+def simulated(nodes: int = 0, **options: Any) -> Callable[[Callable[..., Awaitable[None]]], Callable[..., None]]:
+    """Make an async test run under `simulate`. Its first parameter is the cluster, and pytest supplies the others."""
+
+    def decorate(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+        @wraps(test)
+        def run(**fixtures: Any) -> None:
+            simulate(partial(test, **fixtures), nodes, **options)
+
+        vars(run)["__signature__"] = inspect.signature(partial(test, None))
+        return run
+
+    return decorate

@@ -1,0 +1,59 @@
+"""A repeatable task order, and pausing a process. Trio has no public interface for either."""
+
+from collections.abc import Awaitable, Callable
+from typing import Any, TypeVar
+
+import trio
+import trio.testing
+
+from shoal.node.runtime.host import HOST, Host
+
+T = TypeVar("T")
+
+_internals: Any = trio._core._run
+
+
+def run_virtually(main: Callable[[], Awaitable[T]], seed: int) -> T:
+    """Run on a virtual clock, with tasks in an order that depends only on the seed. A single error loses its group."""
+    was_allowed, state = _internals._ALLOW_DETERMINISTIC_SCHEDULING, _internals._r.getstate()
+    _internals._ALLOW_DETERMINISTIC_SCHEDULING = True
+    _internals._r.seed(seed)
+    only: BaseException
+    try:
+        return trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0), instruments=[_HostInheritance()])
+    except BaseExceptionGroup as group:
+        only = group
+        while isinstance(only, BaseExceptionGroup) and len(only.exceptions) == 1:
+            only = only.exceptions[0]
+    finally:
+        _internals._ALLOW_DETERMINISTIC_SCHEDULING = was_allowed
+        _internals._r.setstate(state)
+    raise only
+
+
+class _HostInheritance(trio.abc.Instrument):
+    """Gives a task the host of its nursery. Trio would give it the script's if the script calls a node directly."""
+
+    def task_spawned(self, task: trio.lowlevel.Task) -> None:
+        if task.parent_nursery is not None and (host := task.parent_nursery.parent_task.context.get(HOST)):
+            task.context.run(HOST.set, host)
+
+
+class Pause(trio.abc.Instrument):
+    """Keeps the tasks of one host off the run queue until `end`. Create it while they are all blocked."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._held: list[trio.lowlevel.Task] = []
+        self._run_queue = _internals.GLOBAL_RUN_CONTEXT.runner.runq
+        trio.lowlevel.add_instrument(self)
+
+    def task_scheduled(self, task: trio.lowlevel.Task) -> None:
+        if task.context.get(HOST) is self._host:
+            self._run_queue.remove(task)
+            self._held.append(task)
+
+    def end(self) -> None:
+        """Let the tasks run again."""
+        trio.lowlevel.remove_instrument(self)
+        self._run_queue.extend(self._held)

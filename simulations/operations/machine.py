@@ -1,0 +1,256 @@
+"""One simulated machine: what an operator can do to it, and what a user can ask its node."""
+
+import shutil
+from collections.abc import Iterable
+from dataclasses import dataclass
+from itertools import count
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import trio
+import trio.testing
+
+from shoal.embedding.ring import Ring
+from shoal.embedding.trio_node import Node, open_node
+from shoal.node.cluster.seeds import JoinRefused
+from shoal.node.config.config import Config
+from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
+from shoal.node.node import NodeEnded
+from shoal.node.runtime.host import running_on
+from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
+from shoal.simulations.operations.front_ends import DnsReply, FrontEnds, HttpReply, decode_reply
+from shoal.simulations.operations.host import VirtualHost
+from shoal.simulations.operations.loop import Pause
+from shoal.simulations.operations.network import Interface, Network
+
+SHARED_SERVICE = "web"
+SERVICE_PORT = 8080
+START_S = 0.2
+"""How long a process takes to start."""
+
+
+def own_service(name: str) -> str:
+    """Return the name of the service that only this machine runs."""
+    return f"svc-{name}"
+
+
+@dataclass(slots=True)
+class _Process:
+    host: VirtualHost
+    node: Node
+    front_ends: FrontEnds
+    scope: trio.CancelScope
+    exited: trio.Event
+    pause: Pause | None = None
+
+
+class Machine:
+    """A machine with a disk, an address and at most one node. `Cluster.add` creates one.
+
+    Attributes:
+        settings: The arguments of `Config` for the next start.
+        services: The services that are registered at the first start.
+        addresses: Its IP addresses, of which the first has the default route. Only 10.0.0.x is reachable.
+        data_dir: The data directory, which moves at a crash or a wipe.
+        exit_error: Why the last process ended by itself, if it did.
+    """
+
+    def __init__(
+        self, name: str, network: Network, nursery: trio.Nursery, directory: Path, rng: Random, settings: dict[str, Any]
+    ) -> None:
+        self.name = name
+        self.settings = {"name": name, "bind": f"0.0.0.0:{DEFAULT_GOSSIP_PORT}", **settings}
+        self.services = [SHARED_SERVICE, own_service(name)]
+        self.addresses = [network.new_address()]
+        self.exit_error: BaseException | None = None
+        self._directories = (directory / f"{name}-{number}" for number in count())
+        self.data_dir = next(self._directories)
+        self._network = network
+        self._nursery = nursery
+        self._rng = rng
+        self._interface = Interface(name, self.addresses)
+        self._booted_at = 0.0
+        self._process: _Process | None = None
+        network.interfaces.append(self._interface)
+
+    @property
+    def address(self) -> str:
+        """The IP address on the default route."""
+        return self.addresses[0]
+
+    @property
+    def is_running(self) -> bool:
+        """Whether there is a process, which may be paused."""
+        return self._process is not None
+
+    @property
+    def _running(self) -> _Process:
+        if self._process is None:
+            raise RuntimeError(f"{self.name} is not running: {self.exit_error or 'start it first'}")
+        return self._process
+
+    @property
+    def _responsive(self) -> _Process:
+        if self._running.pause is not None:
+            raise RuntimeError(f"{self.name} is paused: resume it first")
+        return self._running
+
+    @property
+    def node(self) -> Node:
+        """The running node."""
+        return self._running.node
+
+    @property
+    def host(self) -> VirtualHost:
+        """The running node's host."""
+        return self._running.host
+
+    # --- operating ------------------------------------------------------------------------------
+
+    async def start(self, join: Iterable["Machine"] = ()) -> None:
+        """Boot if necessary, and start the node. `join` gives seeds for this start only. It does not wait to join."""
+        if self.is_running:
+            raise RuntimeError(f"{self.name} is already running")
+        if not self._interface.is_up:
+            self._interface.is_up, self._booted_at = True, trio.current_time()
+        await trio.sleep(START_S * self._rng.uniform(0.9, 1.1))
+        settings = {"join": [seed.address for seed in join], "data_dir": self.data_dir, **self.settings}
+        self.exit_error = None
+        await self._nursery.start(self._run, getattr(Config, settings.pop("profile"))(**settings))
+
+    async def _run(self, config: Config, task_status: trio.TaskStatus[None]) -> None:
+        rng, exited = Random(self._rng.getrandbits(64)), trio.Event()
+        host = VirtualHost(self._network, self._interface, rng, self._booted_at, self.data_dir)
+        services = [] if self.data_dir.exists() else self.services
+        try:
+            with running_on(host), trio.CancelScope() as scope:
+                async with open_node(config) as node:
+                    for service in services:
+                        await node.register(service, SERVICE_PORT)
+                    token = (self.data_dir / ADMIN_TOKEN_FILE_NAME).read_text().strip()
+                    self._process = _Process(host, node, FrontEnds(node.facade, token), scope, exited)
+                    task_status.started()
+                    await node.ending.wait()
+        except (JoinRefused, NodeEnded) as error:
+            self.exit_error = error
+        finally:
+            host.disconnect()
+            if self._process is not None and self._process.host is host:
+                self._process = None
+            exited.set()
+
+    async def stop(self) -> None:
+        """Announce a restart and exit, as on SIGTERM."""
+        process = self._responsive
+        with running_on(process.host):
+            await process.node.announce_restart()
+        process.node.ending.set()
+        await process.exited.wait()
+
+    async def leave(self) -> None:
+        """Leave the cluster and exit, as on SIGINT."""
+        process = self._responsive
+        with running_on(process.host):
+            await process.node.leave()
+        process.node.ending.set()
+        await process.exited.wait()
+
+    async def crash(self) -> None:
+        """Kill the process, as `kill -9` does. Its port then refuses connections."""
+        process = self._running
+        # The tasks write as they unwind, so the next process gets a copy of the directory as it is now.
+        self.data_dir = shutil.copytree(self.data_dir, next(self._directories))
+        process.host.disconnect()
+        process.scope.cancel()
+        self.resume()
+        self._process = None
+        await trio.lowlevel.checkpoint()
+
+    async def lose(self) -> None:
+        """Cut the power. The machine is silent until the next `start`."""
+        self._interface.is_up = False
+        if self.is_running:
+            await self.crash()
+
+    async def restart(self) -> None:
+        """Stop and start."""
+        await self.stop()
+        await self.start()
+
+    async def reboot(self, down_s: float = 0.0) -> None:
+        """Cut the power, and start again after a while."""
+        await self.lose()
+        await trio.sleep(down_s)
+        await self.start()
+
+    async def pause(self) -> None:
+        """Suspend the process, as SIGSTOP does. Its kernel still accepts connections and queues datagrams."""
+        await trio.testing.wait_all_tasks_blocked()
+        self._responsive.pause = Pause(self.host)
+
+    def resume(self) -> None:
+        """Continue the process if it is paused."""
+        if self._process is not None and self._process.pause is not None:
+            self._process.pause.end()
+            self._process.pause = None
+
+    def wipe(self) -> None:
+        """Replace the disk of a stopped machine, so that it starts with a new identity."""
+        self.data_dir = next(self._directories)
+
+    def renumber(self, address: str = "") -> None:
+        """Move to another address, by default an unused one. The node may be running."""
+        self.addresses[:] = [address or self._network.new_address()]
+
+    # --- asking ---------------------------------------------------------------------------------
+
+    async def http(self, target: str, method: str = "GET", body: object = None) -> HttpReply:
+        """Send a request to the native API or Nomad's dialect. `body` is encoded as JSON."""
+        front_ends = self._responsive.front_ends
+        with running_on(self.host):
+            return await front_ends.request(front_ends.http_app, method, target, body)
+
+    async def consul(self, target: str, method: str = "GET", body: object = None) -> HttpReply:
+        """Send a request to Consul's dialect."""
+        front_ends = self._responsive.front_ends
+        with running_on(self.host):
+            return await front_ends.request(front_ends.consul_app, method, target, body)
+
+    async def resolve(self, name: str, kind: str = "A") -> bytes:
+        """Return the encoded response to a DNS query."""
+        with running_on(self.host):
+            return await self._responsive.front_ends.resolve(name, kind)
+
+    async def dig(self, name: str, kind: str = "A") -> DnsReply:
+        """Look up a DNS name, such as `web.service.consul`."""
+        return decode_reply(await self.resolve(name, kind))
+
+    async def members(self) -> Any:
+        """Return the native member list, with `partial`, `isolated` and `missing` if the view is incomplete."""
+        return (await self.http("/v1/cluster/members")).json()
+
+    async def status(self) -> Any:
+        """Return what `shoal status` shows."""
+        return (await self.http("/v1/cluster/status")).json()
+
+    async def journal(self, query: str = "") -> Any:
+        """Return the entries of `shoal history`, newest first. `query` is the route's query string."""
+        return (await self.http(f"/v1/cluster/journal?{query}")).json()["entries"]
+
+    async def is_ready(self) -> bool:
+        """Return whether /readyz passes."""
+        return bool((await self.http("/readyz")).json()["ok"])
+
+    async def force_leave(self, member: str, *, prune: bool = False) -> HttpReply:
+        """Run `shoal force-leave` with a name or an ID."""
+        return await self.http("/v1/cluster/force-leave", "POST", {"node": member, "prune": prune})
+
+    def statuses(self) -> dict[str, str]:
+        """Return the status of each listed member, by name."""
+        return {member.name: member.status.value for member in self.node.facade.members.all()}
+
+    def ring(self) -> list[str]:
+        """Return the sorted names of the members that own keys."""
+        with running_on(self.host):
+            return sorted(member.name for member in Ring(self.node).members())
