@@ -1,7 +1,12 @@
-"""Reconnection: failed and reaped members are retried indefinitely, so a partition of any length can heal."""
+"""Reconnection: failed and reaped members are retried indefinitely, so a partition of any length can heal.
+
+Retries pause while a live member has the address, as when a new pod gets that of a dead one. It could not decrypt them,
+and would count them as dropped datagrams.
+"""
 
 from collections.abc import Sequence
 
+from shoal.protocol.address import Address
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.ping import Answered, Pinger
 from shoal.protocol.swim.effects import Contact, ForgetContact, PersistContact, PersistPresence
@@ -122,10 +127,12 @@ class Reconnector:
         if context.membership.is_live(contact.id):
             self._book.stop_retrying(contact.id)
             return
-        context.counters.retries += 1
-        context.trace("reconnect", contact.id, address=contact.address, attempt=attempts + 1)
         on_list = context.membership.get(contact.id) is not None
         self._book.try_again(contact.id, now, context.settings.probe_interval_s, on_list=on_list)
+        if self._is_reused(contact.address):
+            return
+        context.counters.retries += 1
+        context.trace("reconnect", contact.id, address=contact.address, attempt=attempts + 1)
         accusations_against = self._gossip.accusations_against(now, contact.id)
         wait_s = context.settings.probe_interval_s
         self._pinger.ask(
@@ -136,6 +143,12 @@ class Reconnector:
             by_stream = True
         if by_stream and context.settings.stream_fallback:
             self._streams.dial_sync(now, contact.id)
+
+    def _is_reused(self, address: Address) -> bool:
+        """Return whether an address belongs to this node, or to a live member that has responded there."""
+        context = self._context
+        ids = filter(None, (context.own_id, self._gossip.proofs.occupant(address)))
+        return any(context.membership.is_live(id) and context.address(id) == address for id in ids)
 
     def _answered(self, id: MemberId) -> Answered:
         def done(now: float, answered: bool) -> None:

@@ -30,6 +30,8 @@ class AddressProofs:
         self.credit = credit
         self._contacts = contacts
         self._proven: dict[MemberId, Address] = {}
+        self._occupants: dict[Address, MemberId] = {}
+        """The inverse of `_proven`, in which the latest proof wins."""
         self.asked: dict[MemberId, tuple[int, Address]] = {}
         """The latest challenge sent to each unproven address."""
 
@@ -46,8 +48,18 @@ class AddressProofs:
     def prove(self, id: MemberId, address: Address) -> None:
         """Record that a member was reached at an address."""
         if self.credit is not None:
-            self._proven[id] = address
+            self._vacate(id)
+            self._proven[id], self._occupants[address] = address, id
             self.asked.pop(id, None)
+
+    def occupant(self, address: Address) -> MemberId | None:
+        """Return the member that was last reached at an address."""
+        return self._occupants.get(address)
+
+    def _vacate(self, id: MemberId) -> None:
+        address = self._proven.get(id)
+        if address is not None and self._occupants.get(address) == id:
+            del self._occupants[address]
 
     def pending_challenge(self, id: MemberId, address: Address) -> int | None:
         """Return the unanswered challenge for an address, if any.
@@ -72,6 +84,7 @@ class AddressProofs:
 
     def forget(self, id: MemberId) -> None:
         """Forget a member that was removed from the list."""
+        self._vacate(id)
         self._proven.pop(id, None)
         self.asked.pop(id, None)
 
