@@ -2,7 +2,7 @@
 
 import logging
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 import trio
 
@@ -40,6 +40,8 @@ class Journal:
         self.failure_count = 0
         self.dropped_count = 0
         """Entries that did not fit in the queue."""
+        self.earlier_services: dict[str, list[str]] = {}
+        """The service of each instance from before the start, by node name. `settle` keeps those of failed nodes."""
         self._node_name = node_name
         self._retention = retention
         self._started_at = self._written_at = wall_time()
@@ -47,7 +49,8 @@ class Journal:
         self._queue: list[Observation] = []
         self._counts: Counter[Budget] = Counter()
         self._gaps: dict[Budget, Entry] = {}
-        self._settled_epoch: int | None = None
+        self._settled: tuple[int, Collection[str]] | None = None
+        """The arguments of a `settle` that is not written yet."""
         self._is_due = trio.Event()
         self._lock = trio.Lock()
         self.record(Observation(Entry(AGENT, self._started_at, "agent-start", node_name, f"started Shoal {VERSION}")))
@@ -75,10 +78,10 @@ class Journal:
             entry = entry._replace(token=token.stored.name, token_id=token.id)
         self.record(Observation(entry))
 
-    def settle(self, epoch: int) -> None:
-        """Declare that everything that still exists has been observed in this epoch."""
+    def settle(self, epoch: int, failed: Collection[str] = ()) -> None:
+        """Declare that everything that still exists has been observed in this epoch, except on the `failed` nodes."""
         if not self.dropped_count:
-            self._settled_epoch = epoch
+            self._settled = (epoch, failed)
             self._is_due.set()
 
     async def search(self, search: Search) -> Page:
@@ -139,26 +142,30 @@ class Journal:
                     self.failure = ""
 
     async def _write(self, stopped_at: float | None) -> None:
-        batch, counts, gaps, epoch = self._queue.copy(), self._counts.copy(), self._gaps.copy(), self._settled_epoch
+        batch, counts, gaps, settled = self._queue.copy(), self._counts.copy(), self._gaps.copy(), self._settled
         retention, now = self._retention(), wall_time()
 
-        def write(tables: Tables) -> None:
+        def write(tables: Tables) -> dict[str, list[str]]:
+            earlier = self.earlier_services if self._is_start_written else tables.unobserved_services(None)
             if not self._is_start_written and (last_run := tables.last_run()):
                 tables.add([self._describe_downtime(*last_run)])
             tables.set_run(stopped_at)
             tables.observe(batch, retention)
             tables.add(list(gaps.values()))
-            if epoch is not None:
-                tables.remove_missing(epoch, now)
+            if settled is not None:
+                epoch, failed = settled
+                tables.remove_missing(epoch, failed, now)
+                earlier = tables.unobserved_services(epoch)
             tables.evict(retention, now)
+            return earlier
 
-        await self.file.transact(write)
+        self.earlier_services = await self.file.transact(write)
         self._is_start_written, self._written_at = True, now
         del self._queue[: len(batch)]
         self._counts -= counts
         self._gaps = {budget: gap for budget, gap in self._gaps.items() if gap is not gaps.get(budget)}
-        if self._settled_epoch == epoch:
-            self._settled_epoch = None
+        if self._settled is settled:
+            self._settled = None
 
     def _describe_downtime(self, stopped_at: float | None) -> Entry:
         text = "was not running after a shutdown"

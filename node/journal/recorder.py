@@ -12,12 +12,13 @@ from shoal.node.catalog_sync import CatalogSync, SyncState
 from shoal.node.cluster.roster import Roster
 from shoal.node.events.event import CheckChange, Event, ServiceChange, ServiceChangeKind
 from shoal.node.journal.actions import current_requester
-from shoal.node.journal.entry import CHECK, MEMBER, SERVICE, Entry, Observation
+from shoal.node.journal.baseline import REACHABLE
+from shoal.node.journal.entry import AGENT, CHECK, MEMBER, SERVICE, Entry, Observation
 from shoal.node.journal.evidence import summarize
 from shoal.node.journal.journal import Journal
 from shoal.node.runtime.host import wall_time
 from shoal.node.storage.services import Edit
-from shoal.node.transport.driver import Driver, MembersChanged
+from shoal.node.transport.driver import Driver, MembersChanged, Rejected
 from shoal.protocol.address import format_host_port
 from shoal.protocol.catalog.check import SERF_HEALTH_ID, is_pending_id, maintenance_reason
 from shoal.protocol.status import Status
@@ -66,6 +67,13 @@ class Recorder:
         self._following = trio.CancelScope()
         self._gone: set[MemberId] = set()
         self._has_gone = trio.Event()
+        self._failures: dict[MemberId, tuple[float, Change]] = {}
+        """The failures in the current batch of changes. Only its end shows whether this node can confirm them."""
+        self._unreachable: set[MemberId] = set()
+        """The members whose latest entry is a failure that this node could not confirm."""
+        self._conditions: set[str] = set()
+        """The events that this node has recorded about itself since it lost its cluster."""
+        driver.subscribe(self._on_rejected, Rejected)
         driver.subscribe(self._start_over, OthersDropped)
         driver.subscribe(self._on_members_changed, MembersChanged)
 
@@ -75,6 +83,7 @@ class Recorder:
         """Record the changes that raise no event, until canceled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._observe_gone_members)
+            nursery.start_soon(self._follow_isolation)
             await self._follow_syncs()
 
     async def _follow_syncs(self) -> None:
@@ -86,9 +95,22 @@ class Recorder:
                     await self._sync.wait_changed()
                 await trio.sleep(REPORT_S)
                 self._is_catching_up = False
-                await self._wait_settled()
-                self._journal.settle(self._epoch)
+                await self._settle()
                 await trio.sleep_forever()
+
+    async def _settle(self) -> None:
+        """Record what has not reappeared. A failed member's services are unknown until it returns or is removed."""
+        spared: set[str] | None = None
+        while spared is None or spared:
+            failed = self._failed_names()  # one that returns during the wait needs time to sync
+            await self._wait_settled()
+            failed |= self._failed_names()
+            if spared is None or not spared <= failed:
+                spared = failed if spared is None else spared & failed
+                self._journal.settle(self._epoch, spared)
+
+    def _failed_names(self) -> set[str]:
+        return {self._roster.shown_name(one) for one, status in self._roster.statuses() if status is Status.FAILED}
 
     async def _wait_settled(self) -> None:
         while True:
@@ -106,6 +128,9 @@ class Recorder:
         self._following.cancel()
 
     def _on_members_changed(self, effect: MembersChanged) -> None:
+        while self._failures:
+            self._on_member(*self._failures.pop(next(iter(self._failures))))
+        self._check_condition()
         ids = self._roster.ids() if effect.ids is None else effect.ids
         self._gone.update(id for id in ids if not self._engine.membership.is_live(id))
         if self._gone:
@@ -128,13 +153,40 @@ class Recorder:
                     self._on_member(self._unix_time(found.since), change)
                 await trio.lowlevel.checkpoint()
 
+    # --- this node's own condition --------------------------------------------------------------
+
+    async def _follow_isolation(self) -> None:
+        while True:
+            self._check_condition()
+            await self._sync.wait_changed()
+
+    def _check_condition(self) -> None:
+        if self._sync.is_isolated:
+            self._record_condition("agent-isolated", "was cut off from its cluster")
+        elif self._conditions and self._engine.membership.live_count > 1:
+            self._record_condition("agent-reconnected", "is in contact with its cluster again")
+            self._conditions.clear()
+
+    def _on_rejected(self, effect: Rejected) -> None:
+        self._record_condition("agent-rejected", f"was rejected: {effect.reason}")
+
+    def _record_condition(self, event: str, text: str) -> None:
+        if event not in self._conditions:
+            self._conditions.add(event)
+            self._journal.record(Observation(Entry(AGENT, wall_time(), event, self._engine.local.profile.name, text)))
+
     # --- events ---------------------------------------------------------------------------------
 
     def handle_event(self, event: Event) -> None:
         """Record an event of the bus."""
         change = event.change
         if isinstance(change, Change):
-            self._on_member(event.at, change)
+            if failure := self._failures.pop(change.id, None):
+                self._on_member(*failure)
+            if change.kind is ChangeKind.FAILED:
+                self._failures[change.id] = (event.at, change)
+            else:
+                self._on_member(event.at, change)
         elif self._engine.local.has_left:  # a leave empties this node's catalog, but the services still exist
             return
         elif isinstance(change, ServiceChange):
@@ -154,10 +206,17 @@ class Recorder:
             if kind is ChangeKind.FAILED:
                 at, note = self._unix_time(found.since), LISTED_ACCUSED
         text = _TEXTS[kind]
-        if kind is ChangeKind.LEAVE and note == REPLACED:
+        if kind is ChangeKind.FAILED and (doubt := self._doubt_about(change.id)):
+            text, note = "became unreachable", doubt
+            self._unreachable.add(change.id)
+        elif kind is ChangeKind.JOIN and change.id in self._unreachable:
+            text = REACHABLE
+        elif kind is ChangeKind.LEAVE and note == REPLACED:
             text = "was replaced"
         elif kind is ChangeKind.LEAVE and change.evidence is not None and change.evidence.by != change.id:
             text = f"was marked as left by {self._name_of(change.evidence.by)}"
+        if kind is not ChangeKind.FAILED:
+            self._unreachable.discard(change.id)
         entry = Entry(
             MEMBER,
             at,
@@ -174,6 +233,12 @@ class Recorder:
         else:
             process = "" if member is None else f"{member.record.start:x}"
             self._observe(entry, id, None if kind is ChangeKind.REAP else process, is_new=kind is ChangeKind.JOIN)
+
+    def _doubt_about(self, id: MemberId) -> str:
+        """Return why a member's failure may be this node's own, or an empty string."""
+        if "agent-rejected" in self._conditions:
+            return "this node was rejected by its cluster"
+        return "this node may be cut off" if self._sync.isolation.is_unconfirmed(id) else ""
 
     def _name_of(self, id: MemberId | None) -> str:
         return "another member" if id is None else self._names.find(id) or format_ulid(id)

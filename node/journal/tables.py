@@ -9,7 +9,7 @@ event loop can take 5 ms each time.
 
 import json
 import sqlite3
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from hashlib import blake2b
 from itertools import chain
 from typing import Any
@@ -39,6 +39,8 @@ CHUNK_MAX = 500
 """Rows per statement. Encoding them holds the GIL for about a millisecond."""
 
 _LISTED = "id IN (SELECT value FROM json_each(?))"
+_KIND, _NAME, _NODE = (f"json_extract(body, '$[{Known._fields.index(one)}]')" for one in ("kind", "name", "node"))
+"""Fields of a row of the baseline."""
 _encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
@@ -104,12 +106,13 @@ class Tables:
         self._insert("baseline", list(rows.values()))
         self.add(entries)
 
-    def remove_missing(self, epoch: int, now: float) -> None:
-        """Record the disappearance of every subject that has not been observed in this epoch."""
-        selection = f"FROM baseline WHERE epoch != ? ORDER BY id LIMIT {CHUNK_MAX}"
-        while missing := self._select(selection, epoch):
+    def remove_missing(self, epoch: int, spared: Collection[str], now: float) -> None:
+        """Record the disappearance of what has not been observed in this epoch, except on the `spared` nodes."""
+        condition, nodes = f"epoch != ? AND {_NODE} NOT IN (SELECT value FROM json_each(?))", _encode(list(spared))
+        selection = f"FROM baseline WHERE {condition} ORDER BY id LIMIT {CHUNK_MAX}"
+        while missing := self._select(selection, epoch, nodes):
             self.add([describe_missing(Known(*body), now) for _, body in missing])
-            self._execute(f"DELETE FROM baseline WHERE id IN (SELECT id {selection})", (epoch,))
+            self._execute(f"DELETE FROM baseline WHERE id IN (SELECT id {selection})", (epoch, nodes))
 
     def add(self, entries: Sequence[Entry]) -> None:
         """Add entries as they are."""
@@ -143,6 +146,13 @@ class Tables:
             self._execute(f"INSERT OR IGNORE INTO {table} SELECT {columns} FROM json_each(?)", (_encode(rows),))
 
     # --- reading --------------------------------------------------------------------------------
+
+    def unobserved_services(self, epoch: int | None) -> dict[str, list[str]]:
+        """Return the service of each instance in the baseline that has not been observed in an epoch, by node."""
+        selection = f"FROM baseline WHERE epoch IS NOT ? AND {_KIND} = 'service' GROUP BY node"
+        groups = f"SELECT {_NODE} AS node, json_group_array({_NAME}) AS names {selection}"
+        (found,) = self._execute(f"SELECT json_group_object(node, json(names)) FROM ({groups})", (epoch,)).fetchone()
+        return dict(json.loads(found))
 
     def search(self, search: Search, oldest: float) -> Page:
         """Return one page. Entries from before `oldest` are left out, even if they have not been evicted yet."""

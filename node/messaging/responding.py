@@ -124,8 +124,8 @@ class Responders:
     def __init__(self, driver: Driver) -> None:
         self.driver = driver
         self.responders: dict[Responder, None] = {}
-        self.built_in: dict[str, Callable[[], bytes]] = {}
-        """Functions that answer reserved queries immediately, by query name."""
+        self.built_in: dict[str, Callable[[QueryReceived], None]] = {}
+        """Functions that `finish` reserved queries, by query name."""
         self.overflow_count = 0
         self._last_id = 0
         driver.subscribe(self._on_received, QueryReceived)
@@ -149,7 +149,7 @@ class Responders:
 
     def _on_received(self, received: QueryReceived) -> None:
         if (answer := self.built_in.get(received.name)) is not None:
-            self.finish(received, answer())
+            answer(received)
             return
         names = (received.name,) if received.name.startswith(RESERVED_QUERY_PREFIX) else (received.name, None)
         responders = [responder for responder in self.responders if responder.name in names]

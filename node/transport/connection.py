@@ -92,6 +92,8 @@ class StreamConnection:
         self._progress_at = 0.0
         """When a whole message was last sent or received."""
         self.established = False
+        self.has_peer_spoken = False
+        """False for a connection that only tests the port, and so is not a failed handshake."""
 
     @property
     def peer_name(self) -> str:
@@ -199,6 +201,7 @@ class StreamConnection:
                 data = await self._stream.receive_some(4096)
                 if not data:
                     raise ConnectionEnded(f"the peer closed the connection during the handshake{NO_REASON}")
+                self.has_peer_spoken = True
                 reply = machine.receive(data)
                 if reply:
                     await self._stream.send_all(reply)

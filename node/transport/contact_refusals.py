@@ -28,6 +28,11 @@ class ContactRefusals:
             shown.append(f"and {len(self._reasons) - len(shown)} more")
         return f"rejected by every former peer that responded: {'; '.join(shown)}"
 
+    @property
+    def latest(self) -> str:
+        """The most recent rejection, or an empty string."""
+        return next(reversed(self._reasons.values()), "")
+
     def record(self, id: MemberId, reason: str) -> None:
         """Store and log a contact's rejection."""
         self._reasons.pop(id, None)

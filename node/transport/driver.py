@@ -53,6 +53,12 @@ class MembersChanged(NamedTuple):
     """The members that changed, or None if any of them may have."""
 
 
+class Rejected(NamedTuple):
+    """Dispatched when a former peer rejects this node while it is alone."""
+
+    reason: str
+
+
 class Driver:
     """Connects one engine to its UDP socket, its clock and the handlers of its effects."""
 
@@ -81,7 +87,7 @@ class Driver:
         self.names = PeerNames(engine.context, verifier.operator_id)
         self.subscribe(self.names.handle_changed, Changed)
 
-    def subscribe(self, handler: Callable[[Any], None], *types: type[Effect | MembersChanged]) -> None:
+    def subscribe(self, handler: Callable[[Any], None], *types: type[Effect | MembersChanged | Rejected]) -> None:
         """Call `handler` with every effect of the given types. Handlers run in order of subscription."""
         for kind in types:
             self._handlers.setdefault(kind, []).append(handler)
@@ -114,7 +120,11 @@ class Driver:
         self.may_wake_tasks = True
         self._dispatch(MembersChanged(changed))
 
-    def _dispatch(self, effect: Effect | MembersChanged) -> None:
+    def report_rejection(self, reason: str) -> None:
+        """Dispatch `Rejected`."""
+        self._dispatch(Rejected(reason))
+
+    def _dispatch(self, effect: Effect | MembersChanged | Rejected) -> None:
         for handler in self._handlers.get(type(effect), ()):
             handler(effect)
 

@@ -65,7 +65,8 @@ class StreamServer:
         self._identity = identity
         self._entropy = entropy
         self._connections: dict[int, StreamConnection] = {}
-        self._nursery: trio.Nursery | None = None
+        self.nursery: trio.Nursery | None = None
+        """Has the tasks of all connections, once `run` has started."""
         self._lock = trio.Lock()
         self._slots: StreamSlots[int] = StreamSlots(
             driver.engine.membership.is_live, lambda id: driver.engine.context.member_s(driver.now, id) or 0.0
@@ -108,7 +109,7 @@ class StreamServer:
     ) -> None:
         """Accept streams until canceled. Reports itself as started once it can also dial."""
         async with trio.open_nursery() as nursery:
-            self._nursery = nursery
+            self.nursery = nursery
             task_status.started()
             while True:
                 try:
@@ -132,13 +133,13 @@ class StreamServer:
         return OwnHello(profile.name, profile.license_id, profile.address, local.process, purpose, versions)
 
     def _dial(self, effect: Dial) -> None:
-        if self._nursery is None or self._dialed[effect.purpose] >= DIALED_MAX[effect.purpose]:
+        if self.nursery is None or self._dialed[effect.purpose] >= DIALED_MAX[effect.purpose]:
             reason = "this node has reached its limit of outgoing streams"
             self._report_closed(effect.stream, None, reason)
             return
         self._dialed[effect.purpose] += 1
         scope = self._dials[effect.stream] = trio.CancelScope()  # cancelable before its task starts
-        self._nursery.start_soon(self._run_dialed, effect, scope)
+        self.nursery.start_soon(self._run_dialed, effect, scope)
 
     def cancel_dial(self, number: int) -> None:
         """Abort an outgoing stream in any state, and tell the engine that it closed."""
@@ -228,7 +229,7 @@ class StreamServer:
                         scope.deadline = math.inf
                     await connection.run()
                 except ConnectionEnded as ended:
-                    if not connection.established:
+                    if not connection.established and (dialled or connection.has_peer_spoken):
                         self.handshakes["failed" if ended.refusal is None else ended.refusal.value] += 1
                     if not self._record_refusal(dialled, ended):
                         self._log_if_revoked(ended, connection)
@@ -254,6 +255,7 @@ class StreamServer:
             return False
         name = self._driver.names.find(dialled.to) or format_ulid(dialled.to)
         self.refusals.record(dialled.to, name_peer(f"{name} ({dialled.address})", str(ended)))
+        self._driver.report_rejection(self.refusals.latest)
         return True
 
     def _log_if_revoked(self, ended: ConnectionEnded, connection: StreamConnection) -> None:

@@ -1,4 +1,4 @@
-"""Versions, settings and clocks that should agree on all members."""
+"""Versions, settings and clocks that should agree on all members, and names that should not."""
 
 import re
 from collections import defaultdict
@@ -36,6 +36,18 @@ def compare_versions(members: Sequence[MemberView], outdated: set[str]) -> Itera
     current = {one.version for one in members if one.id not in outdated}
     newest = max(sorted(current), key=lambda version: list(map(int, re.findall("[0-9]+", version))), default="")
     return compare(Kind.VERSIONS_DIFFER, "Versions", versions, newest)
+
+
+def compare_names(members: Sequence[MemberView], claimed: Mapping[str, str]) -> Iterator[Finding]:
+    """Find the live members that share a name. `claimed` has the name in each one's record, by ID."""
+    users: defaultdict[str, list[MemberView]] = defaultdict(list)
+    for member in members:
+        if member.id in claimed:
+            users[claimed[member.id]].append(member)
+    for name, namesakes in sorted(users.items()):
+        if len(namesakes) > 1:
+            summary = f"The members at {list_names(str(one.address) for one in namesakes)} share the name {name}."
+            yield Finding(Kind.NAME_CONFLICT, summary, tuple(sorted(one.name for one in namesakes)))
 
 
 def compare_settings(reports: Mapping[str, Report]) -> Iterator[Finding]:

@@ -23,7 +23,10 @@ class Kind(StrEnum):
     MEMBER_UNRESPONSIVE = "member-unresponsive"
     ADDRESS_UNREACHABLE = "address-unreachable"
     UDP_BLOCKED = "udp-blocked"
+    TCP_BLOCKED = "tcp-blocked"
+    PATH_BLOCKED = "path-blocked"
     SMALL_MTU = "small-mtu"
+    NAME_CONFLICT = "name-conflict"
     CLOCK_SKEW = "clock-skew"
     SERVICE_DOWN = "service-down"
     SERVICE_DEGRADED = "service-degraded"
@@ -45,12 +48,15 @@ class Kind(StrEnum):
 ADVICE: Final[dict[str, str]] = {
     Kind.ISOLATED: "Check its network and firewall. If its peers are gone for good, `shoal force-leave` each of them.",
     Kind.NOT_JOINED: "See `shoal logs` for details, and join through a live member with `shoal join ADDRESS`.",
-    Kind.NOT_SYNCED: "Try again in a few seconds, or ask another member.",
+    Kind.NOT_SYNCED: "Try again in a few seconds. If an awaited member is gone for good, `shoal force-leave` it.",
     Kind.MEMBER_FAILED: "See `shoal explain {member}`. Fix its host or network, or run `shoal force-leave {member}`.",
     Kind.MEMBER_FLAPPING: "See `shoal history {member}`, and check for a crash loop, overload or an unstable link.",
     Kind.MEMBER_UNRESPONSIVE: "Try again in a few seconds. If it persists, see `shoal explain {member}`.",
     Kind.ADDRESS_UNREACHABLE: "Correct its `--advertise` address, or allow incoming UDP and TCP on the gossip port.",
     Kind.UDP_BLOCKED: "Allow UDP on the gossip port in both directions.",
+    Kind.TCP_BLOCKED: "Allow TCP on the gossip port in both directions. Joins, restarts and syncs need it.",
+    Kind.PATH_BLOCKED: "Check the routes and firewalls between them. The gossip port needs both UDP and TCP.",
+    Kind.NAME_CONFLICT: "Restart all but one of them with a different `--name`.",
     Kind.SMALL_MTU: "Allow UDP payloads of 1,400 bytes: raise the MTU to 1,448, or let IP fragments through.",
     Kind.CLOCK_SKEW: "Synchronize the clocks with NTP. Expiry dates and the times in the history depend on them.",
     Kind.SERVICE_DOWN: "Run `shoal services {service}` to see the failing checks.",

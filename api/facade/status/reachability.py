@@ -3,7 +3,7 @@
 One fault often shows up in several ways. A member with a wrong advertised address also fails, flaps, misses the survey
 and finds UDP blocked to everyone. Each member therefore gets only the first diagnosis that fits:
 
-    unreachable address > flapping > failed > blocked UDP > small MTU > unresponsive
+    unreachable address > flapping > failed > blocked path > blocked TCP > blocked UDP > small MTU > unresponsive
 """
 
 from collections import defaultdict
@@ -16,10 +16,15 @@ from shoal.api.facade.status.outages import FLAP_WINDOW_S, FLAPS_MIN, Outages
 from shoal.api.facade.status.report import Report
 from shoal.node.clock import MINUTE_S
 from shoal.node.runtime.host import wall_time
+from shoal.node.transport.path_check import Reach
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 
-PATH_FAULTS: Final = {
+REACH_FAULTS: Final[dict[str, tuple[Kind, str]]] = {
+    Reach.UNREACHABLE: (Kind.PATH_BLOCKED, "All traffic is blocked"),
+    Reach.UDP_ONLY: (Kind.TCP_BLOCKED, "TCP is blocked"),
+}
+PATH_FAULTS: Final[dict[str, tuple[Kind, str]]] = {
     PathCondition.TCP_ONLY: (Kind.UDP_BLOCKED, "UDP is blocked"),
     PathCondition.SMALL_MTU: (Kind.SMALL_MTU, "Large datagrams are dropped"),
 }
@@ -48,22 +53,40 @@ def diagnose_members(
         yield _finding(Kind.MEMBER_FLAPPING, flapping, summary + (f" Down now: {down}." if down else ""))
     if dead := take(failed):
         yield _finding(Kind.MEMBER_FAILED, dead, f"failed {_describe_when(dead)}.")
-    for condition, (kind, fault) in PATH_FAULTS.items():
+    paths = list(_list_paths(reports, silent))
+    for condition, (kind, fault) in (REACH_FAULTS | PATH_FAULTS).items():
         peers: defaultdict[str, set[str]] = defaultdict(set)
-        for id in reports.keys() & pending.keys():
-            for other, found in reports[id].paths.items():
-                if found == condition and other in pending and other != id:
-                    peers[id].add(other)
-                    peers[other].add(id)
+        for id, other, found in paths:
+            if found == condition and id in pending and other in pending and other != id:
+                peers[id].add(other)
+                peers[other].add(id)
         if peers:
+            summary = f"{fault} {_describe_where(peers, pending, names_both_ends=kind is Kind.PATH_BLOCKED)}."
             blamed = take(_blame(peers))
-            names = tuple(member.name for member in blamed)
-            where = "between" if len(blamed) == len(peers) else "to or from"
-            yield Finding(kind, f"{fault} {where} {list_names(names)}.", names)
-            if any(member.is_local for member in blamed):  # which explains every missing response
-                silent = set()
+            yield Finding(kind, summary, tuple(member.name for member in blamed))
+            if kind is not Kind.TCP_BLOCKED and any(member.is_local for member in blamed):
+                silent = set()  # the fault explains every missing response
     if unresponsive := take(silent):
         yield _finding(Kind.MEMBER_UNRESPONSIVE, unresponsive, "did not respond.")
+
+
+def _list_paths(reports: Mapping[str, Report], silent: set[str]) -> Iterator[tuple[str, str, str]]:
+    """Yield both ends and the condition of each reported path. A member that nobody reaches may simply be down."""
+    reached = {id for report in reports.values() for id, reach in report.reach.items() if reach != Reach.UNREACHABLE}
+    running = reports.keys() | (reached & silent)
+    for id, report in reports.items():
+        yield from ((id, other, condition) for other, condition in report.paths.items())
+        for other, reach in report.reach.items():
+            if reach != Reach.UNREACHABLE or other in running:
+                yield id, other, reach
+
+
+def _describe_where(peers: Mapping[str, set[str]], members: Mapping[str, MemberView], *, names_both_ends: bool) -> str:
+    blamed = _blame(peers)
+    names, others = (list_names(members[id].name for id in ids) for ids in (blamed, peers.keys() - blamed))
+    if not others:
+        return f"between {names}"
+    return f"between {names} on one side, and {others} on the other" if names_both_ends else f"to or from {names}"
 
 
 def _finding(kind: Kind, members: Sequence[MemberView], predicate: str) -> Finding:

@@ -38,6 +38,8 @@ class Report(msgspec.Struct, frozen=True):
     paths: Annotated[dict[Text, Text], msgspec.Meta(max_length=PATHS_MAX)] = {}
     """The `PathCondition` of each faulty path, by member ID."""
     problems: Annotated[tuple[Problem, ...], msgspec.Meta(max_length=PROBLEMS_MAX)] = ()
+    reach: Annotated[dict[Text, Text], msgspec.Meta(max_length=PATHS_MAX)] = {}
+    """The `Reach` of each peer that the member has just tested, by ID."""
 
     def has(self, kind: str) -> bool:
         """Return whether the member has a problem of this kind."""

@@ -9,7 +9,7 @@ from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.license import Licensing
 from shoal.api.facade.members import Members
 from shoal.api.facade.metrics import HandlerStats
-from shoal.api.facade.status.finding import Kind
+from shoal.api.facade.status.finding import Kind, list_names
 from shoal.api.facade.status.report import PATHS_MAX, PROBLEMS_MAX, TEXT_LENGTH_MAX, Problem, Report
 from shoal.api.facade.tokens import Tokens
 from shoal.node.cluster.license import WARN_BEFORE_S as LICENSE_NOTICE_S
@@ -17,6 +17,7 @@ from shoal.node.cluster.operator_key import operator_key
 from shoal.node.node import Node
 from shoal.node.runtime.host import wall_time
 from shoal.node.transport.driver import VERY_LATE_S
+from shoal.node.transport.path_check import PathCheck
 from shoal.protocol.license.signing_key import format_public_key
 from shoal.protocol.license.utc_time import DAY_S
 from shoal.protocol.path_condition import PathCondition
@@ -55,7 +56,7 @@ class Subjects(Protocol):
         """Why this node is out of its cluster, if it is."""
 
 
-def check_self(node: Node, facade: Subjects) -> Report:
+def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
     """Return this node's report."""
     now, settings, key = wall_time(), node.engine.context.settings, operator_key(node.config)
     problems = chain(_membership(node, facade), _operation(node, facade), _expiries(facade, now))
@@ -68,6 +69,7 @@ def check_self(node: Node, facade: Subjects) -> Report:
         operator_key="" if key is None else format_public_key(key),
         paths={format_ulid(id): path.value for id, path in islice(node.engine.faulty_paths.items(), PATHS_MAX)},
         problems=tuple(islice(problems, PROBLEMS_MAX)),
+        reach={format_ulid(id): reach.value for id, reach in paths.results.items()},
     )
 
 
@@ -79,12 +81,22 @@ def _problem(kind: Kind, text: str, *, is_critical: bool = False) -> Problem:
 def _membership(node: Node, facade: Subjects) -> Iterator[Problem]:
     if facade.away_reason:
         yield _problem(Kind.NOT_JOINED, facade.away_reason, is_critical=True)
+    elif node.membership.live_count <= 1 and (rejection := node.streams.refusals.latest):
+        yield _problem(Kind.NOT_JOINED, rejection, is_critical=True)
     elif node.is_isolated:
         yield _problem(Kind.ISOLATED, "isolated from the cluster, whose state is unknown", is_critical=True)
     elif node.unjoined_reason and not any(one.status is Status.FAILED for one in facade.members.all()):
         yield _problem(Kind.NOT_JOINED, node.unjoined_reason, is_critical=True)
     elif node.address_watch.seems_unreachable and PathCondition.TCP_ONLY in node.engine.faulty_paths.values():
         yield _problem(Kind.ADDRESS_UNREACHABLE, f"unreachable at its advertised address, {node.address}")
+    elif (awaited := _awaited(node, facade)) or node.is_partial:
+        what = list_names(awaited) or "a sync with the cluster"
+        yield _problem(Kind.NOT_SYNCED, f"the view is incomplete, waiting for {what}")
+
+
+def _awaited(node: Node, facade: Subjects) -> set[str]:
+    in_doubt = facade.catalog.missing().values() if node.is_partial else ()
+    return {*in_doubt, *(member.name for member in node.presence.roster.awaited())}
 
 
 def _operation(node: Node, facade: Subjects) -> Iterator[Problem]:

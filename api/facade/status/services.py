@@ -5,7 +5,7 @@ check, is a consequence of the node's finding and does not get another one.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
@@ -44,6 +44,8 @@ class ServiceHealth:
         self._tallies: defaultdict[str, _Tally] = defaultdict(_Tally)
         self._affected: defaultdict[str, set[str]] = defaultdict(set)
         """The services on each node that is failing as a whole."""
+        self._providers: set[str] = set()
+        """The nodes that have instances in the catalog."""
         self._node_checks: defaultdict[str, set[str]] = defaultdict(set)
         """The nodes on which a node check is failing, by the check's name."""
 
@@ -59,6 +61,7 @@ class ServiceHealth:
                     self._node_checks[check.name or check.id].add(node.name)
             yield
             for service in (listed.value for listed in services):
+                self._providers.add(node.name)
                 tally = self._tallies[service.name]
                 if not checks.maintenance(service):
                     tally.statuses[checks.status(service)] += 1
@@ -69,6 +72,13 @@ class ServiceHealth:
                 elif not checks.node_maintenance:
                     self.in_maintenance.add(f"{service.name} on {node.name}")
                 yield
+
+    def add_lost(self, node: str, services: Iterable[str]) -> None:
+        """Count a failed node's instances from before this node started, unless the catalog has its instances."""
+        if node not in self._providers:
+            for name in services:
+                self._tallies[name].statuses[CheckStatus.CRITICAL] += 1
+                self._affected[node].add(name)
 
     def counts(self) -> Counter[ServiceState]:
         """Count the services in each state."""

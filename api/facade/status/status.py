@@ -8,7 +8,13 @@ from typing import Literal
 
 from shoal.api.facade.members import MemberView
 from shoal.api.facade.metrics import Metric, Sample
-from shoal.api.facade.status.differences import compare, compare_clocks, compare_settings, compare_versions
+from shoal.api.facade.status.differences import (
+    compare,
+    compare_clocks,
+    compare_names,
+    compare_settings,
+    compare_versions,
+)
 from shoal.api.facade.status.finding import Finding, Kind, condense, list_names
 from shoal.api.facade.status.outages import Outages
 from shoal.api.facade.status.reachability import PATH_FAULTS, diagnose_members
@@ -19,7 +25,12 @@ from shoal.api.facade.status.survey import Surveyor
 from shoal.node.isolation import PEERS_MIN
 from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps, gather
+from shoal.node.transport.path_check import PathCheck
 from shoal.protocol.status import Status
+from shoal.protocol.ulid import format_ulid
+
+SYNC_OBSTACLES = (Kind.ISOLATED, Kind.TCP_BLOCKED)
+"""The findings that explain why their members have an incomplete view."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,9 +60,10 @@ class ClusterStatus:
     def __init__(self, node: Node, facade: Subjects) -> None:
         self._node = node
         self._facade = facade
-        self._check_self = partial(check_self, node, facade)
+        paths = PathCheck(node.driver, node.streams)
+        self._check_self = partial(check_self, node, facade, paths)
         self._outages = Outages(node)
-        self.survey = Surveyor(node, self._check_self)
+        self.survey = Surveyor(node, paths, self._check_self)
 
     def assess(self, *, with_services: bool = True) -> Steps[Assessment]:
         """Find the problems. Only the other members' reports come from the cache."""
@@ -60,6 +72,9 @@ class ClusterStatus:
         services = ServiceHealth()
         if with_services:
             yield from services.read(facade.catalog)
+            for member in members:
+                if member.serf_status is Status.FAILED:
+                    services.add_lost(member.name, self._node.history.earlier_services.get(member.name, ()))
 
         names, own_id = {member.id: member.name for member in members}, facade.members.local_id
         live = [member for member in members if member.serf_status is Status.ALIVE]
@@ -70,21 +85,24 @@ class ClusterStatus:
         by_name = {names[id]: reports[id] for id in sorted(reports)}  # oldest first, so that all nodes break ties alike
         yield
 
-        findings = list(_merge_problems(by_name))
-        hears_nobody = len(reports) == 1 and not (outdated or own.paths or own.has(Kind.ISOLATED))
+        findings: list[Finding] = []
+        is_shut_out = own.has(Kind.ISOLATED) or (own.has(Kind.NOT_JOINED) and bool(self._node.streams.refusals.latest))
+        hears_nobody = len(reports) == 1 and not (outdated or own.paths or is_shut_out)
         if hears_nobody and len(silent) >= (1 if self._node.catalog_sync.cut_off_reason else PEERS_MIN):
             summary = f"{names[own_id]} may be cut off from the cluster: no other member responded."
             findings.append(Finding(Kind.ISOLATED, summary, (names[own_id],), is_critical=True))
-        elif not own.has(Kind.ISOLATED):  # otherwise everything else seems to be down
+        elif not is_shut_out:  # otherwise everything else seems to be down
             unexplained = set() if own.has(Kind.ADDRESS_UNREACHABLE) else silent
             findings += diagnose_members(members, reports, unexplained, self._outages)
             findings += yield from gather(services.findings())
+        unable_to_sync = {name for one in findings if one.kind in SYNC_OBSTACLES for name in one.members}
+        findings = [*_merge_problems(by_name, unable_to_sync), *findings]
         yield
         offsets = {names[id]: (0.0, 0.0) if id == own_id else survey.offsets[id] for id in reports}
         findings += compare_clocks(offsets)
         findings += compare_versions(live, outdated)
         findings += compare_settings(by_name)
-        findings = findings or list(self._check_view(names[own_id]))
+        findings += compare_names(live, self._disputed_names())
         return Assessment(
             members=Counter(member.status for member in members),
             services=services.counts(),
@@ -95,12 +113,9 @@ class ClusterStatus:
             outdated=sorted(names[id] for id in outdated),
         )
 
-    def _check_view(self, own_name: str) -> Iterator[Finding]:
-        """Keep a node with an incomplete view from calling the cluster healthy."""
-        awaited = [member.name for member in self._node.presence.roster.awaited()]
-        if awaited or self._node.is_partial:
-            what = f"heard from {list_names(awaited)} since it started" if awaited else "synced with the cluster yet"
-            yield Finding(Kind.NOT_SYNCED, f"{own_name} has not {what}.", tuple(sorted(awaited)) or (own_name,))
+    def _disputed_names(self) -> dict[str, str]:
+        membership = self._node.membership
+        return {format_ulid(one.id): one.name for one in membership if membership.names.is_disputed(one.name)}
 
     def _notes(self, live: list[MemberView], reports: Mapping[str, Report], services: ServiceHealth) -> Iterator[str]:
         if self._node.is_partial and not self._node.is_isolated:
@@ -124,11 +139,12 @@ class ClusterStatus:
         return Metric("shoal_finding", "1 for each problem that this node has found, by kind.", "gauge", samples)
 
 
-def _merge_problems(reports: Mapping[str, Report]) -> Iterator[Finding]:
+def _merge_problems(reports: Mapping[str, Report], unable_to_sync: set[str]) -> Iterator[Finding]:
     reporters: defaultdict[Problem, set[str]] = defaultdict(set)
     for name, report in reports.items():
         for problem in report.problems:
-            reporters[problem].add(name)
+            if problem.kind != Kind.NOT_SYNCED or name not in unable_to_sync:
+                reporters[problem].add(name)
     for problem, names in reporters.items():
         summary = f"{list_names(names)}: {problem.text}."
         yield Finding(problem.kind, summary, tuple(sorted(names)), is_critical=problem.is_critical)

@@ -1,7 +1,7 @@
 """Collects the members' reports with one query, and caches them.
 
-Each member that responds also gets one full-size ping. An idle cluster sends only small datagrams, so nothing else
-would reveal a small MTU.
+Each member tests its paths to a few peers before it responds, and then gets one full-size ping. An idle cluster sends
+only small datagrams, so nothing else would reveal a small MTU.
 """
 
 from collections.abc import Callable
@@ -17,7 +17,9 @@ from shoal.node.messaging.responding import RESERVED_QUERY_PREFIX
 from shoal.node.messaging.values import QueryResponse, QuerySummary, identify
 from shoal.node.node import Node
 from shoal.node.runtime.host import wall_time
+from shoal.node.transport.path_check import PathCheck
 from shoal.protocol.error import MalformedMessage
+from shoal.protocol.swim.messaging.delivery import QueryReceived
 from shoal.protocol.ulid import MemberId, parse_ulid
 
 QUERY_NAME: Final = f"{RESERVED_QUERY_PREFIX}shoal_status"
@@ -26,6 +28,8 @@ TIMEOUT_S: Final = 1.5
 TIMEOUT_PER_MEMBER_S: Final = 0.001
 TIMEOUT_S_MAX: Final = 8.0
 """The timeout grows with the cluster and the probe timeout, but stays below the client's."""
+PATH_CHECK_SHARE: Final = 0.5
+"""The part of the timeout that a member may spend on testing its paths."""
 CACHE_S: Final = 5.0
 CACHE_PER_MEMBER_S: Final = 0.1
 """Even if every node is polled constantly, a member gets at most ten of these queries per second."""
@@ -53,12 +57,18 @@ class Survey:
 class Surveyor:
     """Answers other members' surveys, and runs this node's."""
 
-    def __init__(self, node: Node, report: Callable[[], Report]) -> None:
+    def __init__(self, node: Node, paths: PathCheck, report: Callable[[], Report]) -> None:
         self.latest = Survey()
         self._node = node
+        self._paths = paths
+        self._report = report
         self._fresh_until = -inf
         self._lock = trio.Lock()
-        node.messaging.responders.built_in[QUERY_NAME] = lambda: report().encode()
+        node.messaging.responders.built_in[QUERY_NAME] = self._respond
+
+    def _respond(self, query: QueryReceived) -> None:
+        timeout_s = PATH_CHECK_SHARE * min(query.deadline - self._node.driver.now, TIMEOUT_S_MAX)
+        self._paths.refresh(timeout_s, lambda: self._node.messaging.responders.finish(query, self._report().encode()))
 
     @property
     def is_stale(self) -> bool:

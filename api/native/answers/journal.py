@@ -20,7 +20,8 @@ class JournalEntryAnswer(TypedDict):
     kind: Literal["member", "service", "check", "admin", "agent"]
     event: str
     """An event of the event stream, such as `member-failed`; an administrative action, such as `token-create`; or
-    `agent-start`, `agent-down` (this node was not running) or `journal-gap` (it could not record)."""
+    `agent-start`, `agent-down` (this node was not running), `agent-isolated`, `agent-rejected`, `agent-reconnected`
+    or `journal-gap` (it could not record)."""
     name: str
     """The member, service or check, or the target of an action. For the kind `agent`, this node."""
     text: str

@@ -19,6 +19,9 @@ const EVENTS = {
   "service-deregister": ["deregister", "deregistered"],
   "agent-start": ["alive", "started"],
   "agent-down": ["unrecorded", "not running"],
+  "agent-isolated": ["failed", "cut off"],
+  "agent-rejected": ["failed", "rejected"],
+  "agent-reconnected": ["alive", "reconnected"],
   "journal-gap": ["unrecorded", "not recording"],
 };
 

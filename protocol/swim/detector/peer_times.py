@@ -15,7 +15,7 @@ RTT_WEIGHT = 0.25
 class PeerTimes:
     """This node's measurements of one member."""
 
-    __slots__ = ("agreed_at", "differs", "is_silent", "latest_s", "resumed_at", "rtt_s")
+    __slots__ = ("agreed_at", "differs", "is_relayed", "is_silent", "latest_s", "resumed_at", "rtt_s")
 
     def __init__(self) -> None:
         self.rtt_s: float | None = None
@@ -28,12 +28,14 @@ class PeerTimes:
         """Whether its view hash differed while gossip was quiet, and no sync has reconciled the views since."""
         self.is_silent = False
         """Whether its last probe failed and it has not answered one in time since."""
+        self.is_relayed = False
+        """Whether a relay answered a probe for it, and it has not answered one in time since."""
         self.resumed_at = -inf
         """When it last refuted a suspicion during which its host accepted a connection."""
 
     def add(self, rtt_s: float) -> None:
         """Add a sample to the moving average."""
-        self.is_silent = False
+        self.is_silent = self.is_relayed = False
         held = self.rtt_s
         self.rtt_s = rtt_s if held is None else held + RTT_WEIGHT * (rtt_s - held)
 

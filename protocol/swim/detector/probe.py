@@ -190,6 +190,7 @@ class Prober:
             return True
         if sender in probe.relays and number == probe.relay_number:
             self._context.counters.answered_by_relay += 1
+            self._context.times.of(probe.subject).is_relayed = True
             self._context.trace("probe", probe.subject, result="answered through another member")
             self._succeed(probe, 0)
             probe.relays[sender] = PathResult.ACK

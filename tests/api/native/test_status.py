@@ -124,6 +124,15 @@ async def test_node_that_has_not_synced_does_not_vouch_for_the_cluster():
     assert await findings(view) == [("not-synced", "warning", "n1")]
 
 
+async def test_incomplete_view_of_another_member_is_reported(view):
+    other = MemoryNode(1)
+    other.catalog.sync.expect_peers([identity(3).id])
+    other.add_member(2)
+    other.ask(2, QUERY_NAME)
+    view.remote_responders[2] = reporting(problems=decode_report(other.responses[0][1]).problems)
+    assert await findings(view) == [("not-synced", "warning", "n2")]
+
+
 async def test_members_without_a_report_are_named(view, autojump_clock, nursery):
     async def expire():
         await trio.sleep(1)

@@ -157,14 +157,14 @@ async def test_differing_version(nodes, monkeypatch):
 
 
 async def test_clock_skew(nodes, monkeypatch):
-    responders = (await nodes.three()).messaging.responders.built_in
+    surveyor = (await nodes.three()).facade.status.survey
 
-    def respond(original=responders[survey.QUERY_NAME]):
+    def respond(original=surveyor._report):
         with monkeypatch.context() as patch:
             patch.setattr(self_check, "wall_time", lambda: time.time() - 600)
             return original()
 
-    responders[survey.QUERY_NAME] = respond
+    surveyor._report = respond
     assert "10 min behind" in (await nodes.expect("clock-skew"))["findings"][0]["summary"]
 
 

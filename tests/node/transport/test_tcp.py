@@ -197,8 +197,8 @@ async def test_stream_keeps_its_slot_until_the_peer_closes(
     await newcomer.join(served.address)
     held = [await open_and_hold(newcomer.parts, served.address) for _ in range(20)]
     await trio.testing.wait_all_tasks_blocked()
-    assert served.server._nursery is not None
-    assert len(served.server._nursery.child_tasks) <= 6
+    assert served.server.nursery is not None
+    assert len(served.server.nursery.child_tasks) <= 6
     for stream in held:
         await trio.aclose_forcefully(stream)
 

@@ -148,7 +148,7 @@ async def test_shutdown_closes_the_watches_on_both_sides(config):
         await until(lambda: a.members(Status.FAILED), SOON_S)
         assert events(a, b)[0] == "watch-closed"
         assert not b.streams._connections
-        await until(lambda: not a.streams._nursery.child_tasks and open_files().items() <= before.items(), SOON_S)
+        await until(lambda: not a.streams.nursery.child_tasks and open_files().items() <= before.items(), SOON_S)
 
 
 def fork(pid_file):
