@@ -9,6 +9,7 @@ Reading order:
   a run, and `tracer` logs it line by line.
 * `campaign`: many runs across cores or machines. `shrink`: minimizes a failing plan.
 * `report`: an HTML page with plots. `experiments`: reproductions of papers. `processes`: scenarios with real agents.
+* `operations`: whole nodes instead of engines, checked through their front ends.
 * `cli`: the command line, `python -m simulations`.
 
 A world has nodes, a plan has faults, and a run has a result with a digest, counts and violations.

@@ -6,13 +6,14 @@ no single remaining part can be removed. See Zeller and Hildebrandt, "Simplifyin
 """
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
 
 from msgspec.structs import asdict, replace
 
 from shoal.simulations.faults import AnyFault
-from shoal.simulations.plan import Plan, Planned, encode_plan
+from shoal.simulations.plan import Plan, Planned
 from shoal.simulations.result import Violation
 
 ATTEMPTS_MAX = 400
@@ -24,44 +25,50 @@ NUMBER = re.compile(r"\d[\d,.]*")
 WORDED = ("promise", "exception")
 """Checkers that cover many properties. The message, without its numbers, identifies the property."""
 
+P = TypeVar("P")
+T = TypeVar("T")
 Fails = Callable[[Plan], bool]
 
 
 @dataclass(frozen=True, slots=True)
-class Shrunk:
+class Shrunk(Generic[P]):
     """The result of shrinking."""
 
-    plan: Plan
+    plan: P
     attempts: int
     """The number of runs used."""
     is_least: bool
     """Whether every candidate was tried before the attempts ran out."""
 
 
-class Shrinker:
+class Shrinker(Generic[P]):
     """Removes parts of one plan."""
 
     def __init__(
         self,
-        plan: Plan,
-        fails: Fails,
+        plan: P,
+        fails: Callable[[P], bool],
         *,
+        passes: Sequence[Callable[[Any], Iterator[Any]]] = (),
         attempts_max: int = ATTEMPTS_MAX,
-        on_attempt: Callable[[int, Plan], None] | None = None,
+        on_attempt: Callable[[int, P], None] | None = None,
     ) -> None:
-        """Start from a failing plan. `on_attempt` receives each attempt's number and the smallest plan so far."""
+        """Start from a failing plan. `on_attempt` receives each attempt's number and the smallest plan so far.
+
+        Each of `passes` yields smaller plans. The default ones are for a `Plan`.
+        """
+        self._passes = passes or (fewer_faults, sooner, shorter, fewer_concerned, fewer_nodes, plainer)
         self._plan, self._fails = plan, fails
         self._attempts_max, self._on_attempt = attempts_max, on_attempt
         self._attempts = 0
-        self._tried = {encode_plan(plan)}
+        self._tried = {repr(plan)}
 
-    def shrink(self) -> Shrunk:
+    def shrink(self) -> Shrunk[P]:
         """Remove parts until the plan is minimal or the attempts run out."""
-        passes = (fewer_faults, sooner, shorter, fewer_concerned, fewer_nodes, plainer)
         changed = True
         while changed and not self._is_over:
             changed = False
-            for propose in passes:
+            for propose in self._passes:
                 changed |= self._pass(propose)
         return Shrunk(self._plan, self._attempts, not self._is_over)
 
@@ -69,7 +76,7 @@ class Shrinker:
     def _is_over(self) -> bool:
         return self._attempts >= self._attempts_max
 
-    def _pass(self, propose: Callable[[Plan], Iterator[Plan]]) -> bool:
+    def _pass(self, propose: Callable[[P], Iterator[P]]) -> bool:
         """Keep accepting the first candidate that still fails, until none does."""
         changed = False
         while not self._is_over:
@@ -79,9 +86,9 @@ class Shrinker:
             self._plan, changed = kept, True
         return changed
 
-    def _try(self, plan: Plan) -> bool:
+    def _try(self, plan: P) -> bool:
         """Return whether a plan that was not tried before fails too."""
-        key = encode_plan(plan)
+        key = repr(plan)
         if self._is_over or key in self._tried:
             return False
         self._tried.add(key)
@@ -92,7 +99,7 @@ class Shrinker:
         return fails
 
 
-def shrink(plan: Plan, fails: Fails, *, attempts_max: int = ATTEMPTS_MAX) -> Shrunk:
+def shrink(plan: Plan, fails: Fails, *, attempts_max: int = ATTEMPTS_MAX) -> Shrunk[Plan]:
     """Shrink a plan that fails."""
     return Shrinker(plan, fails, attempts_max=attempts_max).shrink()
 
@@ -100,14 +107,18 @@ def shrink(plan: Plan, fails: Fails, *, attempts_max: int = ATTEMPTS_MAX) -> Shr
 # --- candidates: each function yields smaller plans, the most aggressive first ------------------
 
 
-def fewer_faults(plan: Plan) -> Iterator[Plan]:
-    """Remove all faults, then halves of them, then quarters, down to single ones."""
-    count = len(plan.faults)
-    size = count
+def without_parts(items: tuple[T, ...]) -> Iterator[tuple[T, ...]]:
+    """Remove all items, then halves of them, then quarters, down to single ones."""
+    size = len(items)
     while size:
-        for begin in range(0, count, size):
-            yield replace(plan, faults=plan.faults[:begin] + plan.faults[begin + size :])
+        for begin in range(0, len(items), size):
+            yield items[:begin] + items[begin + size :]
         size //= 2
+
+
+def fewer_faults(plan: Plan) -> Iterator[Plan]:
+    """Remove some of the faults."""
+    return (replace(plan, faults=faults) for faults in without_parts(plan.faults))
 
 
 def sooner(plan: Plan) -> Iterator[Plan]:

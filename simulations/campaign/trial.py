@@ -36,25 +36,25 @@ class Trial:
         encode = " --encode" if self.encode else ""
         return f"{PROGRAM} run {self.scenario} --nodes {self.nodes} --seed {self.seed}{encode}"
 
+    def run(self) -> Result:
+        """Generate the plan and run it."""
+        scenario = SCENARIOS[self.scenario]
+        plan = scenario.plan(self.seed, self.nodes)
+        if self.encode:
+            from msgspec.structs import replace as change
+
+            plan = change(plan, encode=True)
+        return carry_out(Run(plan, scenario), replay_command(plan, scenario))
+
 
 def run_trial(trial: Trial) -> Result:
-    """Generate the plan and run it. An exception counts as a violation."""
+    """Run a trial. An exception counts as a violation."""
     began = time.perf_counter()
     try:
-        result = _run(trial)
+        result = trial.run()
     except Exception as error:  # a run that fails to start must not abort the campaign
         return failed_result(trial, EXCEPTION, describe(error), time.perf_counter() - began)
     return result if result.violations or trial.keep_timeline else replace(result, timeline=(), views=())
-
-
-def _run(trial: Trial) -> Result:
-    scenario = SCENARIOS[trial.scenario]
-    plan = scenario.plan(trial.seed, trial.nodes)
-    if trial.encode:
-        from msgspec.structs import replace as change
-
-        plan = change(plan, encode=True)
-    return carry_out(Run(plan, scenario), replay_command(plan, scenario))
 
 
 def carry_out(run: Run, command: str) -> Result:

@@ -20,6 +20,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "list": ("shoal.simulations.cli.catalogue:command", "List the scenarios, their checks and their options."),
     "run": ("shoal.simulations.cli.run:command", "Run one scenario or a saved plan."),
     "campaign": ("shoal.simulations.cli.campaign:command", "Run scenarios over many seeds in parallel."),
+    "operations": ("shoal.simulations.cli.operations:command", "Run whole nodes through random histories."),
     "behaviour": ("shoal.simulations.cli.behaviour:command", "Check that the engine's behavior is unchanged."),
     "shrink": ("shoal.simulations.cli.shrink:command", "Reduce a failing run to a minimal plan."),
     "report": ("shoal.simulations.cli.report:command", "Write an HTML report with plots."),

@@ -63,7 +63,7 @@ def _carry_out(plan: Plan, scenario: Scenario, line: str) -> Result:
     return carry_out(Run(plan, scenario), line)
 
 
-def _shrink(plan: Plan, scenario: Scenario, kind: str, attempts: int) -> Shrunk:
+def _shrink(plan: Plan, scenario: Scenario, kind: str, attempts: int) -> Shrunk[Plan]:
     with progress() as bar:
         task = bar.add_task("shrink", total=attempts)
 
@@ -82,7 +82,7 @@ def fails_alike(scenario: Scenario, kind: str) -> Fails:
     return fails
 
 
-def _print(before: Plan, shrunk: Shrunk, result: Result) -> None:
+def _print(before: Plan, shrunk: Shrunk[Plan], result: Result) -> None:
     plan = shrunk.plan
     click.echo(f"from {_size(before)} to {_size(plan)} in {shrunk.attempts} runs")
     for line in describe(plan):

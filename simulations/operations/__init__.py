@@ -23,6 +23,9 @@ Health checks that dial or run scripts, event handlers, host names and mDNS are 
 
 Reading order: `links` (network faults), `network` and `sockets` (packets), `host` (one process's view of its machine),
 `loop` (task order and pauses), `front_ends` (HTTP and DNS in memory), `machine` and `cluster`.
+
+Random histories build on that: `history`, `generate` and `named` (what happens), `view` (what users see), `truth` and
+`oracle` (what they should see), `runner`, `virtual_site` and `real_site` (where it runs), and `trial` (campaigns).
 """
 
 from shoal.simulations.operations.cluster import Cluster, simulate, simulated

@@ -1,0 +1,17 @@
+"""Histories that are worth keeping, because a plausible design gets them wrong."""
+
+from shoal.simulations.operations.history import History
+
+_TEXTS = {
+    "survivor-of-scale-down": "lan 3; stop n2 n3; wait 90; restart n1",
+    "half-failed-then-restart": "lan 4; lose n3 n4; wait 25; restart n1 n2",
+    "only-peer-failed": "lan 2; lose n2; wait 25; restart n1",
+    "restart-without-tcp": "lan 3; block-tcp n3; restart n3; wait 45",
+    "restart-beside-paused": "wan 3; pause n3; restart n1 n2; wait 20; resume n3",
+    "join-after-death": "lan 4; lose n4; wait 40; add",
+    "broken-link": "lan 4; cut n1 n2; wait 40",
+    "unplugged-past-reap": "lan 3; split n3; wait 100; heal",
+    "force-leave-by-rebuilt": "lan 4; lose n4; wait 21; force-leave n3; wait 3; rebuild n3; wait 10; add",
+    "cold-start-of-minority": "lan 5; lose n3 n4 n5; cold-start; wait 25; force-leave n1",
+}
+NAMED = {name: History.parse(text) for name, text in _TEXTS.items()}

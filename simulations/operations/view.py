@@ -1,0 +1,114 @@
+"""What one node tells its users at one moment. Simulated nodes and real agents are read by the same code."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from http import HTTPStatus
+from typing import Any, NamedTuple, Protocol
+
+from shoal.simulations.operations.front_ends import DnsReply, HttpReply
+
+LIVE = ("alive", "suspect")
+CONSUL_ALIVE = 1
+
+Lookup = frozenset[str] | None
+"""The addresses of a service's passing instances. An empty set means "none", and None is an error or a wait."""
+
+
+class Listed(NamedTuple):
+    """An entry of the member list."""
+
+    name: str
+    status: str
+    host: str
+
+
+@dataclass(frozen=True, slots=True)
+class View:
+    """The responses of all front ends. Members are keyed by ID."""
+
+    id: str
+    members: Mapping[str, Listed]
+    is_partial: bool
+    is_isolated: bool
+    missing: Mapping[str, str]
+    is_ready: bool
+    lookups: dict[str, dict[str, Lookup]]
+    """By service, and then by front end."""
+    live_hosts: dict[str, list[str]]
+    """The sorted addresses of the live members, by front end."""
+    doubts: dict[str, bool]
+    """Whether each front end marks the view as incomplete."""
+    ring_size: int
+
+    @property
+    def live(self) -> set[str]:
+        """The IDs of the members that are alive or suspect."""
+        return {id for id, member in self.members.items() if member.status in LIVE}
+
+    def serves(self, service: str) -> bool:
+        """Return whether every front end has an instance of a service."""
+        return all(self.lookups[service].values())
+
+    def denying(self, service: str) -> list[str]:
+        """Return the front ends that say that a service has no instance."""
+        return [front_end for front_end, found in self.lookups[service].items() if found == frozenset()]
+
+
+class Reader(Protocol):
+    """A client of one node that does not wait for a sync. A request that would wait gets a 504."""
+
+    async def http(self, target: str) -> HttpReply: ...
+    async def consul(self, target: str) -> HttpReply: ...
+    async def dig(self, name: str) -> DnsReply: ...
+
+
+WOULD_WAIT = HttpReply(HTTPStatus.GATEWAY_TIMEOUT, {}, b"")
+
+
+def host_of(address: str) -> str:
+    """Remove the port from an IPv4 address."""
+    return address.partition(":")[0]
+
+
+async def read_view(reader: Reader, services: Iterable[str]) -> View:
+    """Ask DNS and every HTTP dialect."""
+    native = (await reader.http("/v1/cluster/members")).json()
+    members = {one["id"]: Listed(one["name"], one["status"], host_of(one["address"])) for one in native["members"]}
+    consul, nomad = await reader.consul("/v1/agent/members"), await reader.http("/v1/agent/members")
+    return View(
+        id=native["local_id"],
+        members=members,
+        is_partial=native.get("partial", False),
+        is_isolated=native.get("isolated", False),
+        missing=native.get("missing", {}),
+        is_ready=(await reader.http("/readyz")).status == HTTPStatus.OK,
+        lookups={service: await _look_up(reader, service) for service in services},
+        live_hosts={
+            "native": sorted(member.host for member in members.values() if member.status in LIVE),
+            "Consul": sorted(one["Addr"] for one in consul.json() if one["Status"] == CONSUL_ALIVE),
+            "Nomad": sorted(one["Addr"] for one in nomad.json()["Members"] if one["Status"] == "alive"),
+        },
+        doubts={
+            "native": native.get("partial", False),
+            "Consul": consul.headers.get("x-consul-knownleader") == "false",
+            "Nomad": nomad.headers.get("x-nomad-knownleader") == "false",
+        },
+        ring_size=(await reader.http("/v1/cluster/owner?key=k")).json().get("member_count", 0),
+    )
+
+
+async def _look_up(reader: Reader, service: str) -> dict[str, Lookup]:
+    rcode, records = await reader.dig(f"{service}.service.consul")
+    native = _body(await reader.http(f"/v1/cluster/services/{service}?passing"))
+    consul = _body(await reader.consul(f"/v1/health/service/{service}?passing"))
+    nomad = _body(await reader.http(f"/v1/service/{service}"))
+    return {
+        "DNS": None if rcode == "SERVFAIL" else frozenset(records),
+        "native": None if native is None else frozenset(one["address"] for one in native["instances"]),
+        "Consul": None if consul is None else frozenset(one["Node"]["Address"] for one in consul),
+        "Nomad": None if nomad is None else frozenset(one["Address"] for one in nomad),
+    }
+
+
+def _body(reply: HttpReply) -> Any:
+    return None if reply.status >= HTTPStatus.INTERNAL_SERVER_ERROR else reply.json()
