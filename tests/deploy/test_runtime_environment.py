@@ -1,0 +1,31 @@
+"""`make up` installs only the runtime lock, while the other tests run with every development package."""
+
+import os
+import re
+import sys
+from importlib.metadata import distribution
+
+import pytest
+
+from tests.support import ROOT
+from tests.support.programs import run
+
+pytestmark = pytest.mark.end_to_end
+
+
+def test_cluster_starts_with_only_the_runtime_lock(tmp_path):
+    """This fails if a node imports a development package, or if the lock lacks an indirect dependency."""
+    assert run(sys.executable, "-m", "venv", "--without-pip", tmp_path).returncode == 0
+    (packages,) = tmp_path.glob("lib/python*/site-packages")
+    for name in re.findall(r"^([\w-]+)==", (ROOT / "deploy/requirements.lock").read_text(), re.MULTILINE):
+        installed = distribution(name)
+        for top in {file.parts[0] for file in installed.files} - {os.pardir, "__pycache__"}:
+            (packages / top).symlink_to(installed.locate_file(top))
+    (packages / "checkout.pth").write_text(str(ROOT))
+    python = tmp_path / "bin/python"
+    assert "No module named 'pytest'" in run(python, "-c", "import pytest", cwd=tmp_path).stderr
+
+    (imports,) = re.findall(r'python -c "(import shoal.*)"', (ROOT / "Makefile").read_text())
+    for arguments in (("-c", imports), ("-m", "shoal", "up", "--nodes", "2", "--once")):
+        done = run(python, *arguments, cwd=tmp_path)
+        assert done.returncode == 0, done.stderr
