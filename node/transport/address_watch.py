@@ -1,28 +1,43 @@
-"""Checks that the advertised address still reaches this node. It can change at runtime, for example through DHCP."""
+"""Checks that the advertised address still reaches this node. It can change at runtime, for example through DHCP.
+
+Members send every datagram, even an ack, to the advertised address. While datagrams arrive, the address works, and
+suspicions have another cause, such as a stall. An address that stops working is replaced by the one on the route to the
+members. That differs from the default route's if, for example, a VPN is up.
+"""
 
 import logging
-from collections import deque
+from collections import Counter, deque
+from ipaddress import ip_address
+from typing import NamedTuple
 
 import trio
 
 from shoal.node.process.periodic import sleep_until_due
 from shoal.node.transport.driver import Driver
-from shoal.node.transport.resolver import advertise_address, is_own_host, is_wildcard
+from shoal.node.transport.resolver import advertise_address, ip_versions, is_own_host, is_wildcard, source_host
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Refuted
 
 CHECK_INTERVAL_S = 10.0
-"""How often to look up the default route and the machine's addresses. That takes microseconds and sends nothing."""
+"""How often to look up the machine's addresses. That takes microseconds and sends nothing."""
 REFUTATIONS_MIN = 3
 """Refutations within the window that suggest a wrong address. Packet loss alone causes one or two."""
 REFUTATION_WINDOW_S = 60.0
+ROUTES_MAX = 16
+"""The most recent contacts whose routes are looked up to choose a new address."""
 
 _log = logging.getLogger("shoal.address")
 
 
+class _Refutation(NamedTuple):
+    at: float
+    received_count: int
+    """The valid datagrams that had arrived by then."""
+
+
 class AddressWatch:
-    """Follows the default route's address if none is configured, and warns about a configured one that seems wrong."""
+    """Follows the machine's address if none is configured, and warns about a configured one that seems wrong."""
 
     def __init__(self, driver: Driver, advertise: Address | None, record_lock: trio.Lock) -> None:
         """`advertise` is the configured address, if any. `record_lock` guards changes to this node's record."""
@@ -30,15 +45,20 @@ class AddressWatch:
         self._bound = driver.datagrams.address
         self._follows_route = advertise is None and is_wildcard(self._bound)
         self._record_lock = record_lock
-        self._refuted_at: deque[float] = deque(maxlen=REFUTATIONS_MIN)
-        driver.subscribe(lambda _: self._refuted_at.append(driver.now), Refuted)
+        self._refutations: deque[_Refutation] = deque(maxlen=REFUTATIONS_MIN)
+        driver.subscribe(lambda _: self._refutations.append(_Refutation(driver.now, self._received_count)), Refuted)
 
     @property
     def seems_unreachable(self) -> bool:
         """Whether this node had to refute three suspicions within a minute."""
         return (
-            len(self._refuted_at) == REFUTATIONS_MIN and self._driver.now - self._refuted_at[0] <= REFUTATION_WINDOW_S
+            len(self._refutations) == REFUTATIONS_MIN
+            and self._driver.now - self._refutations[0].at <= REFUTATION_WINDOW_S
         )
+
+    @property
+    def _received_count(self) -> int:
+        return self._driver.datagrams.traffic.datagrams_in - sum(self._driver.drops.values())
 
     async def run(self) -> None:
         """Check the address every 10 s, until canceled."""
@@ -48,13 +68,10 @@ class AddressWatch:
                 self.check()
 
     def check(self) -> None:
-        """Compare the advertised address with the machine's.
-
-        A second route, as through a VPN, is no reason to change it while others reach this node by the first.
-        """
+        """Replace the advertised address if it has stopped working, or else warn if it seems wrong."""
         advertised = self._driver.engine.local.profile.address
-        found = self._find_address() if self._follows_route else advertised
-        if found != advertised and (self.seems_unreachable or not is_own_host(advertised.host)):
+        should_move = self._follows_route and self._has_stopped_working(advertised)
+        if should_move and (found := self._find_address(advertised)) != advertised:
             self._move(advertised, found)
         elif not is_wildcard(self._bound) and not is_own_host(self._bound.host):
             _log.warning("this machine no longer has the address %s: restart with a different --bind", self._bound.host)
@@ -65,12 +82,24 @@ class AddressWatch:
                 advertised,
             )
 
-    def _find_address(self) -> Address:
-        """Return the default route's address, or the advertised one if there is no route."""
+    def _has_stopped_working(self, advertised: Address) -> bool:
+        """Return whether the machine lost the address, or no datagram arrived throughout the recent suspicions."""
+        if not is_own_host(advertised.host):
+            return True
+        return self.seems_unreachable and self._refutations[0].received_count == self._received_count
+
+    def _find_address(self, advertised: Address) -> Address:
+        """Return the address on the route to most contacts, or else on the default route, or else `advertised`."""
+        book, versions = self._driver.engine.context.book, ip_versions(self._bound)
+        contacts = filter(None, map(book.get, book.ids()[-ROUTES_MAX:]))
+        sources = Counter(filter(None, (source_host(contact.address.host) for contact in contacts)))
+        for host, _ in sources.most_common():
+            if ip_address(host).version in versions and not ip_address(host).is_loopback:
+                return Address(host, self._bound.port)
         try:
             return advertise_address(self._bound, None)
         except InvalidRequest:
-            return self._driver.engine.local.profile.address
+            return advertised
 
     def _move(self, advertised: Address, found: Address) -> None:
         driver = self._driver
@@ -79,5 +108,5 @@ class AddressWatch:
         except InvalidRequest as error:
             _log.warning("the new address %s cannot be advertised: %s", found, error)
             return
-        self._refuted_at.clear()
+        self._refutations.clear()
         _log.warning("this machine's address changed: advertising %s instead of %s", found, advertised)

@@ -88,14 +88,19 @@ def _route_host(bound: Address) -> str:
 
 
 def default_route_host(version: int) -> str | None:
-    """Return this machine's address on the default route of IP version 4 or 6; None if there is none.
+    """Return this machine's address on the default route of IP version 4 or 6; None if there is none."""
+    return source_host(_ROUTE_PROBES[version])
+
+
+def source_host(destination: str) -> str | None:
+    """Return this machine's address on the route to an IP address; None if there is none that can be advertised.
 
     A UDP socket is connected, which asks the kernel for a route and sends nothing.
     """
-    family = socket.AF_INET if version == 4 else socket.AF_INET6
+    family = socket.AF_INET if ip_address(destination).version == 4 else socket.AF_INET6
     try:
         with current_host().open_socket(family, socket.SOCK_DGRAM) as probe:
-            probe.connect((_ROUTE_PROBES[version], _ROUTE_PROBE_PORT))
+            probe.connect((destination, _ROUTE_PROBE_PORT))
             host: str = probe.getsockname()[0]
     except OSError:
         return None

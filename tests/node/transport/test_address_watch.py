@@ -14,6 +14,7 @@ from tests.node.node_harness import NodeHarness
 
 PORT = 7946
 OLD, NEW = "10.0.0.5", "10.0.0.9"
+VPN = "10.8.0.2"
 
 
 @pytest.fixture
@@ -24,6 +25,7 @@ def own_hosts(monkeypatch: pytest.MonkeyPatch) -> set[str]:
     monkeypatch.setattr(
         resolver, "default_route_host", lambda version: max(hosts, default=None) if version == 4 else None
     )
+    monkeypatch.setattr(address_watch, "source_host", lambda _: max(hosts, default=None))
     return hosts
 
 
@@ -86,6 +88,55 @@ async def test_second_route_is_followed_only_after_accusations(make: Make, own_h
     assert advertised(node) == Address(OLD, PORT)
     for _ in range(REFUTATIONS_MIN):
         node.driver.perform([Refuted()])
+    watch.check()
+    assert advertised(node) == Address(NEW, PORT)
+
+
+def add_peer(node: NodeHarness, host: str = "10.0.0.1") -> None:
+    """Add a live member at an address."""
+    other = NodeHarness("n2", PORT + 1, node.keyring)
+    other.driver.perform(other.engine.set_address(other.driver.now, Address(host, PORT)))
+    node.meet(other)
+
+
+@pytest.mark.parametrize(
+    ("hosts", "route_to_peer", "datagrams", "expected"),
+    [
+        pytest.param({OLD, VPN}, OLD, "valid", OLD, id="stalls, with peers on the local network"),
+        pytest.param({OLD, VPN}, VPN, "valid", OLD, id="stalls, with peers behind the tunnel"),
+        pytest.param({OLD, VPN}, OLD, "none", OLD, id="UDP is blocked"),
+        pytest.param({NEW, VPN}, NEW, "none", NEW, id="renumbered"),
+        pytest.param({OLD, NEW, VPN}, NEW, "none", NEW, id="renumbered, and the old address lingers"),
+        pytest.param({OLD, NEW, VPN}, NEW, "stray", NEW, id="stray datagrams prove nothing"),
+        pytest.param({VPN}, None, "none", VPN, id="no route to the peer"),
+    ],
+)
+async def test_suspected_node_whose_default_route_is_a_vpn(
+    make, own_hosts, monkeypatch, hosts, route_to_peer, datagrams, expected
+):
+    node, watch = make()
+    add_peer(node)
+    own_hosts.clear()
+    own_hosts.update(hosts)
+    monkeypatch.setattr(address_watch, "source_host", {"10.0.0.1": route_to_peer}.get)
+    for _ in range(REFUTATIONS_MIN):
+        if datagrams != "none":
+            node.datagrams.traffic.datagrams_in += 1
+        if datagrams == "stray":
+            node.driver.handle_datagram(b"stray")
+        node.driver.perform([Refuted()])
+    watch.check()
+    assert advertised(node) == Address(expected, PORT)
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "fd00::1"])
+async def test_route_that_other_members_cannot_use_is_ignored(make, own_hosts, monkeypatch, host):
+    """The node listens on IPv4 only, and nobody else reaches its loopback address."""
+    node, watch = make()
+    add_peer(node, host)
+    own_hosts.remove(OLD)
+    own_hosts.add(NEW)
+    monkeypatch.setattr(address_watch, "source_host", lambda destination: destination)
     watch.check()
     assert advertised(node) == Address(NEW, PORT)
 
