@@ -465,9 +465,10 @@ class Node:
                 self.ending.set()
 
     async def announce_restart(self, grace_s: float | None = None) -> None:
-        """Announce that this node is about to stop and will be back. Returns within a second; then close the node.
+        """Announce that this node is about to stop and will be back. Returns within 3 s; then close the node.
 
-        Members keep it alive and list its services until it returns or the grace period ends.
+        Its health checks run once more first. Members then keep it alive and list its healthy services until it returns
+        or the grace period ends.
 
         Args:
             grace_s: The grace period in seconds, up to 600. The default is the `stop_grace` setting.
@@ -475,9 +476,9 @@ class Node:
         Raises:
             InvalidRequest: if the grace period is out of range.
         """
-        await self.presence.announce_restart(
-            self.config.stop_grace if grace_s is None else as_seconds("grace_s", grace_s)
-        )
+        grace_s = self.config.stop_grace if grace_s is None else as_seconds("grace_s", grace_s)
+        await self.services.run_final_checks()
+        await self.presence.announce_restart(grace_s)
 
     async def force_leave(self, node: str, *, prune: bool = False) -> bool:
         """Mark a failed member as having left.

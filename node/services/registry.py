@@ -32,6 +32,10 @@ from shoal.protocol.catalog.service import Service, name_service
 from shoal.protocol.error import InvalidRequest
 
 REAP_EVERY_S = 30.0
+FINAL_CHECKS_S = 1.0
+"""How long a stopping node waits for its checks. The port of a server that has exited rejects connections at once."""
+FINAL_GOSSIP_S = 0.6
+"""How long it then stays to spread a new status. With the lan profile, that is three gossip rounds; with wan, one."""
 STEPS_PER_ITERATION = 32
 """Yielding between steps keeps a reload of a thousand services from stalling the engine for half a second."""
 
@@ -353,6 +357,21 @@ class ServiceRegistry:
         async with trio.open_nursery() as nursery:
             for task in (self._runner.run, self._states.run, self._publisher.run, self._expire_ttls, self._reap):
                 nursery.start_soon(task)
+
+    async def run_final_checks(self) -> None:
+        """Run the checks once more before the node stops, and give any new status time to reach the members.
+
+        When a host shuts down, its servers usually exit just before its agent. Members would otherwise list them for
+        the whole stop grace period. A check that does not finish in time keeps its status.
+        """
+        before = self._statuses()
+        with trio.move_on_after(FINAL_CHECKS_S):
+            await self._runner.run_each_once()
+        if self._statuses() != before:
+            await trio.sleep(FINAL_GOSSIP_S)
+
+    def _statuses(self) -> dict[str, CheckStatus]:
+        return {id: local.check.status for id, local in self._inventory.checks.items()}
 
     def _handle_result(self, id: str, result: CheckResult) -> None:
         self._set_state(self._inventory.checks[id], result.status, result.output)

@@ -4,12 +4,12 @@ A check first runs after a random fraction of its interval, so checks that were 
 lockstep. Each later run starts one interval after the previous one ended. Network checks and programs have separate
 queues, so hung programs cannot delay the other checks. An alias has a single run that lasts until it is stopped.
 
-When the node starts, every check also runs once immediately.
+When the node starts, and before it announces a restart, every check also runs once immediately.
 """
 
 import logging
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from importlib import import_module
 from math import inf
 from random import Random
@@ -104,19 +104,27 @@ class CheckRunner:
                 job.failures = 0
 
     async def run_each_once(self) -> None:
-        """Run all checks but aliases, before `run`. If this is canceled, the unfinished ones keep their schedule."""
+        """Run all checks but aliases now, replacing any runs in progress, whose results could be out of date.
+
+        If this is canceled, the unfinished checks report nothing, and are due again after their interval.
+        """
         network, programs = trio.Semaphore(NETWORK_RUNS_MAX), trio.Semaphore(PROGRAM_RUNS_MAX)
 
         async def run_one(job: _Job, slots: trio.Semaphore) -> None:
-            await slots.acquire()
             try:
+                await slots.acquire()
                 await self._run_once(job, slots)
-            finally:
-                job.scope = trio.CancelScope()
+            except BaseException:  # a cancellation, possibly in a group
+                if not job.scope.cancel_called:
+                    job.scope = trio.CancelScope()
+                    job.queue.arm(job.definition.id, trio.current_time() + job.definition.interval_s)
+                raise
 
         async with trio.open_nursery() as nursery:
-            for job in self._jobs.values():
-                if job.queue is not self._alias_queue:
+            for id, scheduled in list(self._jobs.items()):
+                if scheduled.queue is not self._alias_queue:
+                    self.stop(id)
+                    job = self._jobs[id] = replace(scheduled, scope=trio.CancelScope())
                     nursery.start_soon(run_one, job, programs if job.definition.runs_programs else network)
 
     def stop(self, id: str) -> None:

@@ -107,3 +107,29 @@ async def test_perform_survives_unexpected_exceptions(
     assert result == CheckResult(CheckStatus.CRITICAL, "the check could not be run: RuntimeError")
     assert (await perform(definition(ttl_s=1.0))).status is CheckStatus.CRITICAL
     assert caplog.text.count("Traceback") == 2
+
+
+async def test_extra_run_replaces_a_run_in_progress(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
+    """The earlier run may have reached a server that has exited since."""
+    house = SlowRuns()
+    nursery.start_soon(house.runner.run)
+    house.runner.start(definition("slow", tcp="x:1", interval_s=1.0, timeout_s=10.0))
+    await trio.sleep(5)
+    await house.runner.run_each_once()
+    assert (house.cancelled, house.reports) == (["slow"], [("slow", 15.0)])
+
+
+async def test_checks_continue_after_an_unfinished_extra_run(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
+    house = SlowRuns()
+    nursery.start_soon(house.runner.run)
+    ids = {f"s{number}" for number in range(PROGRAM_RUNS_MAX + 2)}
+    for id in ids:
+        house.runner.start(definition(id, args=("x",), interval_s=1.0, timeout_s=10.0))
+    async with trio.open_nursery() as extra:
+        extra.start_soon(house.runner.run_each_once)
+        await trio.sleep(2)
+        house.runner.stop(ids.pop())
+        extra.cancel_scope.cancel()
+    assert house.reports == []
+    await trio.sleep(30)
+    assert {id for id, _ in house.reports} == ids
