@@ -2,9 +2,9 @@
 
 Start with `node`, which connects the components, and `startup`, which creates and runs them. The components are
 `config`, `storage`, `transport` (sockets and the engine's driver), `events` (the event bus), `cluster` (joining, tags,
-revocations, keys, license), `services` (the catalog and health checks), `catalog_sync` and `messaging` (user events,
-queries and direct messages). `process` and `runtime` support them. The programs that run a node are `shoal.agent` and
-`shoal.embedding`.
+revocations, keys, license), `services` (the catalog and health checks), `view` (what the node knows) and `messaging`
+(user events, queries and direct messages). `process` and `runtime` support them. The programs that run a node are
+`shoal.agent` and `shoal.embedding`.
 """
 
 if __name__ == "node":  # imported by its deprecated top-level name

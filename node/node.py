@@ -23,7 +23,6 @@ from shoal.node.arguments import (
     as_tags,
     as_texts,
 )
-from shoal.node.catalog_sync import CatalogSync
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.cluster_tokens import ClusterTokens
 from shoal.node.cluster.dialer import Caller, Dialer
@@ -42,7 +41,7 @@ from shoal.node.config.inherited import inherit_settings, share_settings
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.deprecation import warn_deprecated
 from shoal.node.effect_log import log_effects
-from shoal.node.events.bus import STATUS_CHANGES, EventBus
+from shoal.node.events.bus import EventBus
 from shoal.node.events.event import ChangeBatch, parse_kinds
 from shoal.node.journal.entry import Retention
 from shoal.node.journal.file import JournalFile
@@ -64,6 +63,8 @@ from shoal.node.transport.address_watch import AddressWatch
 from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.transport.resolver import Resolver
 from shoal.node.transport.tcp import StreamServer
+from shoal.node.view.completeness import Completeness
+from shoal.node.view.member_list import MemberList
 from shoal.protocol.address import Address
 from shoal.protocol.swim.effects import (
     Changed,
@@ -71,10 +72,8 @@ from shoal.protocol.swim.effects import (
     Cloned,
     FactDropped,
     FactMerged,
-    ForgetContact,
     KeyChangeReceived,
     OthersDropped,
-    Synced,
 )
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.large_values import require_large_values
@@ -141,10 +140,11 @@ class Node:
 
         self.services = services
         self.catalog = Catalog(membership, first_index, on_change=events.publish)
-        self.catalog_sync = CatalogSync(driver.engine.context, self._on_sync_state)
+        self.member_list = MemberList(driver, state)
+        self.completeness = self.catalog_sync = Completeness(driver, self.member_list, self._on_sync_state)
         self._split_facts = SplitFacts(membership, driver.publish, self.catalog.handle_fact)
         services.publish = publish = self._split_facts.publish
-        services.mirror_from(Aliases(self.catalog, membership, self.catalog_sync))
+        services.mirror_from(Aliases(self.catalog, membership, self.completeness))
         self.external = ExternalRegistry(
             ExternalStore(state.store), self.catalog.external, publish, self._live_ids, membership.own_id
         )
@@ -158,15 +158,16 @@ class Node:
 
         self.caller = Caller(driver, streams)
         self.dialer = self.dialler = Dialer(self.resolve, self.caller.join)
-        self.presence = Presence(driver, state, config.join, self.dialer, self.catalog_sync)
+        self.presence = Presence(driver, state, config.join, self.dialer, self.completeness)
         self.seeds = self.presence.seeds
         self._tags = Tags(driver, state, self.record_lock)
         self.address_watch = AddressWatch(driver, config.advertise, self.record_lock)
         self.peer_names = PeerNames(driver, events, state, self.record_lock)
-        self.cluster_tokens = ClusterTokens(config, driver, state.store, events, self.catalog_sync)
+        self.cluster_tokens = ClusterTokens(config, driver, state.store, events, self.completeness)
         self.revoker = Revoker(driver, state, operator_key(config))
-        flush = partial(state.flush, "the peer is in the cluster")
-        self.inviter = Inviter(driver, self.caller, self.dialer, self.revoker, events, flush)
+        self.inviter = Inviter(
+            driver, self.caller, self.dialer, self.revoker, events, partial(state.flush, "the peer is in the cluster")
+        )
         self.join_tokens = JoinTokens(driver, state.store, self._describe_cluster)
         self._create_journal()
         streams.join_secrets, streams.redeem = self.join_tokens.secrets, self.join_tokens.redeem
@@ -176,7 +177,7 @@ class Node:
         store, name = self._state.store, self.config.name
         file = JournalFile(store.path.with_name(JOURNAL_NAME), name, store.is_in_place)
         self.history = Journal(file, name, lambda: Retention(self.config.journal_max_age, self.config.journal_max_size))
-        self._recorder = Recorder(self.history, self.driver, self.presence.roster, self.catalog_sync, self.unix_time)
+        self._recorder = Recorder(self.history, self.driver, self.member_list, self.completeness, self.unix_time)
         self.event_log.taps.append(self._recorder.handle_event)
         self.services.on_edit = self._recorder.handle_edit
         self.join_tokens.record_action = self.history.record_action
@@ -203,7 +204,7 @@ class Node:
 
     def _connect(self) -> None:
         on_effect, on_event = self.driver.subscribe, self.event_log.subscribe
-        on_effect(self.event_log.handle_changed, Changed)
+        on_effect(self._on_changed, Changed)
         on_effect(self.event_log.notify_members_changed, MembersChanged)
         on_event(lambda change: log.log_change(change, self.driver.names.find))
         log_effects(self.driver)
@@ -219,15 +220,12 @@ class Node:
         on_effect(self._split_facts.handle_fact, FactMerged, FactDropped)
         warn = partial(warn_if_older, self.engine, self.services.large_services, self.external.large_nodes)
         on_event(warn, ChangeKind.JOIN, ChangeKind.RESTART)
-        on_event(lambda _: self.catalog_sync.handle_member_change(), *STATUS_CHANGES)
-        on_effect(lambda effect: self.catalog_sync.handle_synced(effect.peer), Synced)
 
-        isolation = self.catalog_sync.isolation
-        isolation.dismissed = self._state.load_dismissed()
-        isolation.save, isolation.publish = self._state.put_dismissed, self.driver.publish
-        on_event(isolation.handle_change, *STATUS_CHANGES)
-        on_effect(lambda _: isolation.handle_members_changed(), MembersChanged)
-        on_effect(lambda effect: isolation.handle_forgotten(effect.id), ForgetContact)
+    def _on_changed(self, effect: Changed) -> None:
+        if self.member_list.is_news(effect.change):
+            self.event_log.handle_changed(effect)
+        else:
+            self.catalog.nodes.handle_change(effect.change)
 
     def _persist(self, effect: PersistEffect) -> None:
         self._changes += 1
@@ -333,12 +331,12 @@ class Node:
     @property
     def is_isolated(self) -> bool:
         """True if this node has lost all of two or more peers to silence, and is probably cut off from them."""
-        return self.catalog_sync.is_isolated
+        return self.completeness.is_isolated
 
     @property
     def is_partial(self) -> bool:
         """True if this node may be missing live members and their services: it has not synced yet, or is cut off."""
-        return self.catalog_sync.is_partial
+        return self.completeness.is_partial
 
     @property
     def knows_anybody(self) -> bool:
@@ -354,7 +352,7 @@ class Node:
     def unjoined_reason(self) -> str:
         """Why this node has failed to join so far, or an empty string if it has joined or has nobody to join."""
         refusals = "" if self.membership.live_count > 1 else self.streams.refusals.reason
-        return "; ".join(filter(None, (self.seeds.unjoined_reason, refusals)))
+        return "; ".join(filter(None, (self.presence.unjoined_reason, refusals)))
 
     @property
     def alone_note(self) -> str:
@@ -490,11 +488,13 @@ class Node:
         Returns:
             False if there is no such member.
         """
-        found = self.presence.roster.find(node)
-        name, id = (node, "") if found is None else (found.member.name, format_ulid(found.member.id))
-        if is_known := await self.presence.force_leave(node, prune=prune):
-            self.history.record_action("force-leave", name, "was pruned" if prune else "was forced to leave", id=id)
-        return is_known
+        if (member := self.member_list.find(node)) is None:
+            return False
+        self.member_list.force_leave(member, prune=prune)
+        await self._state.flush("the member was removed from the list" if prune else "the member was marked as left")
+        text = "was pruned" if prune else "was forced to leave"
+        self.history.record_action("force-leave", member.name, text, id=format_ulid(member.id))
+        return True
 
     # --- tags and published values --------------------------------------------------------------
 

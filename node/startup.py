@@ -40,7 +40,7 @@ from shoal.protocol.license.license import License
 from shoal.protocol.security.datagram import DatagramCipher
 from shoal.protocol.security.identity import StatementSigner
 from shoal.protocol.security.verifier import Verifier
-from shoal.protocol.swim.effects import PersistPresence, Reconfirmed
+from shoal.protocol.swim.effects import PersistPresence
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.admission import Terms
 from shoal.protocol.swim.own_record import Profile, first_incarnation
@@ -142,8 +142,7 @@ async def _start_tasks(nursery: trio.Nursery, node: Node, state: State, stream_l
     nursery.start_soon(state.tokens.run)
     nursery.start_soon(node.services.run)
     nursery.start_soon(node.catalog.run)
-    nursery.start_soon(node.catalog_sync.run)
-    nursery.start_soon(node.presence.roster.run)
+    nursery.start_soon(node.completeness.run)
     nursery.start_soon(node.external.run)
     nursery.start_soon(idle_loop.serve, node.driver, node.driver.datagrams)
     await nursery.start(node.streams.run, stream_listener)  # else a join made at once could not dial
@@ -199,10 +198,10 @@ async def _make_node(
         joined_at=state.joined_at(driver.now),
     )
     driver.perform(effects)
-    _restore_members(node)
     node.catalog.nodes.update_member(engine.context.own_id)
     services.publish_all()
     node.external.publish_all()
+    node.member_list.restore()
     if state.left and config.stay_out:
         node.seeds.pause()
     elif state.left and rejoins:
@@ -212,18 +211,6 @@ async def _make_node(
     node.start_catalog_sync()
     driver.keys.update_engine(driver.now)
     return node
-
-
-def _restore_members(node: Node) -> None:
-    """Restore the roster. The components that mirror the engine's list also need the changes that are not published."""
-
-    def follow(effect: Reconfirmed) -> None:
-        node.catalog.nodes.handle_change(effect.change)
-        node.catalog_sync.handle_member_change()
-        node.catalog_sync.isolation.handle_change(effect.change)
-
-    node.driver.subscribe(follow, Reconfirmed)
-    node.presence.roster.restore()
 
 
 def _compose_profile(config: Config, state: State, advertised: Address, license_id: str) -> Profile:

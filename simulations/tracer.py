@@ -26,7 +26,6 @@ from shoal.protocol.swim.effects import (
     PersistJoinTime,
     PersistPresence,
     PersistReserve,
-    Reconfirmed,
     Refuted,
     RestartAnnounced,
     RevocationDropped,
@@ -242,7 +241,7 @@ class Tracer:
                 yield self._messaging(effect)
                 continue
             match effect:
-                case Changed(change) | Reconfirmed(change):
+                case Changed(change):
                     yield f"{self._name(change.id)}={change.status.value}"
                 case JoinEnded(peer=peer):
                     yield f"joined {self._name(peer)}" if peer else f"join failed: {effect.reason}"

@@ -75,7 +75,7 @@ class CatalogView:
         self._catalog = node.catalog
         self._own_id = format_ulid(node.membership.own_id)
         self.datacenter = node.config.datacenter
-        self.sync = node.catalog_sync
+        self.sync = node.completeness
         """The state of the first sync. The facade's generation and every index increase when it changes."""
 
     # --- nodes ----------------------------------------------------------------------------------
@@ -253,11 +253,12 @@ class CatalogView:
 
     def is_unconfirmed(self, member_id: str) -> bool:
         """Return whether a member may only seem failed because this node is cut off."""
-        return self.sync.isolation.is_unconfirmed(MemberId(parse_ulid(member_id)))
+        return self.sync.is_unconfirmed(MemberId(parse_ulid(member_id)))
 
     def missing(self) -> dict[str, str]:
-        """Return the names of the members that this node waits for but does not list, by ID."""
-        return {format_ulid(contact.id): contact.name for contact in self.sync.isolation.missing()}
+        """Return the names of the members that this node has yet to hear from, by ID."""
+        members = filter(None, map(self._node.member_list.find, map(format_ulid, self.sync.missing())))
+        return {format_ulid(member.id): self._node.member_list.shown_name(member) for member in members}
 
     def alive_addresses(self, datacenter: str) -> Sequence[str]:
         """Return the addresses of all alive members in a datacenter, sorted."""

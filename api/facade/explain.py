@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass
 
-from shoal.node.cluster.roster_entry import MISSING, REPORTED, RosterEntry
 from shoal.node.config.schema import Kind, show_value
 from shoal.node.node import Node
+from shoal.node.view.entry import MISSING, REPORTED, ListEntry
 from shoal.protocol.address import Address
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
@@ -80,14 +80,14 @@ class Explanation:
     """What the network between this node and the member does to datagrams."""
 
 
-def explain(node: Node, entry: RosterEntry) -> Explanation:
+def explain(node: Node, entry: ListEntry) -> Explanation:
     """Return the evidence about a member, oldest first."""
     member = entry.member
     suspicion = node.engine.suspicions.suspicion(member.id)
     deadline = node.engine.restarts.deadline(member.id) if suspicion is None else suspicion.deadline
     return Explanation(
         member_id=format_ulid(member.id),
-        name=node.presence.roster.shown_name(member),
+        name=node.member_list.shown_name(member),
         status=entry.status,
         entries=tuple(_entry(node, entry, evidence) for evidence in entry.evidence),
         forgotten=entry.dropped,
@@ -103,7 +103,7 @@ def faulty_paths(node: Node) -> dict[str, PathCondition]:
     return {_name_of(node, id): condition for id, condition in node.engine.faulty_paths.items()}
 
 
-def _entry(node: Node, entry: RosterEntry, evidence: Evidence) -> ExplainedChange:
+def _entry(node: Node, entry: ListEntry, evidence: Evidence) -> ExplainedChange:
     by = None if evidence.event == "watch-closed" else evidence.by  # this node saw it close, but did not close it
     return ExplainedChange(
         at=node.unix_time(evidence.at),
@@ -119,7 +119,7 @@ def _entry(node: Node, entry: RosterEntry, evidence: Evidence) -> ExplainedChang
     )
 
 
-def _describe(node: Node, entry: RosterEntry, evidence: Evidence) -> str:
+def _describe(node: Node, entry: ListEntry, evidence: Evidence) -> str:
     if evidence.event == "member-failed" and evidence.note == GONE:
         if any(one.event == "overdue" and one.incarnation == evidence.incarnation for one in entry.evidence):
             return "did not return from its announced restart: its port still refuses connections"
@@ -141,8 +141,8 @@ def _describe(node: Node, entry: RosterEntry, evidence: Evidence) -> str:
 
 def _name_of(node: Node, id: MemberId) -> str:
     """Return a member's name, with its ID if the name has passed to another member or is no longer known."""
-    if (entry := node.presence.roster.get(id)) is not None:
-        return node.presence.roster.shown_name(entry.member)
+    if (entry := node.member_list.get(id)) is not None:
+        return node.member_list.shown_name(entry.member)
     contact = node.engine.context.book.get(id)
     if contact is None:
         return format_ulid(id)

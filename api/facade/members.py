@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from itertools import islice
 
 from shoal.api.facade.explain import Explanation, explain
-from shoal.node.cluster.roster_entry import RosterEntry, combine
 from shoal.node.cluster.tags import RESERVED_TAGS
 from shoal.node.node import Node
 from shoal.node.services.node_list import datacenter_of
+from shoal.node.view.entry import ListEntry, combine
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
 from shoal.protocol.swim.facts.vivaldi import Coordinate
@@ -77,7 +77,7 @@ class Members:
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._roster = node.presence.roster
+        self._list = node.member_list
         self.local_id = format_ulid(node.membership.own_id)
         self._overview: tuple[int, Overview] | None = None
         """Cached with the generation that it was computed for."""
@@ -93,22 +93,26 @@ class Members:
 
     def all(self) -> Iterator[MemberView]:
         """Yield the members in ID order. Each is read when it is reached, and skipped if it has been removed."""
-        return filter(None, map(self.get, self._roster.ids()))
+        return filter(None, map(self.get, self._list.ids()))
 
     def get(self, id: MemberId) -> MemberView | None:
         """Return a member by the binary ID that events carry."""
-        entry = self._roster.get(id)
+        entry = self._list.get(id)
         return None if entry is None else self._view(entry)
 
     def named(self, name: str) -> MemberView | None:
         """Return the member that is shown under exactly this name."""
-        entry = self._roster.find(name)
-        return None if entry is None or self._roster.shown_name(entry.member) != name else self._view(entry)
+        member = self.find(name)
+        return member if member is not None and member.name == name else None
 
     def find(self, text: str) -> MemberView | None:
         """Return a member by name, name.region or ID."""
-        entry = self._roster.find(text)
-        return None if entry is None else self._view(entry)
+        member = self._list.find(text)
+        return None if member is None else self.get(member.id)
+
+    def is_awaited(self, text: str) -> bool:
+        """Return whether a name or ID is that of a member of the previous run that is not shown yet."""
+        return self._list.find(text) is not None and self.find(text) is None
 
     def namesakes(self, id: str) -> list[MemberView]:
         """Return up to `NAMESAKES_MAX` other listed members that have the same name as this one, live ones first."""
@@ -126,14 +130,15 @@ class Members:
 
     def explain(self, name: str) -> Explanation | None:
         """Return the evidence for the status of a member, given by name, name.region or ID."""
-        entry = self._roster.find(name)
+        member = self._list.find(name)
+        entry = None if member is None else self._list.get(member.id)
         return None if entry is None else explain(self._node, entry)
 
     def overview(self) -> Overview:
         """Summarize the list."""
         generation = self._node.generation
         if self._overview is None or self._overview[0] != generation:
-            self._overview = (generation, _summarize(self._roster.statuses()))
+            self._overview = (generation, _summarize(self._list.statuses()))
         return self._overview[1]
 
     def changed_since(self, version: int | None) -> tuple[int, list[MemberId] | None]:
@@ -141,12 +146,12 @@ class Members:
         membership = self._node.membership
         return membership.generation, None if version is None else membership.changed_since(version)
 
-    def _view(self, entry: RosterEntry) -> MemberView:
+    def _view(self, entry: ListEntry) -> MemberView:
         node, member, record = self._node, entry.member, entry.member.record
         back_by = node.engine.restarts.deadline(member.id)
         return MemberView(
             id=format_ulid(member.id),
-            name=self._roster.shown_name(member),
+            name=self._list.shown_name(member),
             region=_region_of(member),
             datacenter=datacenter_of(member),
             address=record.address,

@@ -11,8 +11,6 @@ from typing import NamedTuple
 from shoal.api.facade.catalog import CatalogNode
 from shoal.api.facade.facade import Facade
 from shoal.api.facade.service_health import Instance, read_instances
-from shoal.node.catalog_sync import SyncState
-from shoal.node.isolation import Connectivity
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.address import format_host_port, pack_host
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
@@ -43,16 +41,9 @@ def is_loopback(host: str) -> bool:
 def incomplete_reason(facade: Facade) -> str:
     """Say why this node may lack targets that it listed before. Return an empty string if it has them all.
 
-    Isolation alone is no reason: the node keeps the members that it lost as failed, until it reaps them.
+    Isolation alone is no reason: the node keeps the members that it lost as failed.
     """
-    sync = facade.catalog.sync
-    if facade.away_reason:
-        return facade.away_reason
-    if sync.state is not SyncState.SYNCED:
-        return sync.unreadable_reason or "this node has not synced its catalog with the cluster yet"
-    if sync.isolation.state is Connectivity.RECOVERING or (sync.cut_off_reason and facade.catalog.missing()):
-        return sync.cut_off_reason
-    return ""
+    return facade.away_reason or facade.catalog.sync.unsynced_reason
 
 
 def agent_targets(facade: Facade, client: str) -> Steps[AgentTargets]:

@@ -136,7 +136,7 @@ class ClusterRoutes(Handlers):
         """Mark a failed member as left. The request is rejected if the member is alive."""
         self._access.require(Scope.ADMIN, request)
         body = read_body(request, EvictionRequest)
-        if self._facade.members.find(body.node) is None and self._facade.catalog.sync.isolation.find_missing(body.node):
+        if self._facade.members.is_awaited(body.node):
             with trio.CancelScope(shield=True):
                 await self._facade.cluster.force_leave(body.node, body.prune)
             return json_response(request, {"evicted": body.node})

@@ -18,7 +18,6 @@ from math import inf
 
 import trio
 
-from shoal.node.catalog_sync import CatalogSync
 from shoal.node.cluster.operator_key import operator_key
 from shoal.node.cluster.revoker import NotActive
 from shoal.node.cluster.token_replicas import TokenReplicas
@@ -31,6 +30,7 @@ from shoal.node.storage.store import Store, StoredToken
 from shoal.node.storage.token_records import TokenRecordStore
 from shoal.node.storage.tokens import HeldToken, check_name, hash_secret
 from shoal.node.transport.driver import Driver
+from shoal.node.view.completeness import Completeness
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.license.cluster_token import LIFETIME_MAX_MS, RECORD_PREFIX, Grant, TokenRecord, parse_token
 from shoal.protocol.swim.effects import FactDropped, FactMerged
@@ -62,7 +62,7 @@ class _Entry:
 class ClusterTokens:
     """This node's copy of the cluster's tokens. `run` stores and replicates it."""
 
-    def __init__(self, config: Config, driver: Driver, store: Store, events: EventBus, sync: CatalogSync) -> None:
+    def __init__(self, config: Config, driver: Driver, store: Store, events: EventBus, sync: Completeness) -> None:
         """Load the stored records. Those signed by a former operator key are skipped, and stay on disk.
 
         Raises:

@@ -9,19 +9,18 @@ from collections.abc import Sequence
 
 import trio
 
-from shoal.node.catalog_sync import CatalogSync
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.dialer import Dialer
 from shoal.node.cluster.discovery import Discovery
-from shoal.node.cluster.roster import Roster
 from shoal.node.cluster.seed_list import resolve_source
 from shoal.node.cluster.seeds import Seeds
 from shoal.node.config.seed_source import parse_source
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
+from shoal.node.view.completeness import Completeness
 from shoal.protocol.address import Address
 from shoal.protocol.swim.effects import Expelled, LeaveEnded, PersistPresence, RestartAnnounced, SteppedDown
-from shoal.protocol.ulid import format_ulid
+from shoal.protocol.swim.peer_table import FirstSync
 
 JOIN_TIMEOUT_S = 10.0
 JOINS_AT_ONCE_MAX = 8
@@ -34,21 +33,26 @@ class Presence:
     """Joins and leaves on behalf of a `Node`, whose methods document the contract."""
 
     def __init__(
-        self, driver: Driver, state: State, configured_seeds: tuple[str, ...], dialer: Dialer, catalog_sync: CatalogSync
+        self,
+        driver: Driver,
+        state: State,
+        configured_seeds: tuple[str, ...],
+        dialer: Dialer,
+        completeness: Completeness,
     ) -> None:
         self._driver = driver
         self._engine = driver.engine
         self._membership = driver.engine.membership
+        self._peers = driver.engine.context.peers
         self._state = state
         self._configured_seeds = configured_seeds
         self._dialer = dialer
-        self._catalog_sync = catalog_sync
+        self._completeness = completeness
         self._leave_ended = trio.Event()
         self._restart_announced = trio.Event()
         # A failed member counts as known, so that a node keeps running through a network outage.
         self.seeds = Seeds(dialer, self._live_addresses, lambda: len(self._membership) > 1, self._resolve_seed)
         self.seeds.on_first = self._on_only_own_seeds
-        self.roster = Roster(driver, state)
         self.discovery: Discovery | None = None
         driver.subscribe(lambda _: self._leave_ended.set(), LeaveEnded)
         driver.subscribe(lambda _: self._restart_announced.set(), RestartAnnounced)
@@ -67,6 +71,12 @@ class Presence:
             return "this node was revoked: an operator must reinstate it"
         return "this node has left its cluster" if self._engine.local.has_left else ""
 
+    @property
+    def unjoined_reason(self) -> str:
+        """Why the seeds have not led to a cluster. The last survivor of a cluster expects no response from them."""
+        is_survivor = self._peers.first_sync is FirstSync.RESTARTED and not self._completeness.is_partial
+        return "" if is_survivor and not self.seeds.is_rejected else self.seeds.unjoined_reason
+
     def choose_seeds(self) -> tuple[str, ...]:
         """Return the configured seeds, or else the stored ones unless the node has left."""
         has_left = self._engine.local.has_left or self._engine.reconnector.waits
@@ -81,8 +91,9 @@ class Presence:
     def start_catalog_sync(self) -> None:
         """Delay cluster-wide reads until the first sync, unless this node is meant to be alone."""
         is_out = self.away_reason or self.seeds.is_paused
-        if not is_out and (self.choose_seeds() or self.discovery or self._seeks_former_members):
-            self._catalog_sync.expect_peers(self._engine.context.book.ids())
+        expects_cluster = self.choose_seeds() or self.discovery or self._seeks_former_members
+        if expects_cluster and not is_out and self._peers.first_sync is not FirstSync.RESTARTED:
+            self._completeness.start(FirstSync.JOINING)
 
     async def join(self, addresses: Sequence[str], timeout_s: float) -> list[Attempt]:
         """Join through each address, and return the results in the same order."""
@@ -111,7 +122,7 @@ class Presence:
             self._leave_ended = trio.Event()
         self.seeds.pause()
         if not stay:
-            self._catalog_sync.stop()
+            self._completeness.stop()
         self._driver.perform(self._engine.leave(self._driver.now))
         await self._leave_ended.wait()
 
@@ -123,21 +134,6 @@ class Presence:
         await self._restart_announced.wait()
         if announced_s := self._engine.local.record.stop_grace_s:
             _log.info("announced a restart: members expect this node back within %d s", announced_s)
-
-    async def force_leave(self, node: str, *, prune: bool) -> bool:
-        """Mark a failed member as left, or remove it. Returns False if there is no such member."""
-        member = self._membership.find(node)
-        if member is not None:
-            self._driver.perform(self._engine.force_leave(self._driver.now, member.id, prune=prune))
-        elif (member := self.roster.find_remembered(node)) is not None:
-            self._catalog_sync.dismiss(format_ulid(member.id))
-            self.roster.force_leave(member.id, prune=prune)
-            if not (self.knows_anybody or self.choose_seeds() or self.discovery):
-                self._catalog_sync.handle_alone()
-        elif not self._catalog_sync.dismiss(node):
-            return False
-        await self._state.flush("the member was removed from the list" if prune else "the member was marked as left")
-        return True
 
     @property
     def _seeks_former_members(self) -> bool:
@@ -155,8 +151,9 @@ class Presence:
         return await self._dialer.resolve(seed)
 
     def _on_only_own_seeds(self) -> None:
-        if not self._seeks_former_members and not (self.discovery and self.discovery.is_searching):
-            self._catalog_sync.handle_alone()
+        is_searching = self._seeks_former_members or (self.discovery and self.discovery.is_searching)
+        if self._peers.first_sync is FirstSync.JOINING and not is_searching:
+            self._completeness.start(FirstSync.DONE)
 
     def _on_nobody_discovered(self) -> None:
         if not self.seeds.seeds or self.seeds.is_first:
@@ -167,7 +164,7 @@ class Presence:
             self._stay_alone()
         else:
             self.seeds.resume()
-            self._catalog_sync.expect_peers(())
+            self._completeness.start(FirstSync.JOINING)
 
     def _on_excluded(self, effect: Expelled | SteppedDown) -> None:
         self._stay_alone()
@@ -176,4 +173,4 @@ class Presence:
 
     def _stay_alone(self) -> None:
         self.seeds.pause()
-        self._catalog_sync.handle_alone()
+        self._completeness.start(FirstSync.DONE)

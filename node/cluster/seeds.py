@@ -109,6 +109,11 @@ class Seeds:
         return SeedState.ONLY_SELF in states and states <= {SeedState.ONLY_SELF, SeedState.NOBODY}
 
     @property
+    def is_rejected(self) -> bool:
+        """Whether a seed or a discovered cluster has rejected the latest attempt."""
+        return bool(self._refused or self.discovery_refusal)
+
+    @property
     def unjoined_reason(self) -> str:
         """Why this node has not joined through its seeds; empty if it has, or has none."""
         if self.discovery_refusal and not self.joined:

@@ -13,9 +13,9 @@ from math import inf
 
 import trio
 
-from shoal.node.catalog_sync import CatalogSync
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.transport.driver import Driver
+from shoal.node.view.completeness import Completeness
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.cluster_token import TokenRecord
 from shoal.protocol.ulid import MemberId
@@ -30,7 +30,7 @@ FIRST_ROUND_INTERVALS = 0.5
 class TokenReplicas:
     """Decides which records this node publishes."""
 
-    def __init__(self, driver: Driver, sync: CatalogSync) -> None:
+    def __init__(self, driver: Driver, sync: Completeness) -> None:
         self._driver = driver
         self._sync = sync
         self._membership = driver.engine.membership

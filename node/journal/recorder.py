@@ -8,8 +8,6 @@ from zlib import crc32
 
 import trio
 
-from shoal.node.catalog_sync import CatalogSync, SyncState
-from shoal.node.cluster.roster import Roster
 from shoal.node.events.event import CheckChange, Event, ServiceChange, ServiceChangeKind
 from shoal.node.journal.actions import current_requester
 from shoal.node.journal.baseline import REACHABLE
@@ -19,6 +17,8 @@ from shoal.node.journal.journal import Journal
 from shoal.node.runtime.host import wall_time
 from shoal.node.storage.services import Edit
 from shoal.node.transport.driver import Driver, MembersChanged, Rejected
+from shoal.node.view.completeness import Completeness
+from shoal.node.view.member_list import MemberList
 from shoal.protocol.address import format_host_port
 from shoal.protocol.catalog.check import SERF_HEALTH_ID, is_pending_id, maintenance_reason
 from shoal.protocol.status import Status
@@ -53,11 +53,16 @@ class Recorder:
     """Feeds the journal from the event bus and the service registry."""
 
     def __init__(
-        self, journal: Journal, driver: Driver, roster: Roster, sync: CatalogSync, unix_time: Callable[[float], float]
+        self,
+        journal: Journal,
+        driver: Driver,
+        members: MemberList,
+        sync: Completeness,
+        unix_time: Callable[[float], float],
     ) -> None:
         self._journal = journal
         self._engine = engine = driver.engine
-        self._roster = roster
+        self._list = members
         self._sync = sync
         self._names = driver.names
         self._unix_time = unix_time
@@ -67,8 +72,6 @@ class Recorder:
         self._following = trio.CancelScope()
         self._gone: set[MemberId] = set()
         self._has_gone = trio.Event()
-        self._failures: dict[MemberId, tuple[float, Change]] = {}
-        """The failures in the current batch of changes. Only its end shows whether this node can confirm them."""
         self._unreachable: set[MemberId] = set()
         """The members whose latest entry is a failure that this node could not confirm."""
         self._conditions: set[str] = set()
@@ -90,7 +93,7 @@ class Recorder:
         """After the start and after each rejoin, wait for the cluster's state and record what has disappeared."""
         while True:
             with trio.CancelScope() as self._following:
-                while self._sync.state is not SyncState.SYNCED:
+                while self._sync.is_partial:
                     self._is_catching_up = True
                     await self._sync.wait_changed()
                 await trio.sleep(REPORT_S)
@@ -110,7 +113,7 @@ class Recorder:
                 self._journal.settle(self._epoch, spared)
 
     def _failed_names(self) -> set[str]:
-        return {self._roster.shown_name(one) for one, status in self._roster.statuses() if status is Status.FAILED}
+        return {self._list.shown_name(one) for one, status in self._list.statuses() if status is Status.FAILED}
 
     async def _wait_settled(self) -> None:
         while True:
@@ -128,10 +131,8 @@ class Recorder:
         self._following.cancel()
 
     def _on_members_changed(self, effect: MembersChanged) -> None:
-        while self._failures:
-            self._on_member(*self._failures.pop(next(iter(self._failures))))
         self._check_condition()
-        ids = self._roster.ids() if effect.ids is None else effect.ids
+        ids = self._list.ids() if effect.ids is None else effect.ids
         self._gone.update(id for id in ids if not self._engine.membership.is_live(id))
         if self._gone:
             self._has_gone.set()
@@ -146,9 +147,9 @@ class Recorder:
             self._has_gone = trio.Event()
             while self._gone:
                 id = self._gone.pop()
-                found = self._roster.get(id)
+                found = self._list.get(id)
                 if found is not None and (kind := _GONE.get(found.status)) and id != self._engine.context.own_id:
-                    one, name = found.member, self._roster.shown_name(found.member)
+                    one, name = found.member, self._list.shown_name(found.member)
                     change = Change(kind, id, name, one.address, one.incarnation, found.status, found.since)
                     self._on_member(self._unix_time(found.since), change)
                 await trio.lowlevel.checkpoint()
@@ -181,12 +182,7 @@ class Recorder:
         """Record an event of the bus."""
         change = event.change
         if isinstance(change, Change):
-            if failure := self._failures.pop(change.id, None):
-                self._on_member(*failure)
-            if change.kind is ChangeKind.FAILED:
-                self._failures[change.id] = (event.at, change)
-            else:
-                self._on_member(event.at, change)
+            self._on_member(event.at, change)
         elif self._engine.local.has_left:  # a leave empties this node's catalog, but the services still exist
             return
         elif isinstance(change, ServiceChange):
@@ -196,10 +192,10 @@ class Recorder:
 
     def _on_member(self, at: float, change: Change) -> None:
         kind, id = change.kind, format_ulid(change.id)
-        found, note = self._roster.get(change.id), "" if change.evidence is None else change.evidence.note
+        found, note = self._list.get(change.id), "" if change.evidence is None else change.evidence.note
         member = None if found is None else found.member
         if kind is ChangeKind.FAILED and change.evidence is None:
-            note = "it has not responded since this node started"
+            note = LISTED_ACCUSED if found and found.has_verdict else "it has not responded since this node started"
         elif found is not None and found.member.listed_accused_incarnation == change.incarnation:
             if kind is ChangeKind.SUSPECT:  # this node is only verifying an earlier failure
                 return
@@ -238,7 +234,7 @@ class Recorder:
         """Return why a member's failure may be this node's own, or an empty string."""
         if "agent-rejected" in self._conditions:
             return "this node was rejected by its cluster"
-        return "this node may be cut off" if self._sync.isolation.is_unconfirmed(id) else ""
+        return "this node may be cut off" if self._sync.is_unconfirmed(id) else ""
 
     def _name_of(self, id: MemberId | None) -> str:
         return "another member" if id is None else self._names.find(id) or format_ulid(id)
@@ -270,7 +266,7 @@ class Recorder:
         self._observe(entry, change.node_id, "" if status else None, is_new=not previous)
 
     def _observe(self, entry: Entry, node_id: str, version: str | None, *, is_new: bool) -> None:
-        is_catching_up = self._is_catching_up or self._sync.state is not SyncState.SYNCED
+        is_catching_up = self._is_catching_up or self._sync.is_partial
         is_late = is_new and is_catching_up and node_id != self._own_id
         subject = f"{entry.budget.kind} {node_id} {entry.id}"
         self._journal.record(Observation(entry, subject, version, is_late, self._epoch))

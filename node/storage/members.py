@@ -4,6 +4,7 @@ Times are seconds on a clock that continues from one run to the next. A single `
 ties it to the machine's clocks. Setting the wall clock therefore never leaves some rows wrong and others right.
 """
 
+from collections.abc import Container, Mapping
 from typing import Self
 
 import msgspec
@@ -12,10 +13,12 @@ from shoal.node.clock import boot_id
 from shoal.node.runtime.host import current_host, wall_time
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.evidence import Evidence
+from shoal.protocol.swim.peer_table import GONE, LIVE, SILENT, PeerState
+from shoal.protocol.ulid import MemberId
 
 
 class StoredMember(msgspec.Struct, frozen=True):
-    """A member as this node last saw it. See `RosterEntry` for the fields."""
+    """A member as this node last saw it. See `ListEntry` for the fields."""
 
     record: bytes
     tags: tuple[tuple[str, str], ...]
@@ -27,6 +30,21 @@ class StoredMember(msgspec.Struct, frozen=True):
     listed_until: float | None
     evidence: tuple[Evidence, ...]
     dropped: int
+    state: PeerState | None = None
+    """None in the rows of 0.2.0; see `with_states`."""
+
+
+def with_states(
+    rows: Mapping[MemberId, StoredMember | None], dismissed: Container[MemberId]
+) -> dict[MemberId, StoredMember | None]:
+    """Add the states that 0.2.0 did not store. `dismissed` has the peers whose absence it had found explained."""
+    live = {id for id, row in rows.items() if row is not None and row.status in (Status.ALIVE, Status.SUSPECT)}
+    migrated = dict(rows)
+    for id, row in rows.items():
+        if row is not None and row.state is None:
+            is_silent = row.status is Status.FAILED and not live and id not in dismissed
+            migrated[id] = msgspec.structs.replace(row, state=LIVE if id in live else SILENT if is_silent else GONE)
+    return migrated
 
 
 class ClockReading(msgspec.Struct, frozen=True):

@@ -5,7 +5,7 @@ The engine's persistence effects are queued and written in batches by one task. 
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
@@ -137,22 +137,6 @@ class State:
                 self._revocations[revocation.subject] = effect
             case RevocationDropped(id):
                 self._revocations[id] = None
-        self._wake()
-
-    def load_dismissed(self) -> set[MemberId]:
-        """Return the IDs of the contacts that the node does not wait for after a restart.
-
-        Earlier releases did not record which contacts are long gone, so each of theirs counts once it is seen again.
-        """
-        known, stored = {contact.id for contact in self.contacts}, self.store.load_dismissed()
-        if stored is not None:
-            return known & stored
-        self._meta["dismissed"] = b"".join(known)  # stored with the next write
-        return known
-
-    def put_dismissed(self, ids: Iterable[MemberId]) -> None:
-        """Queue the IDs of the contacts that the node does not wait for after a restart."""
-        self._meta["dismissed"] = b"".join(ids)
         self._wake()
 
     def pop_members(self) -> tuple[ClockReading | None, dict[MemberId, StoredMember | None]]:

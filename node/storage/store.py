@@ -15,7 +15,7 @@ import msgspec
 from shoal.node.runtime.host import run_in_thread
 from shoal.node.storage.database import Database, Statement
 from shoal.node.storage.error import StoreError, describe_damage
-from shoal.node.storage.members import ClockReading, StoredMember
+from shoal.node.storage.members import ClockReading, StoredMember, with_states
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Contact, RevocationMerged
@@ -123,11 +123,6 @@ class Store(Database):
         """Store values of the node's own state."""
         await self._save(*(("INSERT OR REPLACE INTO meta VALUES (?, ?)", row) for row in values.items()))
 
-    def load_dismissed(self) -> set[MemberId] | None:
-        """Read the IDs of the contacts that the node does not wait for after a restart; None if never stored."""
-        raw = self._load_meta("dismissed", bytes)
-        return None if raw is None else {MemberId(raw[at : at + 16]) for at in range(0, len(raw), 16)}
-
     def load_display_name(self) -> str | None:
         """Read the display name that was set for this node at runtime, if any."""
         return self._load_meta("display_name", str)
@@ -210,7 +205,8 @@ class Store(Database):
                 members[id := MemberId(parse_ulid(key.removeprefix("member:")))] = None
                 if clock is not None:
                     members[id] = msgspec.msgpack.decode(value, type=StoredMember)
-        return clock, members
+        dismissed = self._load_meta("dismissed", bytes) or b""
+        return clock, with_states(members, {MemberId(dismissed[at : at + 16]) for at in range(0, len(dismissed), 16)})
 
     async def save_members(self, rows: Mapping[MemberId | None, StoredMember | ClockReading | None]) -> None:
         """Store members, and delete those that are None. The clock has the key None."""

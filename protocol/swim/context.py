@@ -19,7 +19,6 @@ from shoal.protocol.swim.effects import (
     Effect,
     PersistPresence,
     PersistReserve,
-    Reconfirmed,
     Traced,
 )
 from shoal.protocol.swim.member_events import Publish
@@ -29,6 +28,7 @@ from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
 from shoal.protocol.swim.messaging.delivery import UnicastCounters
+from shoal.protocol.swim.peer_table import PeerTable
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.timers import TimerQueue
 from shoal.protocol.ulid import MemberId
@@ -106,12 +106,8 @@ class Context:
         self.counters = Counters()
         self.traces = False
         """Whether to emit `Traced` effects. The driver sets this while debug logging is on."""
-        self.reports_syncs = False
-        """Whether to emit `Synced` effects. The driver sets this while it waits for the first sync."""
-        self.verdicts: dict[MemberId, tuple[int, Status]] = {}
-        """The members that had failed or left in an earlier run, with their incarnation. The driver maintains it."""
-        self.awaited: set[MemberId] = set()
-        """Members from the previous run whose facts the driver is waiting for. Until then, syncs are not delayed."""
+        self.peers = PeerTable(settings)
+        """The driver maintains it. The engine syncs eagerly with the peers in doubt, and does not reap them."""
         self.silent = False
         """True after this node has left. It then neither probes nor gossips."""
         self.stalled_at = float("-inf")
@@ -227,10 +223,4 @@ class Context:
         evidence = self.record_evidence(now, member, kind.value, **details)
         name, status = self.membership.shown_name(member), status or member.status
         change = Change(kind, member.id, name, member.address, member.incarnation, status, now, evidence)
-        self.emit(Reconfirmed(change) if self._repeats_verdict(kind, member) else Changed(change))
-
-    def _repeats_verdict(self, kind: ChangeKind, member: Member) -> bool:
-        verdict = self.verdicts.get(member.id)
-        if verdict is None or not verdict[0] == member.incarnation == member.listed_accused_incarnation:
-            return False
-        return kind in (ChangeKind.SUSPECT, ChangeKind.FAILED) or (kind, verdict[1]) == (ChangeKind.LEAVE, Status.LEFT)
+        self.emit(Changed(change))

@@ -87,7 +87,7 @@ class JoinEnded:
 
 @dataclass(frozen=True, slots=True)
 class Synced:
-    """This node has the members and facts of `peer`. Emitted only while `Context.reports_syncs` is set."""
+    """This node has the members and facts of `peer`. Emitted only while `PeerTable.needs_sync`."""
 
     peer: MemberId
 
@@ -226,13 +226,6 @@ class Changed:
 
 
 @dataclass(frozen=True, slots=True)
-class Reconfirmed:
-    """A change that only repeats one of `Context.verdicts`. Users have been told before, so do not publish it."""
-
-    change: Change
-
-
-@dataclass(frozen=True, slots=True)
 class Traced:
     """Write a debug log line. Emitted only while `Context.traces` is set."""
 
@@ -329,7 +322,6 @@ Effect = (
     | PersistContact
     | ForgetContact
     | Changed
-    | Reconfirmed
     | Traced
     | DatagramsBlocked
     | PathChanged

@@ -23,6 +23,7 @@ from shoal.protocol.swim.gossip.gossiper import Room
 from shoal.protocol.swim.member_events import MemberEvent, Reactions
 from shoal.protocol.swim.members.address_proof import Credit
 from shoal.protocol.swim.members.admission import Terms
+from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
 from shoal.protocol.swim.messaging.event import NO_FILTER, Cursor, EventFilter, UserEvent
 from shoal.protocol.swim.messaging.unicast import TIMERS
@@ -320,9 +321,17 @@ class Engine(Components):
             self.updates.accept(now, self.context.own_id, self.suspicions.evict(now, member, prune=prune))
         return self.context.drain()
 
-    def forget_contact(self, now: float, id: MemberId) -> list[Effect]:
-        """Stop retrying a former member that is not on the list."""
-        self.reconnector.forget(now, id)
+    def force_leave_former(self, now: float, member: Member, *, prune: bool) -> list[Effect]:
+        """Like `force_leave`, for a member of an earlier run that is not on the list.
+
+        The other nodes may not list it either, so its stored record is gossiped together with the eviction.
+        """
+        self.check_stall(now)
+        claims = [Claim(member.record, member.age_s(now) if member.record.has_left else 0)]
+        if not member.record.has_left:
+            claims.append(Claim(self.suspicions.sign_accusation(member, host_silent=True)))
+        self.updates.accept_all(now, self.context.own_id, [*claims, self.suspicions.evict(now, member, prune=prune)])
+        self.suspicions.declare_failed(now, member.id)
         return self.context.drain()
 
     def spread_key_change(self, now: float, change: KeyChange) -> list[Effect]:

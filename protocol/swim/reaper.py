@@ -17,6 +17,7 @@ from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.peer_table import GONE
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 
@@ -103,11 +104,13 @@ class Reaper:
         self._keys.forget(id)
 
     def handle_timer(self, now: float, id: MemberId) -> None:
-        """Reap a member whose time on the list is up."""
+        """Reap a member whose time on the list is up, unless its failure is still in doubt."""
         member = self._context.membership.get(id)
         if member is None or member.is_live or id == self._context.own_id:
             return
-        if now >= member.gone_at + self._context.settings.reap_after_s:
+        if self._context.peers.state(id) is not GONE and self._context.membership.successor(member) is None:
+            self._context.timers.arm(now + self._context.settings.probe_interval_s, Timer.REAP, id)
+        elif now >= member.gone_at + self._context.settings.reap_after_s:
             self.reap(now, member, member.gone_at)
         elif not self._retire_if_replaced(now, member):
             self.schedule(now, member)

@@ -69,7 +69,7 @@ class Reconnector:
         if member is not None:
             self._store(member.record)
         self._book.stop_retrying(id)
-        if id in self._context.awaited:
+        if self._context.peers.is_doubted(id):
             self._streams.dial_sync(now, id)
         self.arm(now)
 
@@ -127,7 +127,7 @@ class Reconnector:
         if context.membership.is_live(contact.id):
             self._book.stop_retrying(contact.id)
             return
-        on_list = context.membership.get(contact.id) is not None
+        on_list = context.membership.get(contact.id) is not None or context.peers.is_doubted(contact.id)
         self._book.try_again(contact.id, now, context.settings.probe_interval_s, on_list=on_list)
         if self._is_reused(contact.address):
             return

@@ -411,7 +411,7 @@ class UpdateHandler:
         if before is None or applied.status_before is not Status.ALIVE or record.has_left:
             return False
         is_unmoved = (before.start, before.name, before.address) == (record.start, record.name, record.address)
-        return is_unmoved and member.id not in self._context.awaited  # an awaited member is synced with
+        return is_unmoved and not self._context.peers.is_doubted(member.id)  # a member in doubt is synced with
 
     def _announce(self, now: float, member: Member, applied: MergeResult) -> None:
         """Emit the changes that a new record causes.

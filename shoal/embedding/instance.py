@@ -13,7 +13,7 @@ from shoal.node.arguments import (
     as_text,
     as_texts,
 )
-from shoal.node.catalog_sync import CatalogUnavailable
+from shoal.node.view.completeness import CatalogUnavailable
 from shoal.protocol.address import format_host_port, split_host_port
 from shoal.protocol.catalog.check import SERF_HEALTH_ID, CheckStatus
 from shoal.protocol.catalog.service import Service

@@ -27,7 +27,6 @@ from shoal.node.arguments import (
     as_timeout,
     invalid,
 )
-from shoal.node.catalog_sync import CatalogUnavailable
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.presence import JOIN_TIMEOUT_S
 from shoal.node.config.config import Config
@@ -38,6 +37,7 @@ from shoal.node.node import NodeEnded
 from shoal.node.runtime.host import run_in_thread
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.startup import run_node
+from shoal.node.view.completeness import CatalogUnavailable
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status

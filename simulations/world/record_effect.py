@@ -22,7 +22,6 @@ from shoal.protocol.swim.effects import (
     PersistJoinTime,
     PersistPresence,
     PersistReserve,
-    Reconfirmed,
     Refuted,
     RestartAnnounced,
     RevocationDropped,
@@ -55,7 +54,7 @@ def record_effect(node: Node, effect: Effect) -> None:  # noqa: PLR0912  # one b
         TypeError: the effect is for a transport or a program.
     """
     match effect:
-        case Changed(change) | Reconfirmed(change):
+        case Changed(change):
             node.changes.append(change)
         case JoinEnded():
             node.joins.append(effect)

@@ -333,7 +333,7 @@ class MemoryNode(Facade):
             engine.suspicions.accuse(self._tick(), self._listed(id), ())
             if status is Status.FAILED:
                 engine.context.answered_at = self._tick()  # the other members still respond
-                engine.suspicions._declare_failed(self._now, id)
+                engine.suspicions.declare_failed(self._now, id)
             self.node.driver.perform(engine.context.drain())
 
     def reap(self, number: int) -> None:

@@ -19,13 +19,13 @@ async def test_any_status_can_follow_any_other(status: Status) -> None:
     assert node.live().ok
 
 
-async def test_members_change_start_as_suspects_and_are_reaped() -> None:
+async def test_members_change_arrive_accused_and_are_reaped() -> None:
     node = MemoryNode()
     for number in range(100):
         node.change_member(2, tags={"n": str(number)}, region="eu")
     assert (node.members.named("n2").tags, node.members.named("n2").region) == ({"n": "99"}, "eu")
     node.add_member(4, accused=True)
-    assert (node.members.named("n4").status, node.members.named("n4").serf_status) == (Status.SUSPECT, Status.FAILED)
+    assert (node.members.named("n4").status, node.members.named("n4").serf_status) == (Status.FAILED, Status.FAILED)
     for number, status in ((2, Status.FAILED), (3, Status.LEFT)):
         node.set_status(number, status)
         node.reap(number)

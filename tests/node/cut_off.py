@@ -1,20 +1,22 @@
-"""Cuts a `MemoryNode` off from its peers, and reconnects it."""
+"""Cuts a `MemoryNode` off from its peers, reconnects it and restarts it."""
 
-import trio
+from unittest import mock
 
+from shoal.node.storage.members import ClockReading
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.evidence import PathKind, PathResult, PathTried
+from tests.api import memory_node
 from tests.api.memory_node import MemoryNode, identity
 
 
 def lose(view: MemoryNode, *numbers: int, has_exited: bool = False) -> None:
     """Declare members failed, with no response from anyone during their suspicion."""
-    engine, now = view.node.engine, trio.current_time()
+    engine, now = view.node.engine, view._tick()
     engine.context.answered_at = now - 1
     path = PathTried(PathKind.STREAM, PathResult.REFUSED if has_exited else PathResult.SILENCE)
     for number in numbers:
         engine.suspicions.accuse(now, engine.membership.writable(identity(number).id), (path,))
-        engine.suspicions._declare_failed(now, identity(number).id)
+        engine.suspicions.declare_failed(now, identity(number).id)
         view.node.driver.perform(engine.context.drain())
 
 
@@ -22,3 +24,24 @@ def regain(view: MemoryNode, number: int) -> None:
     """Let a member refute its failure and complete a sync."""
     view.set_status(number, Status.ALIVE)
     view.catalog.sync.handle_synced(identity(number).id)
+
+
+def wait(view, seconds, *in_sync_with):
+    """Let time pass, and then let some members report the same view."""
+    view._tick(seconds)
+    view.node.completeness.advance()
+    for number in in_sync_with:
+        view.catalog.sync.handle_synced(identity(number).id)
+
+
+async def restart(view, down_s=3_600):
+    """Return the node after a crash. The old one goes on to play the rest of the cluster."""
+    await view.node._state.flush()
+    with (
+        mock.patch.object(memory_node, "_database_image", view.store._connection.serialize),
+        mock.patch.object(ClockReading, "age_s", return_value=down_s),
+    ):
+        after = MemoryNode(1)
+    after._records = view._records
+    view._tick(down_s)
+    return after

@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from typing import Final
 
 from shoal.node.events.bus import STATUS_CHANGES
-from shoal.node.isolation import PEERS_MIN
 from shoal.node.node import Node
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.evidence import PathResult, dial_result
@@ -56,7 +55,7 @@ class Outages:
         has_restarted = before.incarnation < member.record.begun
         is_outage = change.kind is ChangeKind.FAILED or (has_restarted and before.status is Status.SUSPECT)
         node = self._node
-        may_be_our_fault = len(node.membership) > PEERS_MIN and node.catalog_sync.isolation.is_unconfirmed(change.id)
+        may_be_our_fault = node.completeness.is_unconfirmed(change.id)
         if is_outage and not may_be_our_fault:
             history.outages = (*history.outages, change.at)[-FLAPS_MIN:]
         earlier_rtt_s, history.rtt_s = history.rtt_s, node.engine.round_trip_s(change.id)

@@ -89,14 +89,9 @@ def _membership(node: Node, facade: Subjects) -> Iterator[Problem]:
         yield _problem(Kind.NOT_JOINED, node.unjoined_reason, is_critical=True)
     elif node.address_watch.seems_unreachable and PathCondition.TCP_ONLY in node.engine.faulty_paths.values():
         yield _problem(Kind.ADDRESS_UNREACHABLE, f"unreachable at its advertised address, {node.address}")
-    elif (awaited := _awaited(node, facade)) or node.is_partial:
-        what = list_names(awaited) or "a sync with the cluster"
+    elif node.is_partial:
+        what = list_names(facade.catalog.missing().values()) or "a sync with the cluster"
         yield _problem(Kind.NOT_SYNCED, f"the view is incomplete, waiting for {what}")
-
-
-def _awaited(node: Node, facade: Subjects) -> set[str]:
-    in_doubt = facade.catalog.missing().values() if node.is_partial else ()
-    return {*in_doubt, *(member.name for member in node.presence.roster.awaited())}
 
 
 def _operation(node: Node, facade: Subjects) -> Iterator[Problem]:

@@ -22,7 +22,6 @@ from shoal.api.facade.status.report import Problem, Report
 from shoal.api.facade.status.self_check import OWN_KINDS, Subjects, check_self
 from shoal.api.facade.status.services import ServiceHealth, ServiceState
 from shoal.api.facade.status.survey import Surveyor
-from shoal.node.isolation import PEERS_MIN
 from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.node.transport.path_check import PathCheck
@@ -31,6 +30,8 @@ from shoal.protocol.ulid import format_ulid
 
 SYNC_OBSTACLES = (Kind.ISOLATED, Kind.TCP_BLOCKED)
 """The findings that explain why their members have an incomplete view."""
+PEERS_MIN = 2
+"""Silent peers that suggest a fault at this node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +89,7 @@ class ClusterStatus:
         findings: list[Finding] = []
         is_shut_out = own.has(Kind.ISOLATED) or (own.has(Kind.NOT_JOINED) and bool(self._node.streams.refusals.latest))
         hears_nobody = len(reports) == 1 and not (outdated or own.paths or is_shut_out)
-        if hears_nobody and len(silent) >= (1 if self._node.catalog_sync.cut_off_reason else PEERS_MIN):
+        if hears_nobody and len(silent) >= (1 if self._node.completeness.cut_off_reason else PEERS_MIN):
             summary = f"{names[own_id]} may be cut off from the cluster: no other member responded."
             findings.append(Finding(Kind.ISOLATED, summary, (names[own_id],), is_critical=True))
         elif not is_shut_out:  # otherwise everything else seems to be down

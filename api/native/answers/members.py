@@ -107,7 +107,7 @@ class MembersAnswer(TypedDict):
     isolated: NotRequired[bool]
     """Present with `partial`: whether the node has lost all of two or more peers to silence."""
     missing: NotRequired[Mapping[str, str]]
-    """Present with `partial`: the names of former members that the node waits for but does not list, by ID."""
+    """Present with `partial`: the names of the members that the node has yet to hear from, by ID."""
 
 
 class IdentityAnswer(TypedDict):

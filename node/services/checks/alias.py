@@ -8,10 +8,10 @@ from collections.abc import Callable, Sequence
 
 import trio
 
-from shoal.node.catalog_sync import CatalogSync
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.checks.result import CheckResult, critical
 from shoal.node.services.topic_index import NODES, Topic
+from shoal.node.view.completeness import Completeness
 from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus, serf_health
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.status import Status
@@ -22,7 +22,7 @@ from shoal.protocol.ulid import MemberId
 class Aliases:
     """Follows the targets of alias checks. An empty node name means this node, an empty service ID the whole node."""
 
-    def __init__(self, catalog: Catalog, membership: Membership, sync: CatalogSync | None = None) -> None:
+    def __init__(self, catalog: Catalog, membership: Membership, sync: Completeness | None = None) -> None:
         self._catalog = catalog
         self._membership = membership
         self._sync = sync

@@ -99,7 +99,7 @@ class SuspicionTable:
             return
         else:
             host_silent = not suspicion.may_be_up
-        claim = Claim(self._sign_accusation(member, host_silent=host_silent))
+        claim = Claim(self.sign_accusation(member, host_silent=host_silent))
         status_before = member.status
         context.membership.apply(now, claim)
         self.handle_accused(now, member, claim, status_before)
@@ -109,7 +109,8 @@ class SuspicionTable:
             if lacks_nack or not suspicion.may_be_up:
                 context.publish(now, MemberEvent.SUSPECTED, member.id)
 
-    def _sign_accusation(self, member: Member, *, host_silent: bool) -> Accusation:
+    def sign_accusation(self, member: Member, *, host_silent: bool) -> Accusation:
+        """Sign an accusation. The caller applies and broadcasts it."""
         fields = (self._context.own_id, member.id, member.record.incarnation, host_silent)
         body = encode_accusation(*fields)
         return Accusation(self._sign(body) + body, *fields)
@@ -180,7 +181,7 @@ class SuspicionTable:
         claims = []
         if all(get(one.accuser) is None for one in accusations):
             host_silent = all(one.host_silent for one in accusations)
-            claims.append(Claim(self._sign_accusation(member, host_silent=host_silent), age_s))
+            claims.append(Claim(self.sign_accusation(member, host_silent=host_silent), age_s))
         if eviction is not None and get(eviction.issuer) is None:
             claims.append(Claim(self.evict(now, member, prune=eviction.prune).statement, age_s))
         return claims
@@ -251,7 +252,7 @@ class SuspicionTable:
                 self._context.timers.arm(min(at, now + self._context.settings.probe_timeout_s), Timer.SUSPICION, id)
                 return
         if suspicion is None or not self._context.settings.final_probe:
-            self._declare_failed(now, id)
+            self.declare_failed(now, id)
         elif suspicion.seen_gone and now < self._timer_at(id, suspicion):  # local health has improved since
             self._arm(now, id, suspicion)
         else:
@@ -305,7 +306,7 @@ class SuspicionTable:
             elif suspicion.is_silent and context.behind_at > now and at < suspicion.started_at + suspicion.longest_s:
                 self._arm(at, id, suspicion)  # the ack may be waiting in the socket
             else:
-                self._declare_failed(at, id)
+                self.declare_failed(at, id)
 
         left_s = suspicion.deadline - now
         fits = left_s >= context.settings.probe_timeout_s and not suspicion.seen_gone
@@ -324,7 +325,8 @@ class SuspicionTable:
                 now, id, wait_s, done, claims=claims, introduce=True, is_brief=True, is_plain=is_plain, times=times
             )
 
-    def _declare_failed(self, now: float, id: MemberId) -> None:
+    def declare_failed(self, now: float, id: MemberId) -> None:
+        """End a suspicion with a verdict."""
         suspicion = self._suspicions.pop(id, None)
         member = self._context.membership.get(id)
         if suspicion is None or member is None or member.status is not Status.SUSPECT:

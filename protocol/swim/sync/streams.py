@@ -423,7 +423,7 @@ class Streams:
             self._report_synced(state.peer)
 
     def _report_synced(self, peer: MemberId) -> None:
-        if self._context.reports_syncs:
+        if self._context.peers.needs_sync:
             self._context.emit(Synced(peer))
 
     def _count_join(self, now: float, stream: int, state: StreamState) -> None:

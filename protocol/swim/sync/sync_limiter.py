@@ -101,13 +101,15 @@ class SyncLimiter:
         quiet = not len(self._gossip.queue) and now - self._gossip.quiet_since >= MISMATCH_QUIET_S
         if quiet and len(self._gossip.fact_queue):  # constant fact updates must not delay member repairs
             quiet = now - self._last_at >= FACTS_SYNC_PAUSE_S
-        if quiet or self._context.awaited or self._gossip.queued_size > CONGESTED_SIZE:
+        if quiet or self._context.peers.doubted_count or self._gossip.queued_size > CONGESTED_SIZE:
             return True
         self._waits_since = now if self._waits_since is None else self._waits_since
         return now - self._waits_since >= UNQUIET_LONGEST_S
 
     def is_useless(self, now: float, peer: MemberId, pair: Pair) -> bool:
-        """Return whether these views are known to be irreconcilable, or the peer is in backoff."""
+        """Return whether these views are known to be irreconcilable, or the peer is in backoff and not awaited."""
+        if self._context.peers.is_doubted(peer):
+            return False
         return pair in self.settled or (peer in self.backoffs and now < self.backoffs[peer][1])
 
     def find(self, stream: int) -> OwnSync | None:

@@ -9,12 +9,12 @@ import pytest
 from shoal.agent.dns import read_options
 from shoal.agent.offering import offer_metrics
 from shoal.api.dns.zone import Sources, Zone
-from shoal.node.catalog_sync import SyncState
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
+from shoal.protocol.swim.peer_table import FirstSync
 from tests.api.dns.client import Client, texts
 
 WEB = ["10.0.0.1", "127.0.0.1"]
@@ -101,7 +101,7 @@ async def test_cached_answers_follow_the_catalog():
 async def test_servfail_until_the_catalog_has_synced():
     client = Client()
     assert await client.lookup("n1.node.consul") == ["127.0.0.1"]
-    client.node.catalog.sync.state = SyncState.WAITING
+    client.node.catalog.sync.start(FirstSync.JOINING)
     assert await client.lookup("n1.node.consul") == await client.lookup("db.service.consul") == "SERVFAIL"
 
 

@@ -14,6 +14,7 @@ from shoal.api.facade.tokens import Scope
 from shoal.protocol.catalog.check import Check, CheckStatus, maintenance_check
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
+from shoal.protocol.swim.peer_table import FirstSync
 from tests.api.http_client import fetch, fetch_app, make_app
 from tests.api.memory_node import MemoryNode, identity, member_address, member_id, remote_service, token_of
 from tests.node.cut_off import lose, regain
@@ -120,13 +121,13 @@ async def test_crash_after_refuted_suspicions_is_an_ordinary_failure(view):
 
 async def test_node_that_has_not_synced_does_not_vouch_for_the_cluster():
     view = MemoryNode(1)
-    view.catalog.sync.expect_peers([identity(2).id])
+    view.catalog.sync.start(FirstSync.JOINING)
     assert await findings(view) == [("not-synced", "warning", "n1")]
 
 
 async def test_incomplete_view_of_another_member_is_reported(view):
     other = MemoryNode(1)
-    other.catalog.sync.expect_peers([identity(3).id])
+    other.catalog.sync.start(FirstSync.JOINING)
     other.add_member(2)
     other.ask(2, QUERY_NAME)
     view.remote_responders[2] = reporting(problems=decode_report(other.responses[0][1]).problems)

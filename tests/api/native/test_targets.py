@@ -1,17 +1,17 @@
 """Prometheus HTTP service discovery, and the registration that it lists."""
 
 import pytest
-import trio
 
 from shoal.agent.offering import offer_metrics
 from shoal.api.facade.tokens import Scope
-from shoal.node.catalog_sync import GIVE_UP_S
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
+from shoal.protocol.swim.peer_table import GIVE_UP_S, FirstSync
 from tests.api.http_client import fetch, fetch_app, make_app
 from tests.api.memory_node import MemoryNode, identity, member_id, remote_service, token_of, token_without
+from tests.node.cut_off import wait
 
 PATH = "/v1/cluster/targets"
 OLD_META = (("metrics_path", "/metrics"),)
@@ -135,16 +135,15 @@ async def test_bad_requests(query):
     assert (await fetch(offering_cluster(), "GET", f"{PATH}?{query}")).status == 400
 
 
-async def test_an_unsynced_node_returns_an_error(autojump_clock, nursery):
+async def test_an_unsynced_node_returns_an_error(autojump_clock):
     view = offering_cluster()
-    nursery.start_soon(view.catalog.sync.run)
-    view.catalog.sync.expect_peers(())
+    view.catalog.sync.start(FirstSync.JOINING)
     for _ in ("waiting", "serving its local view"):
         for query in ("", "?service=shoal"):
             assert (await fetch(view, "GET", PATH + query)).status == 503
-        await trio.sleep(GIVE_UP_S)
+        wait(view, GIVE_UP_S)
     view.catalog.sync.handle_synced(identity(2).id)
-    await trio.sleep(GIVE_UP_S)
+    wait(view, GIVE_UP_S)
     assert len(await addresses(view)) == 2
 
 
@@ -155,19 +154,19 @@ async def test_a_node_that_left_returns_an_error():
         assert (await fetch(view, "GET", PATH + query)).status == 503
 
 
-async def test_an_isolated_node_lists_its_lost_members_until_it_reaps_one():
+async def test_an_isolated_node_lists_its_lost_members_past_the_reap_time():
     view = offering_cluster()
     engine = view.node.engine
     for number in (2, 3):
         view.set_status(number, Status.SUSPECT)
-        engine.suspicions._declare_failed(view._tick(), identity(number).id)
+        engine.suspicions.declare_failed(view._tick(), identity(number).id)
         view.node.driver.perform(engine.context.drain())
     assert view.catalog.sync.is_isolated
     assert await addresses(view) == ["127.0.0.1:82", "127.0.0.1:83"]
     assert (await fetch(view, "GET", f"{PATH}?service=unknown")).status == 503
-    engine.reaper.reap(view._tick(), view._listed(identity(2).id), 0.0)
+    engine.reaper.handle_timer(view._tick(2 * view.config.reap_after), identity(2).id)
     view.node.driver.perform(engine.context.drain())
-    assert (await fetch(view, "GET", PATH)).status == 503
+    assert await addresses(view) == ["127.0.0.1:82", "127.0.0.1:83"]
 
 
 async def test_a_loopback_listener_is_not_offered_to_other_hosts(caplog, tmp_path, monkeypatch):

@@ -20,6 +20,7 @@ from shoal.node.storage.key_file import write_key_file
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.cluster_token import RECORD_PREFIX, Grant, TokenRecord, issue_token
 from shoal.protocol.license.signing_key import SigningKey, format_public_key
+from shoal.protocol.swim.peer_table import FirstSync
 from tests.api.observe import count_calls
 from tests.support.polling import until
 
@@ -117,7 +118,7 @@ async def test_token_is_accepted_ahead_of_its_record_and_verified_once(start, mo
 async def test_node_that_has_not_synced_accepts_only_tokens_that_it_knows(start):
     async with start("a") as node:
         known, _ = await create(node)
-        node.catalog_sync.expect_peers(())
+        node.completeness.start(FirstSync.JOINING)
         unknown, _ = issue(node)
         assert (accepts(node, known), accepts(node, unknown)) == (True, False)
 

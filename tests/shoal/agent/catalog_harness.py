@@ -38,11 +38,11 @@ class CatalogHarness:
         self.put_member(0, "n1")
         node = SimpleNamespace(
             catalog=self.catalog,
-            catalog_sync=SimpleNamespace(
+            completeness=SimpleNamespace(
                 unreadable_reason="",
                 cut_off_reason="",
                 is_partial=False,
-                isolation=SimpleNamespace(is_unconfirmed=lambda _: False),
+                is_unconfirmed=lambda _: False,
             ),
             membership=self.membership,
             config=SimpleNamespace(datacenter="dc1"),

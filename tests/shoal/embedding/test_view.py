@@ -8,8 +8,8 @@ import pytest
 from shoal.api.facade.members import Members
 from shoal.embedding.member import convert_member
 from shoal.embedding.view import MembersView
-from shoal.node.cluster.roster import Roster
 from shoal.node.events.bus import EventBus
+from shoal.node.view.member_list import MemberList
 from shoal.protocol.wire.statement import Statement
 from tests.protocol.swim.bench import FIRST, ME, PEER, SUBJECT, changes, deliver_claim, started
 from tests.protocol.wire.sample import author
@@ -24,7 +24,7 @@ class Viewed:
         node = SimpleNamespace(
             engine=engine,
             membership=engine.membership,
-            presence=SimpleNamespace(roster=Roster(SimpleNamespace(engine=engine, subscribe=lambda *_: None), None)),
+            member_list=MemberList(SimpleNamespace(engine=engine, subscribe=lambda *_: None), None),
             catalog=SimpleNamespace(of=lambda _: SimpleNamespace(coordinate=None)),
             unix_time=float,
         )

@@ -11,6 +11,7 @@ from shoal.protocol.swim.detector.evidence import Evidence
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.members.member import EVIDENCE_MAX, Member
 from shoal.protocol.swim.members.merge import MemberState
+from shoal.protocol.swim.peer_table import PeerState
 from shoal.protocol.wire.statement import Record, decode_statement
 
 MISSING: Final = "missing"
@@ -20,7 +21,7 @@ REPORTED: Final = "reported"
 
 
 @dataclass(frozen=True, slots=True)
-class RosterEntry:
+class ListEntry:
     """A member's status and history. Times are on the engine's clock, and may precede its start."""
 
     member: Member
@@ -53,10 +54,11 @@ class RosterEntry:
         return self.status if self.is_gone else self.member.serf_status
 
     def after(self, evidence: Evidence) -> Self:
-        """Return the entry after a change of status."""
-        return replace(self, status=evidence.status, since=evidence.at, evidence=(*self.evidence, evidence))
+        """Return the entry after a failure."""
+        member, log = replace(self.member, gone_at=evidence.at), (*self.evidence, evidence)
+        return replace(self, member=member, status=evidence.status, since=evidence.at, evidence=log)
 
-    def to_stored(self, offset_s: float) -> StoredMember:
+    def to_stored(self, offset_s: float, state: PeerState) -> StoredMember:
         """Return the stored form, whose clock is `offset_s` ahead of the engine's."""
         return StoredMember(
             record=self.member.record.raw,
@@ -68,17 +70,17 @@ class RosterEntry:
             listed_until=None if self.listed_until is None else self.listed_until + offset_s,
             evidence=_shift(self.evidence, offset_s),
             dropped=self.dropped,
+            state=state,
         )
 
     @classmethod
-    def from_stored(cls, stored: StoredMember, offset_s: float, stopped_at: float, now: float) -> Self:
-        """Invert `to_stored`. `stopped_at` is the end of the previous run, on the stored clock.
-
-        Raises:
-            MalformedMessage: the record is damaged.
-        """
-        if not isinstance(record := decode_statement(stored.record), Record):
-            raise MalformedMessage("expected a member's record")
+    def from_stored(cls, stored: StoredMember, offset_s: float, stopped_at: float, now: float) -> Self | None:
+        """Invert `to_stored`, or return None if the record is damaged. `stopped_at` is on the stored clock."""
+        try:
+            if not isinstance(record := decode_statement(stored.record), Record):
+                return None
+        except MalformedMessage:
+            return None
         state, since = MemberState(replace(record, tags=stored.tags)), stored.since - offset_s
         return cls(
             member=Member(state, since, gone_at=stored.gone_at - offset_s, first_seen=now),
@@ -91,12 +93,13 @@ class RosterEntry:
         )
 
 
-def combine(member: Member, past: RosterEntry | None, reported: Evidence | None = None) -> RosterEntry:
+def combine(member: Member, past: ListEntry | None, reported: Evidence | None = None) -> ListEntry:
     """Return the entry of a member that the engine lists. Learning again what `past` says is not a change.
 
     `reported` is the `REPORTED` evidence in an earlier result.
     """
-    status, since, evidence = member.status, member.since, list(member.evidence)
+    status = member.serf_status if member.listed_accused else member.status  # this node has never seen it alive
+    since, evidence = member.since, list(member.evidence)
     verdict_incarnation = past.member.incarnation if past is not None and past.has_verdict else None
     arrived_accused = member.listed_accused_incarnation == member.incarnation and status is not Status.ALIVE
     is_unchanged = member.since <= member.first_seen
@@ -105,7 +108,6 @@ def combine(member: Member, past: RosterEntry | None, reported: Evidence | None 
         news = ChangeKind.LEAVE.value if past.status is Status.FAILED else None
         evidence = [one for one in evidence if one.incarnation != verdict_incarnation or one.event == news]
     if past is not None and verdict_incarnation == member.incarnation and (arrived_accused or member.record.has_left):
-        status = past.status if member.is_live and member.entry.eviction is None else member.serf_status
         since = past.since if status is past.status else since
     elif arrived_accused and member.gone_at < member.first_seen:
         was_evicted_later = status is Status.LEFT and any(one.status is Status.FAILED for one in evidence)
@@ -117,7 +119,7 @@ def combine(member: Member, past: RosterEntry | None, reported: Evidence | None 
         evidence.insert(0, reported)
 
     if past is None:
-        return RosterEntry(member, status, since, member.record_at, tuple(evidence), member.evidence.dropped)
+        return ListEntry(member, status, since, member.record_at, tuple(evidence), member.evidence.dropped)
     is_same_process = past.member.record.start == member.record.start
     if (is_same_process or past.is_resumed) and past.status is Status.ALIVE:
         evidence = [one for one in evidence if (one.event, one.at) != (ChangeKind.JOIN.value, member.first_seen)]
@@ -125,7 +127,7 @@ def combine(member: Member, past: RosterEntry | None, reported: Evidence | None 
     evidence = sorted((*past.evidence, *evidence), key=lambda one: one.at)
     dropped = past.dropped + member.evidence.dropped + max(0, len(evidence) - EVIDENCE_MAX)
     seen_at = past.process_seen_at if is_same_process else member.record_at
-    return RosterEntry(member, status, since, seen_at, tuple(evidence[-EVIDENCE_MAX:]), dropped)
+    return ListEntry(member, status, since, seen_at, tuple(evidence[-EVIDENCE_MAX:]), dropped)
 
 
 def _shift(evidence: Iterable[Evidence], by_s: float) -> tuple[Evidence, ...]:

@@ -1,9 +1,10 @@
 """A node that is cut off serves what it has, and never claims that the rest of its cluster is gone."""
 
 import sqlite3
-from contextlib import asynccontextmanager, closing
+from contextlib import closing
 from dataclasses import replace
 
+import msgspec
 import pytest
 import trio
 
@@ -11,32 +12,23 @@ from shoal import Config, Service, open_node
 from shoal.api.metrics.runtime import serf_group
 from shoal.api.nomad.event_buffer import EventBuffer
 from shoal.embedding.instance import InstanceWatch, list_instances
-from shoal.node import isolation
-from shoal.node.catalog_sync import GIVE_UP_S, CatalogUnavailable
+from shoal.node.view.completeness import IN_DOUBT_KEY, CatalogUnavailable
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
-from shoal.protocol.swim.effects import Contact
+from shoal.protocol.swim.peer_table import GIVE_UP_S, STRAGGLER_WAIT_S
+from shoal.protocol.wire.statement import Process
+from tests.api import memory_node
 from tests.api.dns.client import Client
 from tests.api.http_client import fetch, fetch_consul
-from tests.api.memory_node import MemoryNode, identity, member_address, remote_service
-from tests.node.cut_off import lose, regain
+from tests.api.memory_node import MemoryNode, identity, remote_service
+from tests.node.cut_off import lose, regain, restart, wait
 
 
-@asynccontextmanager
-async def running(view):
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(view.catalog.sync.run)
-        yield view.catalog.sync
-        nursery.cancel_scope.cancel()
-
-
-def restarted(member_count, *missing):
-    view = MemoryNode(member_count)
-    for number in missing:
-        peer = identity(number)
-        view.node.engine.context.book.put(Contact(peer.id, peer.public_key, f"n{number}", member_address(number), 1))
-    view.node.start_catalog_sync()
-    return view
+def reap_failed(view):
+    engine = view.node.engine
+    for member in view.node.members(Status.FAILED):
+        engine.reaper.handle_timer(view._tick(view.config.reap_after), member.id)
+    view.node.driver.perform(engine.context.drain())
 
 
 async def test_dns_fails_from_the_first_loss_until_the_last_return():
@@ -78,19 +70,19 @@ async def test_watchers_learn_of_a_real_failure_only_after_the_recovery(autojump
     watch, events = InstanceWatch(view, "db", False), EventBuffer(view)
     assert await anext(watch)
     await events.refresh()
-    async with running(view):
-        lose(view, 2, 3)
-        with pytest.raises(CatalogUnavailable):
-            await list_instances(view, "db")
-        with pytest.raises(trio.TooSlowError), trio.fail_after(60):
-            await anext(watch)
-        await events.refresh()
-        assert events.get(1) is None
-        regain(view, 3)
-        with trio.fail_after(60):
-            assert await anext(watch) == []
-        await events.refresh()
-        assert events.get(1)
+    lose(view, 2, 3)
+    with pytest.raises(CatalogUnavailable):
+        await list_instances(view, "db")
+    with pytest.raises(trio.TooSlowError), trio.fail_after(60):
+        await anext(watch)
+    await events.refresh()
+    assert events.get(1) is None
+    regain(view, 3)
+    wait(view, 15, 3)
+    with trio.fail_after(60):
+        assert await anext(watch) == []
+    await events.refresh()
+    assert events.get(1)
 
 
 @pytest.mark.parametrize("how", ["exited", "left", "forced", "single peer"])
@@ -114,66 +106,85 @@ async def test_peers_that_announced_their_stop_were_not_lost_to_silence():
 async def test_isolation_outlasts_reaping():
     view = MemoryNode()
     lose(view, 2, 3)
-    engine = view.node.engine
-    for member in view.node.members(Status.FAILED):
-        engine.reaper.reap(trio.current_time(), member, member.gone_at)
-    view.node.driver.perform(engine.context.drain())
-    assert view.node.is_isolated
+    reap_failed(view)
+    assert (view.node.is_isolated, len(view.node.members(Status.FAILED))) == (True, 2)
     assert await view.cluster.force_leave("n2", False)
     assert not view.node.is_isolated
 
 
-async def test_member_reaped_during_isolation_is_dismissed_after_the_recovery(autojump_clock):
+async def test_member_that_died_during_a_long_isolation_is_reaped_after_the_recovery():
     view = MemoryNode()
-    async with running(view):
-        lose(view, 2, 3)
-        engine = view.node.engine
-        engine.reaper.reap(0, engine.membership.get(identity(2).id), 0)
-        view.node.driver.perform(engine.context.drain())
-        await trio.sleep(1)
-        regain(view, 3)
-        await trio.sleep(60)
-        assert not view.catalog.missing()
+    lose(view, 2, 3)
+    reap_failed(view)
+    regain(view, 3)
+    assert list(view.catalog.missing().values()) == ["n2"]
+    wait(view, 15, 3)
+    reap_failed(view)
+    assert not (view.catalog.missing())
+    assert not (view.members.find("n2"))
 
 
-async def test_long_silence_is_isolation_before_every_peer_has_failed(autojump_clock):
+async def test_node_that_loses_its_only_remaining_peer_is_a_cluster_of_one():
+    view = MemoryNode()
+    view.set_status(2, Status.FAILED)
+    lose(view, 3)
+    assert not (view.node.is_partial)
+    assert not ((await restart(view)).node.is_partial)
+
+
+async def test_long_silence_is_isolation_before_every_peer_has_failed():
     view = MemoryNode(9)
-    async with running(view) as sync:
-        lose(view, 2)
-        await trio.sleep(60)
-        assert sync.is_isolated
+    lose(view, 2)
+    wait(view, 60)
+    assert view.node.is_isolated
 
 
-async def test_restarted_node_is_isolated_until_its_peers_are_forced_to_leave(autojump_clock):
-    view = restarted(1, 2, 3)
-    async with running(view) as sync:
-        await trio.sleep(GIVE_UP_S - 1)
-        assert not sync.is_isolated
-        await trio.sleep(2)
-        assert sync.is_isolated
-        for name in ("n2", "n3"):
-            assert await view.cluster.force_leave(name, False)
-        assert not sync.is_partial
-    assert view.node._state.store.load_dismissed() == {identity(2).id, identity(3).id}
+async def test_restarted_node_is_isolated_until_its_peers_are_forced_to_leave():
+    view = await restart(MemoryNode())
+    wait(view, GIVE_UP_S - 1)
+    assert not view.node.is_isolated
+    wait(view, 2)
+    assert view.node.is_isolated
+    for name in ("n2", "n3"):
+        assert await view.cluster.force_leave(name, False)
+    assert not (view.node.is_partial)
+    assert not ((await restart(view)).node.is_partial)
 
 
 @pytest.mark.parametrize(
-    ("member_count", "peer", "is_isolated"),
-    [(2, "restarted", True), (2, "isolated", True), (2, "established", False), (3, "restarted", False)],
+    ("returned", "is_peer_in_doubt", "is_isolated"), [((2,), True, True), ((2,), False, False), ((2, 3), True, False)]
 )
-async def test_restarted_minority_is_isolated(autojump_clock, monkeypatch, member_count, peer, is_isolated):
-    view = restarted(member_count, 4, 5)
-    started_at = view.node.membership.get(identity(2).id).incarnation
-    monkeypatch.setattr(isolation, "unix_ms", lambda: started_at + (1000 if peer == "restarted" else 3_600_000))
-    if peer == "isolated":
-        view.publish(2, isolation.ISOLATED_KEY, b"\x01")
-    async with running(view) as sync:
-        sync.handle_synced(identity(2).id)
-        await sync.wait_readable()
-        assert (sync.is_partial, sync.is_isolated) == (is_isolated, False)
-        await trio.sleep(GIVE_UP_S + 1)
-        assert sync.is_isolated == is_isolated
-        assert bool(view.node.membership.facts.get(identity(1).id, isolation.ISOLATED_KEY)) == is_isolated
+async def test_restarted_minority_is_isolated(monkeypatch, returned, is_peer_in_doubt, is_isolated):
+    view = await restart(MemoryNode(len(returned) + 3))
+    monkeypatch.setattr(memory_node, "Process", lambda begun, start: Process(begun + 1, start + 100))
+    for number in returned:
+        view.change_member(number)
+        view.publish(number, IN_DOUBT_KEY, b"\x01" if is_peer_in_doubt else b"")
+    wait(view, 0, *returned)
+    assert not view.catalog.sync.is_readable, "a peer that has just started does not vouch for the others"
+    wait(view, STRAGGLER_WAIT_S + 1, *returned)
+    assert (view.catalog.sync.is_readable, view.node.is_partial, view.node.is_isolated) == (True, is_isolated, False)
+    wait(view, GIVE_UP_S, *returned)
+    assert view.node.is_isolated == is_isolated
+    assert bool(view.node.membership.facts.get(identity(1).id, IN_DOUBT_KEY).value) == is_isolated
+
+
+async def test_peer_that_kept_running_vouches_for_the_others_at_once():
+    view = await restart(MemoryNode(5))
+    view.change_member(3)
+    regain(view, 2)
+    assert not view.node.is_partial
+
+
+async def test_peer_in_doubt_delivers_only_the_members_whose_facts_have_spread():
+    view = await restart(MemoryNode(4))
+    for number in (2, 3, 4):
+        view.change_member(number)
+    for number in (2, 3):
+        view.publish(number, IN_DOUBT_KEY, b"\x01")
+    for seconds, missing in ((0, ["n3", "n4"]), (1, ["n4"])):
+        wait(view, seconds, 2)
+        assert list(view.catalog.missing().values()) == missing
 
 
 async def test_member_lists_and_statistics_of_the_dialects_are_marked():
@@ -201,7 +212,20 @@ async def test_contacts_of_an_earlier_release_are_not_missing(tmp_path, is_upgra
         await peer.join([str(node.address)])
     if is_upgrade:
         with closing(sqlite3.connect(second.data_dir / "state.db")) as database, database:
-            database.execute("DELETE FROM meta WHERE key = 'dismissed'")
+            database.execute("DELETE FROM meta WHERE key GLOB 'member*'")
     for _ in range(2):
         async with open_node(second) as peer:
-            assert [one.name for one in peer.catalog_sync.isolation.missing()] == ([] if is_upgrade else ["n1"])
+            assert peer.completeness.missing() == ([] if is_upgrade else [node.local.id])
+
+
+@pytest.mark.parametrize(
+    ("lost", "dismissed", "missing"), [((2,), (), ["n3"]), ((2, 3), (), ["n2", "n3"]), ((2, 3), (2, 3), [])]
+)
+async def test_members_that_were_stored_without_a_state(lost, dismissed, missing):
+    view = MemoryNode()
+    lose(view, *lost)
+    await view.node._state.flush()
+    rows = view.store.load_members()[1]
+    await view.store.save_members({id: msgspec.structs.replace(row, state=None) for id, row in rows.items()})
+    await view.store.save_meta({"dismissed": b"".join(identity(number).id for number in dismissed)})
+    assert list((await restart(view)).catalog.missing().values()) == missing

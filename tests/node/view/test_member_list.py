@@ -4,10 +4,9 @@ import time
 
 import msgspec
 import pytest
-import trio
 
-from shoal.node.cluster.roster import SAVE_DELAY_S
 from shoal.node.storage.members import ClockReading
+from shoal.node.view.member_list import SAVE_DELAY_S
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Synced
 from shoal.protocol.wire.message import Packet
@@ -15,29 +14,9 @@ from shoal.protocol.wire.statement import Process
 from tests.api import memory_node
 from tests.api.http_client import fetch
 from tests.api.memory_node import MemoryNode, identity, member_id
-from tests.node.cut_off import lose
+from tests.node.cut_off import lose, restart, wait
 
 HOUR_S = 3_600
-
-
-@pytest.fixture
-def restart(monkeypatch):
-    async def crash_and_start(view, down_s=HOUR_S):
-        await view.node._state.flush()
-        with monkeypatch.context() as patch:
-            patch.setattr(memory_node, "_database_image", view.store._connection.serialize)
-            patch.setattr(ClockReading, "age_s", lambda _: down_s)
-            after = MemoryNode(1)
-        after._records = view._records
-        view._tick(down_s)  # it goes on to play the rest of the cluster
-        return after
-
-    return crash_and_start
-
-
-def wait(view, seconds):
-    view._tick(seconds)
-    view.node.presence.roster._advance()
 
 
 def sync(view, source):
@@ -48,7 +27,7 @@ def sync(view, source):
 
 
 def end_suspicion(view, number):
-    view.node.engine.suspicions._declare_failed(view._tick(), identity(number).id)
+    view.node.engine.suspicions.declare_failed(view._tick(), identity(number).id)
     view.node.driver.perform(view.node.engine.context.drain())
 
 
@@ -81,7 +60,7 @@ def restart_peer(view, monkeypatch):
 
 
 @pytest.mark.parametrize("status", [Status.FAILED, Status.LEFT])
-async def test_only_peer_stays_listed_until_its_original_deadline(restart, status):
+async def test_only_peer_stays_listed_until_its_original_deadline(status):
     view = with_gone(2, status)
     before = evidence(view, "n2")
     for hours in (1, 2, 3):
@@ -98,7 +77,7 @@ async def test_only_peer_stays_listed_until_its_original_deadline(restart, statu
 
 
 @pytest.mark.parametrize("how", ["failed", "left", "forced"])
-async def test_learning_the_same_again_changes_nothing(restart, how):
+async def test_learning_the_same_again_changes_nothing(how):
     cluster = with_gone(3, Status.LEFT if how == "left" else Status.FAILED)
     if how == "forced":
         await cluster.cluster.force_leave("n3", False)
@@ -116,7 +95,7 @@ async def test_learning_the_same_again_changes_nothing(restart, how):
 
 
 @pytest.mark.parametrize("is_witnessed", [False, True])
-async def test_restart_of_a_peer_keeps_its_time_only_if_witnessed(restart, monkeypatch, is_witnessed):
+async def test_restart_of_a_peer_keeps_its_time_only_if_witnessed(monkeypatch, is_witnessed):
     cluster = MemoryNode(2)
     view = await restart(cluster)
     if is_witnessed:
@@ -126,7 +105,7 @@ async def test_restart_of_a_peer_keeps_its_time_only_if_witnessed(restart, monke
 
 
 @pytest.mark.parametrize("alone_s", [0, 10])
-async def test_failure_during_the_downtime_has_the_time_that_others_saw(restart, alone_s):
+async def test_failure_during_the_downtime_has_the_time_that_others_saw(alone_s):
     cluster = MemoryNode()
     view = await restart(cluster)
     cluster.set_status(3, Status.FAILED)
@@ -141,7 +120,7 @@ async def test_failure_during_the_downtime_has_the_time_that_others_saw(restart,
     assert str(evidence(view, "n3")).count("'reported'") == 1
 
 
-async def test_failure_that_nobody_saw_dates_from_the_start(restart, monkeypatch):
+async def test_failure_that_nobody_saw_dates_from_the_start(monkeypatch):
     view = await restart(MemoryNode())
     restart_peer(view, monkeypatch)
     view.node.driver.perform([Synced(identity(2).id)])
@@ -163,7 +142,7 @@ async def test_failure_that_nobody_saw_dates_from_the_start(restart, monkeypatch
         ("replaced", None, ["member-reap"]),
     ],
 )
-async def test_sync_corrects_a_remembered_failure(restart, how, status, published):
+async def test_sync_corrects_a_remembered_failure(how, status, published):
     cluster = with_gone(3)
     view = await restart(await restart(cluster))
     if how == "returned":
@@ -178,7 +157,7 @@ async def test_sync_corrects_a_remembered_failure(restart, how, status, publishe
     assert "failed" not in statuses(await restart(view)).values()
 
 
-async def test_remembered_member_can_be_forced_to_leave_and_pruned(restart):
+async def test_remembered_member_can_be_forced_to_leave_and_pruned():
     view = await restart(with_gone(2))
     for prune, expected, event in ((False, {"n2": "left"}, "member-leave"), (True, {}, "member-reap")):
         assert await view.cluster.force_leave("n2", prune)
@@ -188,7 +167,7 @@ async def test_remembered_member_can_be_forced_to_leave_and_pruned(restart):
     assert not view.node.knows_anybody
 
 
-async def test_force_leave_reaches_a_cluster_that_is_found_later(restart):
+async def test_force_leave_reaches_a_cluster_that_is_found_later():
     cluster = with_gone(3)
     view = await restart(cluster)
     await view.cluster.force_leave("n3", False)
@@ -198,25 +177,24 @@ async def test_force_leave_reaches_a_cluster_that_is_found_later(restart):
 
 
 @pytest.mark.parametrize("how", ["leave", "revoke"])
-async def test_own_leave_and_revocation_remove_a_remembered_member(restart, how):
+async def test_own_leave_and_revocation_remove_a_remembered_member(how):
     view = await restart(with_gone(2))
     await (view.node.leave(stay=True) if how == "leave" else view.peers.revoke(member_id(2), revoked=True))
     assert statuses(view) == statuses(await restart(view)) == {}
 
 
-async def test_isolated_node_does_not_trust_the_failures_that_it_remembers(restart, autojump_clock):
+async def test_isolated_node_does_not_trust_the_failures_that_it_remembers():
     view = MemoryNode()
     lose(view, 2, 3)
     view = await restart(view)
     assert view.catalog.is_unconfirmed(member_id(2))
-    with trio.move_on_after(60):
-        await view.catalog.sync.run()
+    wait(view, 60)
     assert view.catalog.is_unconfirmed(member_id(2))
     wait(view, 24 * HOUR_S)
-    assert (statuses(view), view.node.is_isolated) == ({}, True)
+    assert (statuses(view), view.node.is_isolated) == ({"n2": "failed", "n3": "failed"}, True)
 
 
-async def test_updates_share_one_write(restart):
+async def test_updates_share_one_write():
     view = MemoryNode(2)
     before = view.node._state._queued
     for rack in "abc":
@@ -230,7 +208,7 @@ async def test_updates_share_one_write(restart):
 
 
 @pytest.mark.parametrize("value", [b"\xc1", b"\x80", 7])
-async def test_damaged_row_costs_only_its_member(restart, value):
+async def test_damaged_row_costs_only_its_member(value):
     view = with_gone(3)
     view.set_status(2, Status.FAILED)
     await view.node._state.flush()

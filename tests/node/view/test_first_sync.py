@@ -11,13 +11,14 @@ from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.facade import Facade
 from shoal.api.http import blocking
 from shoal.embedding.instance import list_instances
-from shoal.node import catalog_sync
-from shoal.node.catalog_sync import ABSENT_WAIT_S, GIVE_UP_S, SPREAD_WAIT_S, CatalogSync, SyncState
+from shoal.node.view.completeness import Completeness
 from shoal.protocol.catalog.definition import CheckDefinition
-from shoal.protocol.swim.effects import Contact, Dial
+from shoal.protocol.swim import peer_table
+from shoal.protocol.swim.effects import Dial
+from shoal.protocol.swim.peer_table import LIVE, FirstSync
 from shoal.simulations.processes.port_block import free_port
 from tests.api.http_client import RawClient, serving
-from tests.node.node_harness import START_MS, NodeHarness
+from tests.node.node_harness import NodeHarness
 
 CONSUL_READS = (
     *("catalog/services", "catalog/nodes", "catalog/service/web", "catalog/node/b", "catalog/node-services/b"),
@@ -83,7 +84,7 @@ async def test_unsynced_node_fails_cluster_reads_and_serves_local_ones(start, sh
         assert list((await fetch(a.consul, "/v1/agent/services")).json) == ["web"]
         assert (await fetch(a.consul, "/v1/agent/service/deregister/web", "PUT")).status == 200
         with pytest.raises(TimeoutError):
-            await a.node.catalog_sync.require_readable(0.01)
+            await a.node.completeness.require_readable(0.01)
 
 
 async def write(agent, path, body):
@@ -111,14 +112,14 @@ async def test_alias_of_another_node_has_no_result_before_the_sync(start):
             await a.node.services.register_check(CheckDefinition(node, node, alias_node=node, alias_service="web"))
         await trio.testing.wait_all_tasks_blocked()
         assert [bool(check.output) for check in a.node.services.checks().values()] == [True, False]
-        a.node.catalog_sync.handle_alone()
+        a.node.completeness.start(FirstSync.DONE)
         await trio.testing.wait_all_tasks_blocked()
         assert a.node.services.check("b").output
 
 
 async def test_embedded_read_outlasts_seeds_that_are_down(start, monkeypatch):
-    monkeypatch.setattr(catalog_sync, "GIVE_UP_S", 0.5)
-    monkeypatch.setattr(CatalogSync.require_readable, "__defaults__", (0.01,))
+    monkeypatch.setattr(peer_table, "GIVE_UP_S", 0.5)
+    monkeypatch.setattr(Completeness.require_readable, "__defaults__", (0.01,))
     async with start("a", "b") as a:
         await a.offer()
         assert len(await list_instances(Facade(a.node), "web")) == 1
@@ -139,10 +140,12 @@ async def test_local_view_is_marked_until_a_member_responds(start, monkeypatch):
     async with start("b") as b:
         await b.offer()
         async with start("a", "b") as a:
-            await a.node.catalog_sync.require_readable()
-    monkeypatch.setattr(catalog_sync, "GIVE_UP_S", 0.2)
+            await a.node.completeness.require_readable()
+    monkeypatch.setattr(peer_table, "GIVE_UP_S", 0.2)
     async with start("a") as a:
-        assert a.node.catalog_sync.is_partial
+        assert a.node.completeness.is_partial
+        assert (await fetch(a.nomad, "/v1/service/db")).status == 500
+        await a.node.services.register_service(Service("db", "db", port=80), [], replace_checks=True)
         consul, nomad = await fetch(a.consul, "/v1/catalog/nodes"), await fetch(a.nomad, "/v1/service/db")
         assert consul.headers["x-consul-knownleader"] == nomad.headers["x-nomad-knownleader"] == "false"
         assert (await fetch(a.nomad, "/v1/cluster/services")).json["partial"]
@@ -165,10 +168,10 @@ async def test_left_node_serves_reads_alone_and_syncs_when_it_returns(start):
     async with start("b") as b:
         await b.offer()
         async with start("a", "b") as a:
-            await a.node.catalog_sync.require_readable()
+            await a.node.completeness.require_readable()
             await a.node.leave(stay=True)
         async with start("a") as a:
-            assert a.node.catalog_sync.is_readable
+            assert a.node.completeness.is_readable
             await a.node.join([str(b.node.address)])
             assert len(await list_instances(Facade(a.node), "web")) == 1
 
@@ -196,56 +199,10 @@ async def test_indexes_grow_across_a_quick_restart(start):
         assert a.node.catalog.topics.floor > before
 
 
-@pytest.mark.parametrize(
-    ("peer_age_s", "third", "wait_s"),
-    [
-        (3600, "absent", 0),
-        (1, "absent", ABSENT_WAIT_S),
-        (1, "live", SPREAD_WAIT_S),
-        (1, "late", 3 + ABSENT_WAIT_S),
-        (1, "unknown", 0),
-    ],
-)
-async def test_peer_that_just_started_does_not_vouch_for_others(autojump_clock, monkeypatch, peer_age_s, third, wait_s):
-    monkeypatch.setattr(catalog_sync, "unix_ms", lambda: START_MS + 1000 * peer_age_s)
-    a = NodeHarness("a", 1)
-    b, c = NodeHarness("b", 2, a.keyring), NodeHarness("c", 3, a.keyring)
-    a.meet(b)
-    if third == "live":
-        a.meet(c)
-    elif third != "unknown":
-        a.engine.context.book.put(Contact.of(c.engine.local.record))
-    sync = CatalogSync(a.engine.context, lambda: None)
-    sync.expect_peers(a.engine.context.book.ids())
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(sync.run)
-        await trio.sleep(2)
-        assert bool(sync.unready_reason) == (third in ("absent", "late"))
-        sync.handle_synced(b.identity.id)
-        if third == "late":
-            await trio.sleep(3)
-            a.meet(c)
-            sync.handle_member_change()
-        await sync.wait_readable()
-        assert (sync.state, trio.current_time()) == (SyncState.SYNCED, 2 + wait_s)
-        nursery.cancel_scope.cancel()
-
-
 async def test_remembered_member_that_appears_late_is_synced_at_once():
     a = NodeHarness("a", 1)
     b, c = NodeHarness("b", 2, a.keyring), NodeHarness("c", 3, a.keyring)
-    CatalogSync(a.engine.context, lambda: None).expect_peers([c.identity.id])
+    a.engine.context.peers.start(0, {c.identity.id: LIVE}, FirstSync.RESTARTED)
     a.meet(b)
     a.meet(c)
     assert [effect.to for effect in a.effects if isinstance(effect, Dial)] == [c.identity.id]
-
-
-async def test_node_gives_up_when_nobody_responds(autojump_clock):
-    sync = CatalogSync(NodeHarness("a", 1).engine.context, lambda: None)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(sync.run)
-        await trio.testing.wait_all_tasks_blocked()
-        sync.expect_peers(())
-        await sync.wait_readable()
-        assert (sync.state, trio.current_time()) == (SyncState.LOCAL, GIVE_UP_S)
-        nursery.cancel_scope.cancel()

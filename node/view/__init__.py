@@ -1,0 +1,5 @@
+"""What this node knows of its cluster, and how far that can be trusted.
+
+Read `protocol.swim.peer_table` first: it is the model. `completeness` feeds it and reports its result. `member_list`
+stores the members with their states, and `entry` combines a stored member with the engine's.
+"""

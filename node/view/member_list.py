@@ -1,0 +1,287 @@
+"""The member list as users see it, which survives a restart together with each member's `PeerState`.
+
+The engine starts with an empty list, because stored statements may be stale and must not be gossiped. A stored member
+that the engine does not list is *remembered*. One that had failed or left is shown at once. One that was live is shown
+as failed when it has had time to respond. It stays until it is reaped, pruned, revoked or replaced, or until a sync
+shows that the cluster has removed it.
+"""
+
+import logging
+from collections.abc import Iterable
+from dataclasses import replace
+from math import inf
+from typing import Final
+
+from shoal.node.storage.members import ClockReading
+from shoal.node.storage.state import State
+from shoal.node.transport.driver import Driver
+from shoal.node.view.entry import MISSING, REPORTED, ListEntry, combine
+from shoal.protocol.status import Status
+from shoal.protocol.swim.detector.evidence import GONE as EXITED
+from shoal.protocol.swim.detector.evidence import LISTED_ACCUSED, REPLACED, Evidence
+from shoal.protocol.swim.effects import Change, Changed, ChangeKind, RevocationMerged
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.members.name_index import NameIndex, suffixed_name
+from shoal.protocol.swim.peer_table import AWAITED, GONE, LIVE, SILENT, FirstSync, Input, PeerState
+from shoal.protocol.swim.reconnect import ALONE_PACE
+from shoal.protocol.ulid import MemberId, format_ulid
+
+SAVE_DELAY_S: Final = 5.0
+"""How long updates and suspicions are collected for one write. Joins, failures and leaves are written at once."""
+
+_log = logging.getLogger("shoal.node")
+
+
+class MemberList:
+    """The engine's members and the remembered ones. Call `restore` after the engine's start."""
+
+    def __init__(self, driver: Driver, state: State) -> None:
+        self._driver = driver
+        self._state = state
+        self._context = driver.engine.context
+        self._membership = driver.engine.membership
+        self._peers = driver.engine.context.peers
+        self._past: dict[MemberId, ListEntry] = {}
+        """What earlier runs knew of the members that are listed or remembered. It never grows after the start."""
+        self._remembered: set[MemberId] = set()
+        self._names = NameIndex()
+        """The names of the remembered members."""
+        self._reported: dict[MemberId, Evidence] = {}
+        """The failures of listed members that this run only heard of. The engine drops their time when they end."""
+        self._saved: dict[MemberId, tuple[Status, PeerState]] = {}
+        self._unsaved: set[MemberId] = set()
+        self._offset_s = 0.0
+        """How far the clock of the stored members is ahead of the engine's."""
+        self._respond_by = self._save_at = self._expire_at = inf
+        driver.subscribe(self._on_revocation, RevocationMerged)
+
+    # --- queries --------------------------------------------------------------------------------
+
+    def ids(self) -> list[MemberId]:
+        """Return the IDs of all members, oldest first."""
+        return sorted({*(member.id for member in self._membership), *filter(self.get, self._remembered)})
+
+    def get(self, id: MemberId) -> ListEntry | None:
+        """Return a member by ID."""
+        member, past = self._membership.get(id), self._past.get(id)
+        if member is not None:
+            return combine(member, past, self._reported.get(id))
+        return past if past is not None and id in self._remembered and past.is_gone else None
+
+    def statuses(self) -> list[tuple[Member, Status]]:
+        """Return each member with its status, oldest first. This is much cheaper than a `get` for each."""
+        found = {one.id: (one, one.serf_status if one.listed_accused else one.status) for one in self._membership}
+        found.update((one.member.id, (one.member, one.status)) for one in filter(None, map(self.get, self._remembered)))
+        return [found[id] for id in sorted(found)]
+
+    def find(self, text: str) -> Member | None:
+        """Find a member by shown name, name, "name.region" or ID, even a remembered one that is not shown yet."""
+        return self._membership.find(text) or self._names.find(
+            text, lambda id: self._past[id].member if id in self._remembered else None
+        )
+
+    def is_remembered(self, id: MemberId) -> bool:
+        """Return whether a member is known only from an earlier run."""
+        return id in self._remembered
+
+    def known_since(self, id: MemberId) -> float:
+        """Return when this node learned of a listed member: minus infinity if that was in an earlier run."""
+        member = self._membership.get(id)
+        return -inf if member is None or id in self._past else member.first_seen
+
+    def shown_name(self, member: Member) -> str:
+        """Return a member's name, with a suffix if another member owns it."""
+        holder = self._membership.names.holder(member.name) or self._names.holder(member.name)
+        return member.name if holder == member.id else suffixed_name(member)
+
+    def is_news(self, change: Change) -> bool:
+        """Return False if the engine is only verifying a failure that users knew of, or of a member they never saw."""
+        member, past = self._membership.get(change.id), self._past.get(change.id)
+        note = "" if change.evidence is None else change.evidence.note
+        is_verifying = note == LISTED_ACCUSED or (
+            note == EXITED and member is not None and member.listed_accused_incarnation == change.incarnation
+        )
+        if not is_verifying:
+            return True
+        if past is None or (change.kind is ChangeKind.SUSPECT and (member is None or member.entry.eviction)):
+            return False
+        was_known = past.has_verdict and past.member.incarnation == change.incarnation
+        return not was_known or (change.kind, past.status) == (ChangeKind.LEAVE, Status.FAILED)
+
+    # --- storage --------------------------------------------------------------------------------
+
+    def restore(self) -> None:
+        """Remember the stored members, and start the `PeerTable` with their states. Damaged rows are discarded."""
+        now, (clock, rows), settings = self._driver.now, self._state.pop_members(), self._context.settings
+        stopped_at = 0.0 if clock is None else clock.at
+        self._offset_s = stopped_at + (0.0 if clock is None else clock.age_s()) - now
+        intervals = 1 + settings.suspicion_alpha + ALONE_PACE * len(self._context.book)  # a probe, and a suspicion
+        self._respond_by, self._expire_at = now + intervals * settings.probe_interval_s, now
+        is_member, states = not (self._state.left or self._context.silent), {}
+        for id, row in rows.items():
+            entry = None if row is None else ListEntry.from_stored(row, self._offset_s, stopped_at, now)
+            if row is None or entry is None or entry.member.id != id:
+                _log.warning("the stored history of member %s is damaged and was discarded", format_ulid(id))
+            elif is_member and self._is_current(entry, row.state or GONE):
+                self._past[id], states[id] = entry, row.state or GONE
+                self._remembered.add(id)
+                self._names.add(entry.member.name, id, live=False)
+                self._membership.record_change(id)
+            self._saved[id] = (Status.LEFT, GONE)
+        if is_member and clock is not None:
+            self._peers.start(now, states, FirstSync.RESTARTED)
+        self._unsaved.update(rows)
+        self.flush()
+        self._driver.perform([])
+
+    def _is_current(self, entry: ListEntry, state: PeerState) -> bool:
+        """Return whether a stored member still belongs on the list. An older release may have pruned its contact."""
+        member = entry.member
+        return (
+            not self._membership.revocations.is_revoked(member.id)
+            and (member.record.has_left or self._context.book.get(member.id) is not None)
+            and self._membership.name_holder(member.name) is None
+            and (state is not GONE or self._deadline(entry) > self._driver.now)
+        )
+
+    def store(self, ids: list[MemberId]) -> None:
+        """Store some members that have changed."""
+        self._unsaved.update(ids)
+        if any(self._summarize(id) != self._saved.get(id) for id in ids):
+            self.flush()
+        elif ids:
+            self._save_at = min(self._save_at, self._driver.now + SAVE_DELAY_S)
+
+    def store_settled(self) -> None:
+        """Store the members that are no longer in doubt. They can now be reaped."""
+        doubted = (id for id, (status, state) in self._saved.items() if status is Status.FAILED and state is not GONE)
+        if settled := [id for id in doubted if self._peers.state(id) is GONE]:
+            self._expire_at = self._driver.now
+            self.store(settled)
+
+    def _summarize(self, id: MemberId) -> tuple[Status, PeerState] | None:
+        """Return what has to be stored at once. A start makes no difference between LIVE and AWAITED."""
+        entry, state = self.get(id) or self._past.get(id), self._peers.state(id)
+        return None if entry is None else (entry.serf_status, LIVE if state is AWAITED else state)
+
+    def flush(self) -> None:
+        """Queue a write of the members that have changed."""
+        rows = {}
+        for id in sorted(self._unsaved):
+            entry, summary = self.get(id) or self._past.get(id), self._summarize(id)
+            if self._saved.pop(id, None) or entry:
+                rows[id] = entry.to_stored(self._offset_s, summary[1]) if entry and summary else None
+            if summary:
+                self._saved[id] = summary
+        self._unsaved, self._save_at = set(), inf
+        if rows or self._saved:
+            self._state.put_members(ClockReading.take(self._driver.now + self._offset_s), rows)
+
+    # --- inputs ---------------------------------------------------------------------------------
+
+    def force_leave(self, member: Member, *, prune: bool) -> None:
+        """Mark a failed member as left, or remove it, on all nodes."""
+        driver = self._driver
+        if member.id in self._remembered:
+            driver.perform(driver.engine.force_leave_former(driver.now, member, prune=prune))
+            self._reap(member.id, Status.LEFT)  # in case the engine rejected its record, which may have another license
+        else:
+            driver.perform(driver.engine.force_leave(driver.now, member.id, prune=prune))
+
+    def follow(self, changed: Iterable[MemberId] | None) -> list[MemberId]:
+        """Catch up with the engine's list, and return the peers that have changed. None means that any may have."""
+        ids = sorted(({*self._saved, *self.ids()} if changed is None else set(changed)) - {self._context.own_id})
+        if self._driver.engine.local.has_left and self._remembered:
+            for id in sorted(self._remembered):
+                self._forget(id)
+            self._driver.perform([])
+        for id in ids:
+            if (member := self._membership.get(id)) is not None:
+                self._on_listed(member)
+            elif id not in self._remembered or self._membership.forgotten(id):
+                self._release(id)
+                self._past.pop(id, None)
+                self._reported.pop(id, None)
+        return ids
+
+    def _on_listed(self, member: Member) -> None:
+        if self._release(member.id):
+            past = self._past[member.id]
+            self._past[member.id] = replace(past, is_resumed=past.member.record.start == member.record.start)
+            was_evicted = (past.member.incarnation, past.status) == (member.incarnation, Status.LEFT)
+            if was_evicted and member.serf_status is Status.FAILED:
+                self.force_leave(member, prune=False)
+        if member.listed_accused and (entry := self.get(member.id)):
+            self._reported.update((member.id, one) for one in entry.evidence if one.event == REPORTED)
+        for id in list(self._names.ids(member.name)):
+            if self._membership.get(id) is None:
+                self._reap(id, Status.LEFT, REPLACED)
+
+    def _on_revocation(self, effect: RevocationMerged) -> None:
+        if effect.revocation.revoked:
+            self._reap(effect.revocation.subject, Status.LEFT, "revoked")
+
+    def drop_removed(self, peers: Iterable[MemberId]) -> None:
+        """Drop the remembered members that these peers would list, had they not been pruned or reaped.
+
+        Only a process that was running while this node listed a member is a witness. A later one may never have heard
+        of it, for example after a power cut.
+        """
+        if self._remembered:
+            witnessed_from = min((one.process_seen_at for one in filter(None, map(self.get, peers))), default=inf)
+            for id in sorted(self._remembered):
+                if (entry := self._past[id]).listed_until is not None and entry.listed_until >= witnessed_from:
+                    self._reap(id, entry.status, "the cluster removed it while this node was not running")
+
+    # --- timeouts -------------------------------------------------------------------------------
+
+    @property
+    def next_deadline(self) -> float:
+        """When to call `advance`."""
+        return min(self._save_at, self._expire_at)
+
+    def advance(self) -> None:
+        """Do what is due."""
+        now = self._driver.now
+        for id in sorted(id for id in self._remembered if self._deadline(self._past[id]) <= now):
+            entry, member = self._past[id], self._past[id].member
+            if self._peers.state(id) is GONE and entry.is_gone:
+                self._reap(id, entry.status)
+            elif not entry.is_gone:
+                _log.warning("%s at %s has not responded since this node started", member.name, member.address)
+                self._past[id] = entry.after(Evidence(member.first_seen, MISSING, member.incarnation, Status.FAILED))
+            self._peers.apply(now, Input.LOST, [id])
+            self._membership.record_change(id)
+        self._expire_at = min((self._deadline(self._past[id]) for id in self._remembered), default=inf)
+        self._driver.perform([])
+        if now >= self._save_at:
+            self.flush()
+
+    def _deadline(self, entry: ListEntry) -> float:
+        """Return when a remembered member is lost, if it is awaited, or else reaped."""
+        state = self._peers.state(entry.member.id)
+        if state is AWAITED or not entry.is_gone:
+            return max(self._respond_by, (entry.listed_until or 0.0) + entry.member.record.stop_grace_s)
+        return inf if state is SILENT else entry.member.gone_at + self._context.settings.reap_after_s
+
+    # --- changes to remembered members ----------------------------------------------------------
+
+    def _release(self, id: MemberId) -> bool:
+        if was_remembered := id in self._remembered:
+            self._remembered.remove(id)
+            self._names.discard(self._past[id].member.name, id, live=False)
+        return was_remembered
+
+    def _forget(self, id: MemberId) -> None:
+        self._release(id)
+        self._membership.record_change(id)
+
+    def _reap(self, id: MemberId, status: Status, note: str = "") -> None:
+        """Remove a member if it is remembered, with an event if it was shown."""
+        if id in self._remembered:
+            now, entry, member = self._driver.now, self._past[id], self._past[id].member
+            evidence = Evidence(now, ChangeKind.REAP.value, member.incarnation, status, note=note)
+            name = self.shown_name(member)
+            change = Change(ChangeKind.REAP, id, name, member.address, member.incarnation, status, now, evidence)
+            self._forget(id)
+            self._driver.perform([Changed(change)] if entry.is_gone else [])
