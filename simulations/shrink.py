@@ -28,6 +28,7 @@ WORDED = ("promise", "exception")
 P = TypeVar("P")
 T = TypeVar("T")
 Fails = Callable[[Plan], bool]
+Pass = Callable[[Any], Iterator[Any]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +50,7 @@ class Shrinker(Generic[P]):
         plan: P,
         fails: Callable[[P], bool],
         *,
-        passes: Sequence[Callable[[Any], Iterator[Any]]] = (),
+        passes: Sequence[Pass] = (),
         attempts_max: int = ATTEMPTS_MAX,
         on_attempt: Callable[[int, P], None] | None = None,
     ) -> None:
@@ -57,7 +58,7 @@ class Shrinker(Generic[P]):
 
         Each of `passes` yields smaller plans. The default ones are for a `Plan`.
         """
-        self._passes = passes or (fewer_faults, sooner, shorter, fewer_concerned, fewer_nodes, plainer)
+        self._passes: Sequence[Pass] = passes or (fewer_faults, sooner, shorter, fewer_concerned, fewer_nodes, plainer)
         self._plan, self._fails = plan, fails
         self._attempts_max, self._on_attempt = attempts_max, on_attempt
         self._attempts = 0

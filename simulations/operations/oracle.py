@@ -108,7 +108,7 @@ class Oracle:
             yield "no-lasting-doubt/members", f"{listed} are live, instead of {_join(one.name for one in group)}"
             return
         for service, found in view.lookups.items():
-            hosts = {member.host for member in group if service in (SHARED_SERVICE, member.service)}
+            hosts = frozenset(member.host for member in group if service in (SHARED_SERVICE, member.service))
             if found["DNS"] != hosts:
                 yield "no-lasting-doubt/services", f"{service} has {_show(found['DNS'])}, instead of {_show(hosts)}"
 

@@ -111,7 +111,7 @@ class Runner:
             await self._observe()
             gap_s = min(2 * gap_s, self._history.interval_s)
         if is_last or seconds >= STATUS_WAIT_INTERVALS * self._history.interval_s:
-            await self._check_status()
+            await self._check_status(is_thorough=is_last)
 
     async def _observe(self, *, is_thorough: bool = False) -> dict[Member, View]:
         truth, services = self._truth, [SHARED_SERVICE, *map(own_service, self._machines)]
@@ -131,8 +131,8 @@ class Runner:
                 self.timeline.append(Moment(truth.now, name, "view", text))
         return views
 
-    async def _check_status(self) -> None:
-        before, reports = await self._observe(is_thorough=self._truth.is_settled), {}
+    async def _check_status(self, *, is_thorough: bool) -> None:
+        before, reports = await self._observe(is_thorough=is_thorough), {}
         was_settled = self._truth.is_settled
 
         async def ask(member: Member) -> None:

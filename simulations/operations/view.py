@@ -1,6 +1,6 @@
 """What one node tells its users at one moment. Simulated nodes and real agents are read by the same code."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, NamedTuple, Protocol
@@ -55,7 +55,7 @@ class View:
 
 
 class Reader(Protocol):
-    """A client of one node that does not wait for a sync. A request that would wait gets a 504."""
+    """A client of one node. It may return `WOULD_WAIT` instead of waiting for a sync."""
 
     async def http(self, target: str) -> HttpReply: ...
     async def consul(self, target: str) -> HttpReply: ...
@@ -70,8 +70,8 @@ def host_of(address: str) -> str:
     return address.partition(":")[0]
 
 
-async def read_view(reader: Reader, services: Iterable[str]) -> View:
-    """Ask DNS and every HTTP dialect."""
+async def read_view(reader: Reader, lookups: dict[str, dict[str, Lookup]]) -> View:
+    """Ask every HTTP dialect for the members, and add the results of `look_up`."""
     native = (await reader.http("/v1/cluster/members")).json()
     members = {one["id"]: Listed(one["name"], one["status"], host_of(one["address"])) for one in native["members"]}
     consul, nomad = await reader.consul("/v1/agent/members"), await reader.http("/v1/agent/members")
@@ -82,7 +82,7 @@ async def read_view(reader: Reader, services: Iterable[str]) -> View:
         is_isolated=native.get("isolated", False),
         missing=native.get("missing", {}),
         is_ready=(await reader.http("/readyz")).status == HTTPStatus.OK,
-        lookups={service: await _look_up(reader, service) for service in services},
+        lookups=lookups,
         live_hosts={
             "native": sorted(member.host for member in members.values() if member.status in LIVE),
             "Consul": sorted(one["Addr"] for one in consul.json() if one["Status"] == CONSUL_ALIVE),
@@ -97,7 +97,8 @@ async def read_view(reader: Reader, services: Iterable[str]) -> View:
     )
 
 
-async def _look_up(reader: Reader, service: str) -> dict[str, Lookup]:
+async def look_up(reader: Reader, service: str) -> dict[str, Lookup]:
+    """Ask DNS and every HTTP dialect for a service."""
     rcode, records = await reader.dig(f"{service}.service.consul")
     native = _body(await reader.http(f"/v1/cluster/services/{service}?passing"))
     consul = _body(await reader.consul(f"/v1/health/service/{service}?passing"))
