@@ -144,8 +144,8 @@ class State:
         loaded, self._loaded_members = self._loaded_members, (None, {})
         return loaded
 
-    def put_members(self, clock: ClockReading, members: Mapping[MemberId, StoredMember | None]) -> None:
-        """Queue changes to the stored member list. None deletes a member."""
+    def put_members(self, clock: ClockReading | None, members: Mapping[MemberId, StoredMember | None]) -> None:
+        """Queue changes to the stored member list. None deletes a member or the clock."""
         self._members.update([(None, clock), *members.items()])
         self._wake()
 

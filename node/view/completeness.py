@@ -8,6 +8,7 @@ set, they serve what they have, and return an error in place of an empty result.
 import logging
 from collections.abc import Callable
 from contextlib import suppress
+from math import inf
 from typing import Final
 
 import trio
@@ -19,7 +20,8 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.evidence import PathResult, dial_result
 from shoal.protocol.swim.effects import Changed, ChangeKind, Synced
-from shoal.protocol.swim.peer_table import AWAITED, LIVE, SILENT, FirstSync, Input, View
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.peer_table import AWAITED, LIVE, SILENT, STRAGGLER_WAIT_S, FirstSync, Input, View
 from shoal.protocol.ulid import MemberId, ulid_time_ms
 
 READ_WAIT_S: Final = 3.0
@@ -159,11 +161,20 @@ class Completeness:
         for id in ids:
             member = self._membership.get(id)
             if member is not None and member.serf_status is Status.ALIVE:
-                self._peers.handle_alive(now, id)
+                self._peers.apply(now, Input.APPEARED if self._has_lost_facts(member) else Input.JOINED, [id])
             elif not self._members.is_remembered(id) and (member is None or member.serf_status is Status.LEFT):
                 self._peers.apply(now, Input.ENDED, [id])
         self._members.store(ids)
         self._update()
+
+    def _has_lost_facts(self, member: Member) -> bool:
+        """Return whether only a sync can bring a member's facts. A process gossips them once, when it starts."""
+        if self._peers.first_sync is not FirstSync.DONE:
+            return self._peers.first_sync is FirstSync.RESTARTED
+        contact = self._context.book.get(member.id)
+        was_member = (contact is not None and contact.member_s > 0) or self._members.known_since(member.id) == -inf
+        is_starting = wall_time() - member.record.begun / 1_000 < STRAGGLER_WAIT_S
+        return was_member and member.record_at == member.first_seen and not is_starting
 
     def handle_synced(self, peer: MemberId) -> None:
         """Record that this node holds every fact that a peer held."""
@@ -173,8 +184,10 @@ class Completeness:
         now, is_complete = self._driver.now, self._is_complete(peer)
         delivered = []
         for member in filter(None, map(self._membership.get, self._peers.ids(AWAITED))):
-            has_spread = now - member.first_seen >= SPREAD_S and self._membership.facts.of(member.id)
-            if member.serf_status is Status.ALIVE and (member.id == peer or is_complete or has_spread):
+            has_facts, has_spread = self._membership.facts.of(member.id), now - member.first_seen >= SPREAD_S
+            # Otherwise the peer may have only just learned of the member, and has yet to publish its doubt.
+            is_vouched = is_complete and (has_facts or has_spread or self._peers.first_sync is not FirstSync.DONE)
+            if member.serf_status is Status.ALIVE and (member.id == peer or is_vouched or (has_facts and has_spread)):
                 delivered.append(member.id)
             elif member.listed_accused and is_complete:
                 self._peers.apply(now, Input.ENDED, [member.id])

@@ -175,7 +175,8 @@ class MemberList:
                 self._saved[id] = summary
         self._unsaved, self._save_at = set(), inf
         if rows or self._saved:
-            self._state.put_members(ClockReading.take(self._driver.now + self._offset_s), rows)
+            is_member = self._saved or not self._driver.engine.local.has_left  # a stored clock marks a former member
+            self._state.put_members(ClockReading.take(self._driver.now + self._offset_s) if is_member else None, rows)
 
     # --- inputs ---------------------------------------------------------------------------------
 
@@ -250,7 +251,7 @@ class MemberList:
             elif not entry.is_gone:
                 _log.warning("%s at %s has not responded since this node started", member.name, member.address)
                 self._past[id] = entry.after(Evidence(member.first_seen, MISSING, member.incarnation, Status.FAILED))
-            self._peers.apply(now, Input.LOST, [id])
+            self._peers.apply(now, Input.ENDED if member.record.stop_grace_s else Input.LOST, [id])
             self._membership.record_change(id)
         self._expire_at = min((self._deadline(self._past[id]) for id in self._remembered), default=inf)
         self._driver.perform([])

@@ -44,9 +44,9 @@ class Input(Enum):
     STARTED = auto()
     """This node has started."""
     JOINED = auto()
-    """The peer is alive, and this node has synced before, so gossip brings it the facts of new members."""
+    """The peer is alive, and this node has its facts or is about to get them by gossip."""
     APPEARED = auto()
-    """The peer is alive, and this node has not synced since it restarted."""
+    """The peer is alive, but this node lost its facts in a restart or a reap."""
     SYNCED = auto()
     """The peer is alive, and a sync has delivered its facts."""
     ENDED = auto()
@@ -139,9 +139,9 @@ class PeerTable:
             return View.WAITING
         if not self.doubted_count:
             return View.UNJOINED if self.first_sync is FirstSync.JOINING else View.COMPLETE
-        is_alone = not (self._ids[LIVE] or self._ids[AWAITED])
+        has_lost_all = self.first_sync is FirstSync.DONE and not (self._ids[LIVE] or self._ids[AWAITED])
         is_cut_off = bool(self._ids[SILENT]) and self._settle_at == inf and now >= self._isolated_at
-        return View.ISOLATED if is_alone or is_cut_off else View.PARTIAL
+        return View.ISOLATED if has_lost_all or is_cut_off else View.PARTIAL
 
     def next_deadline(self, now: float) -> float:
         """Return when the view may change without an input."""
@@ -157,8 +157,7 @@ class PeerTable:
         """Start over with the stored states. A node that joins or stays alone has none."""
         self._ids = {state: {id for id in stored if stored[id] is state} for state in self._ids}
         self.first_sync, self.doubted_since, self._settle_at = first_sync, now, inf
-        expects_sync = first_sync is FirstSync.JOINING or self._ids[LIVE] or self._ids[AWAITED]
-        self._wait_until = now + GIVE_UP_S if expects_sync else -inf
+        self._wait_until = now + GIVE_UP_S
         self.apply(now, Input.STARTED, stored)
 
     def apply(self, now: float, input: Input, ids: Iterable[MemberId]) -> None:
@@ -173,12 +172,8 @@ class PeerTable:
             self.apply(now, Input.SETTLED, self.ids(SILENT))  # its failure is the likeliest explanation
         if self.doubted_count and not had_doubt:
             self.doubted_since, self._settle_at = now, inf
-        elif not self.doubted_count and self.first_sync is not FirstSync.JOINING:
+        if not self._ids[AWAITED] and self.first_sync is not FirstSync.JOINING:
             self._wait_until = -inf
-
-    def handle_alive(self, now: float, id: MemberId) -> None:
-        """Handle a peer that is listed as alive."""
-        self.apply(now, Input.APPEARED if self.first_sync is FirstSync.RESTARTED else Input.JOINED, [id])
 
     def handle_timeout(self, now: float, id: MemberId, *, is_witnessed: bool) -> None:
         """Handle a failure by silence. It is witnessed if another member responded during the suspicion.

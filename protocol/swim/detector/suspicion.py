@@ -24,7 +24,8 @@ The margin is the wait for the final probe's last ping, which is sent once the r
 port without a relay's nack cannot shorten the timeout, but it does extend it to `gone` if the grace period is longer.
 
 A member that announced a restart is not accused until its stop grace period is over (`planned_restart`). That period
-replaces the restart grace period, so for such a member `gone` is the margin alone.
+replaces the restart grace period, so for such a member `gone` is the margin alone. Its own announcement replaces the
+confirmations, which a lone survivor would never get.
 """
 
 from dataclasses import dataclass, field
@@ -129,7 +130,7 @@ class Suspicion:
         host = host_timeout_s(settings, live_count)
         if not settings.lha_suspicion:
             return cls(incarnation, now, shortest, shortest, 0, gone, host)
-        expected = confirmations_expected(settings.suspicion_alpha, live_count)
+        expected = 0 if is_overdue else confirmations_expected(settings.suspicion_alpha, live_count)
         return cls(incarnation, now, shortest, shortest * settings.suspicion_beta, expected, gone, host)
 
     def confirm(self, accuser: MemberId) -> bool:

@@ -35,7 +35,7 @@ def test_newcomer_gives_up_when_nobody_responds():
 def test_each_return_gives_the_others_another_timeout():
     table = started(SILENT, SILENT, SILENT)
     for now, id in ((100, IDS[0]), (103, IDS[1])):
-        table.handle_alive(now, id)
+        table.apply(now, Input.JOINED, [id])
         table.handle_synced(now, [id], is_peer_complete=True)
     for now, view in ((106, View.PARTIAL), (107, View.COMPLETE)):
         table.handle_synced(now, [], is_peer_complete=True)

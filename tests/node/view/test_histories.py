@@ -1,0 +1,78 @@
+"""What users of whole nodes see after ordinary sequences of events."""
+
+import pytest
+import trio
+
+from shoal.simulations.operations import simulated
+
+
+async def rcode(machine, of):
+    return (await machine.dig(f"svc-{of.name}.service.consul"))[0]
+
+
+def events(machine, about):
+    changes = (event.change for event in machine.node.event_log.since(0).entries)
+    return [one.kind.value for one in changes if one.name == about.name]
+
+
+@pytest.mark.parametrize("how", ["stop", "leave", "crash"])
+@simulated(nodes=3, reap_after=30)
+async def test_last_survivor_restarts_as_a_healthy_cluster_of_one(cluster, how):
+    n1, n2, n3 = cluster.machines
+    for machine in (n2, n3):
+        await getattr(machine, how)()
+    await cluster.until(lambda: len(n1.statuses()) == 1)
+    await n1.stop()
+    await n1.start(join=[n2, n3])
+    assert (await rcode(n1, n1), await rcode(n1, n2), await n1.is_ready()) == ("NOERROR", "NXDOMAIN", True)
+    assert (await n1.status())["verdict"] == "healthy"
+
+
+@simulated(nodes=3)
+async def test_node_that_cannot_sync_is_not_ready_and_denies_nothing(cluster):
+    n1, _, n3 = cluster.machines
+    await trio.sleep(10)
+    cluster.links.block("n3", "tcp")
+    await n3.restart()
+    for _ in range(9):
+        await trio.sleep(5)
+        assert (await rcode(n3, n1), await n3.is_ready()) == ("SERVFAIL", False)
+    cluster.links.heal()
+    await cluster.converge(20)
+    assert (await rcode(n3, n1), await n3.is_ready()) == ("NOERROR", True)
+
+
+@pytest.mark.parametrize("how", ["lose", "crash", "stop"])
+@simulated(nodes=3)
+async def test_old_failure_owns_nothing_and_is_no_news_to_a_newcomer(cluster, how):
+    n3 = cluster["n3"]
+    await getattr(n3, how)()
+    await trio.sleep(50)
+    n4 = await cluster.add()
+    for _ in range(40):
+        await trio.sleep(0.25)
+        assert "n3" not in n4.ring()
+    assert (n4.statuses()["n3"], events(n4, n3)) == ("failed", [])
+    await n3.start()
+    await cluster.converge()
+    assert events(n4, n3) == ["member-join"]
+
+
+@pytest.mark.parametrize("prune", [False, True])
+@pytest.mark.parametrize("after_s", [2, 20])
+@simulated(nodes=4)
+async def test_one_force_leave_reaches_all_nodes_after_a_cold_start(cluster, after_s, prune):
+    *survivors, n4 = cluster.machines
+    await trio.sleep(3)
+    for machine in cluster.machines:
+        await machine.lose()
+    for machine in survivors:
+        await machine.start()
+    await trio.sleep(after_s)
+    assert (await survivors[0].force_leave("n4", prune=prune)).status == 200
+    await trio.sleep(2)
+    assert not any(one.node.is_partial or one.statuses().get("n4", "left") != "left" for one in survivors)
+    await trio.sleep(15)
+    for machine in survivors:
+        assert machine.statuses().get("n4") == (None if prune else "left")
+        assert events(machine, n4) == ["member-leave", "member-reap"][: 1 + prune]
