@@ -359,7 +359,7 @@ class Node:
         """Why this node is alone, if that is not an error. Otherwise an empty string."""
         if self.is_waiting:
             return "this node has been alone since it left: run `shoal join ADDRESS` to rejoin its former peers"
-        return self.seeds.alone_note
+        return self.seeds.alone_note or ("" if self.presence.unjoined_reason else self.seeds.unjoined_reason)
 
     @property
     def storage_failure(self) -> str:

@@ -19,6 +19,7 @@ from shoal.node.view.member_list import MemberList
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.evidence import PathResult, dial_result
+from shoal.protocol.swim.detector.suspicion import host_timeout_s
 from shoal.protocol.swim.effects import Changed, ChangeKind, Synced
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.peer_table import AWAITED, LIVE, SILENT, STRAGGLER_WAIT_S, FirstSync, Input, View
@@ -189,11 +190,19 @@ class Completeness:
             is_vouched = is_complete and (has_facts or has_spread or self._peers.first_sync is not FirstSync.DONE)
             if member.serf_status is Status.ALIVE and (member.id == peer or is_vouched or (has_facts and has_spread)):
                 delivered.append(member.id)
-            elif member.listed_accused and is_complete:
-                self._peers.apply(now, Input.ENDED, [member.id])
+        self._weigh_reports(now, is_peer_complete=is_complete)
         self._peers.handle_synced(now, delivered, is_peer_complete=is_complete and self._predates_doubt(peer))
         self._members.drop_removed(filter(self._is_complete, self._peers.ids(LIVE)))
         self._update()
+
+    def _weigh_reports(self, now: float, *, is_peer_complete: bool) -> None:
+        """Handle the members that arrived accused. That is no verdict if it is recent, or if the peer is in doubt."""
+        timeout_s = host_timeout_s(self._context.settings)
+        is_joining = self._peers.first_sync is FirstSync.JOINING
+        for member in self._membership if is_joining else filter(None, map(self._membership.get, self.missing())):
+            if member.listed_accused_incarnation == member.incarnation and member.serf_status is Status.FAILED:
+                is_verdict = is_peer_complete and now - member.gone_at >= timeout_s
+                self._peers.apply(now, Input.ENDED if is_verdict else Input.REPORTED, [member.id])
 
     def _is_complete(self, peer: MemberId) -> bool:
         fact = self._membership.facts.get(peer, IN_DOUBT_KEY)

@@ -53,6 +53,8 @@ class Input(Enum):
     """It left or was removed, or its failure was witnessed, announced or shown by a closed port."""
     LOST = auto()
     """It failed without a witness, or did not respond after this node started."""
+    REPORTED = auto()
+    """A starting node finds it accused, but the cluster may have no verdict on it."""
     SETTLED = auto()
     """The cluster does not hear from it either, or it is the only remaining peer."""
 
@@ -66,6 +68,7 @@ TRANSITIONS: Final[Mapping[Input, Mapping[PeerState, PeerState]]] = {
     Input.SYNCED: {AWAITED: LIVE},
     Input.ENDED: {LIVE: GONE, AWAITED: GONE, SILENT: GONE},
     Input.LOST: {LIVE: SILENT, AWAITED: SILENT},
+    Input.REPORTED: {AWAITED: SILENT, GONE: SILENT},
     Input.SETTLED: {SILENT: GONE},
 }
 """A state that is not listed stays as it is."""

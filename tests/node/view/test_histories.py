@@ -76,3 +76,30 @@ async def test_one_force_leave_reaches_all_nodes_after_a_cold_start(cluster, aft
     for machine in survivors:
         assert machine.statuses().get("n4") == (None if prune else "left")
         assert events(machine, n4) == ["member-leave", "member-reap"][: 1 + prune]
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+@simulated(nodes=3)
+async def test_starting_node_does_not_take_a_suspicion_for_a_verdict(cluster, is_new):
+    n1, machine, n3 = cluster.machines
+    await trio.sleep(3)
+    await n3.pause()
+    await cluster.until(lambda: n1.statuses()["n3"] == "suspect")
+    await (cluster.add([n1]) if is_new else machine.restart())
+    await trio.sleep(0.5)
+    machine = cluster.machines[-1] if is_new else machine
+    assert (await rcode(machine, n1), await rcode(machine, n3)) == ("NOERROR", "SERVFAIL")
+    await trio.sleep(10)
+    assert await rcode(machine, n3) == "NXDOMAIN"
+
+
+@simulated(nodes=3)
+async def test_newcomer_shares_the_doubt_of_an_isolated_seed(cluster):
+    n1, _, n3 = cluster.machines
+    cluster.links.split("n2", "n3")
+    await cluster.until(lambda: n1.node.is_isolated)
+    n4 = await cluster.add([n1])
+    for _ in range(2):
+        await trio.sleep(15)
+        assert await rcode(n1, n3) == await rcode(n4, n3) == "SERVFAIL"
+        await n1.restart()
