@@ -19,7 +19,7 @@ from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.node.view.completeness import Completeness
 from shoal.protocol.address import Address
-from shoal.protocol.swim.effects import Expelled, LeaveEnded, PersistPresence, RestartAnnounced, SteppedDown
+from shoal.protocol.swim.effects import Expelled, LeaveEnded, PersistPresence, RestartAnnounced, SteppedDown, Synced
 from shoal.protocol.swim.peer_table import FirstSync
 
 JOIN_TIMEOUT_S = 10.0
@@ -56,6 +56,7 @@ class Presence:
         self.discovery: Discovery | None = None
         driver.subscribe(lambda _: self._leave_ended.set(), LeaveEnded)
         driver.subscribe(lambda _: self._restart_announced.set(), RestartAnnounced)
+        driver.subscribe(self._on_synced, Synced)
         driver.subscribe(self._on_presence, PersistPresence)
         driver.subscribe(self._on_excluded, Expelled, SteppedDown)
 
@@ -158,6 +159,10 @@ class Presence:
     def _on_nobody_discovered(self) -> None:
         if not self.seeds.seeds or self.seeds.is_first:
             self._on_only_own_seeds()
+
+    def _on_synced(self, effect: Synced) -> None:
+        """Count this node as joined, even if it was the peer that dialed."""
+        self.seeds.answered |= self._membership.is_live(effect.peer)
 
     def _on_presence(self, effect: PersistPresence) -> None:
         if effect.left:

@@ -183,17 +183,24 @@ class Completeness:
             return
         self._driver.perform([])  # the members that the sync brought come first
         now, is_complete = self._driver.now, self._is_complete(peer)
-        delivered = []
-        for member in filter(None, map(self._membership.get, self._peers.ids(AWAITED))):
-            has_facts, has_spread = self._membership.facts.of(member.id), now - member.first_seen >= SPREAD_S
-            # Otherwise the peer may have only just learned of the member, and has yet to publish its doubt.
-            is_vouched = is_complete and (has_facts or has_spread or self._peers.first_sync is not FirstSync.DONE)
-            if member.serf_status is Status.ALIVE and (member.id == peer or is_vouched or (has_facts and has_spread)):
-                delivered.append(member.id)
+        awaited = filter(None, map(self._membership.get, self._peers.ids(AWAITED)))
+        delivered = [one.id for one in awaited if one.serf_status is Status.ALIVE and self._has_delivered(peer, one)]
         self._weigh_reports(now, is_peer_complete=is_complete)
         self._peers.handle_synced(now, delivered, is_peer_complete=is_complete and self._predates_doubt(peer))
         self._members.drop_removed(filter(self._is_complete, self._peers.ids(LIVE)))
         self._update()
+
+    def _has_delivered(self, peer: MemberId, member: Member) -> bool:
+        """Return whether a sync with a peer has brought the facts of a member."""
+        facts = self._membership.facts
+        if member.id == peer:
+            return True
+        if self._driver.now - member.first_seen >= SPREAD_S:
+            return self._is_complete(peer) or bool(facts.of(member.id))
+        # The peer's doubt may have ended during the sync, or it may have only just learned of the member.
+        doubt = facts.get(peer, IN_DOUBT_KEY)
+        was_complete = doubt is None or (not doubt.value and wall_time() - doubt.version / 1_000 >= SPREAD_S)
+        return was_complete and (self._peers.first_sync is not FirstSync.DONE or bool(facts.of(member.id)))
 
     def _weigh_reports(self, now: float, *, is_peer_complete: bool) -> None:
         """Handle the members that arrived accused. That is no verdict if it is recent, or if the peer is in doubt."""

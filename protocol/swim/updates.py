@@ -369,7 +369,9 @@ class UpdateHandler:
 
     def _handle_record(self, now: float, member: Member, applied: MergeResult, claim: Claim) -> None:
         context, record, before = self._context, member.record, applied.record_before
-        self._gossip.broadcast(now, claim)
+        # An old failure is no news. If its record arrived without the accusation, the member would seem alive again.
+        if before is not None or not self._accused.get((member.id, record.incarnation)):
+            self._gossip.broadcast(now, claim)
         if before is not None and before.incarnation == record.incarnation and not record.has_left:
             if member.is_live:  # equivocation: two records with one incarnation, and the larger digest won
                 context.change(now, ChangeKind.UPDATE, member, by=member.id)
