@@ -12,12 +12,15 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from shoal.protocol.swim.detector.suspicion import confirmations_expected
 from shoal.simulations.operations.machine import SHARED_SERVICE
-from shoal.simulations.operations.truth import Member, Truth
+from shoal.simulations.operations.truth import Member, State, Truth
 from shoal.simulations.operations.view import View
 from shoal.simulations.result import Violation
 
 AT_ONCE_S = 1.0
+UNCONFIRMED_FACTOR = 5
+"""How many times longer than usual a verdict on a paused member may take without confirmations."""
 OUTAGES_OF_FLAPPING = 2
 """A member that was seen to go down this often may be reported as flapping after it has recovered."""
 
@@ -55,7 +58,7 @@ class Oracle:
             self.report(member, _check_agreement(view))
             self.report(member, self._check_doubt(member, view))
         for group in truth.groups if truth.is_settled else ():
-            is_right = can_know = truth.can_know(group)
+            is_right = can_know = truth.can_know(group) and not self._awaits_paused(group, views)
             self.counts["settled views that must be exact" if can_know else "other settled views"] += len(group)
             for member in group:
                 if can_know and (breaches := list(self._check_exact(views[member], group))):
@@ -64,6 +67,18 @@ class Oracle:
                 self.report(member, self._check_settled(member, views[member], group))
             if is_right:
                 truth.on_agreement(group)
+
+    def _awaits_paused(self, group: list[Member], views: Mapping[Member, View]) -> bool:
+        """Return whether a group may still list a paused member, because it is too small to confirm the suspicion.
+
+        Lifeguard's timeout without confirmations is 24 probe intervals in `lan`, and silent relays slow the probes.
+        """
+        truth = self._truth
+        paused = {member.id for member in truth.members if member.state is State.PAUSED}
+        is_listed = any(paused & views[member].live for member in group)
+        listed_count = max(len(views[member].members) for member in group)
+        is_few = len(group) <= max(len(paused), confirmations_expected(truth.alpha, listed_count))
+        return is_listed and is_few and truth.now - truth.changed_at < UNCONFIRMED_FACTOR * truth.settle_s
 
     def _check_denials(self, observer: Member, view: View) -> Breaches:
         truth = self._truth

@@ -102,6 +102,7 @@ class Truth:
         self.now = self.changed_at = 0.0
         self.settle_s = SETTLE_INTERVALS * settings.probe_interval_s
         self.spread_s = SPREAD_INTERVALS * settings.probe_interval_s
+        self.alpha = settings.suspicion_alpha
         self.groups: list[list[Member]] = []
         """The running members, partitioned by whether any packets connect them, directly or not."""
         # The probe that fails may have been sent just before the fault.
