@@ -1,5 +1,6 @@
 """A repeatable task order, and pausing a process. Trio has no public interface for either."""
 
+import gc
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
@@ -10,6 +11,9 @@ from shoal.node.runtime.host import HOST, Host
 
 T = TypeVar("T")
 
+ALLOCATIONS = 500_000
+"""Allocations between garbage collections during a run. Most objects live as long as their node."""
+
 _internals: Any = trio._core._run
 
 
@@ -18,6 +22,8 @@ def run_virtually(main: Callable[[], Awaitable[T]], seed: int) -> T:
     was_allowed, state = _internals._ALLOW_DETERMINISTIC_SCHEDULING, _internals._r.getstate()
     _internals._ALLOW_DETERMINISTIC_SCHEDULING = True
     _internals._r.seed(seed)
+    thresholds = gc.get_threshold()
+    gc.set_threshold(ALLOCATIONS)
     only: BaseException
     try:
         return trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0), instruments=[_HostInheritance()])
@@ -26,6 +32,7 @@ def run_virtually(main: Callable[[], Awaitable[T]], seed: int) -> T:
         while isinstance(only, BaseExceptionGroup) and len(only.exceptions) == 1:
             only = only.exceptions[0]
     finally:
+        gc.set_threshold(*thresholds)
         _internals._ALLOW_DETERMINISTIC_SCHEDULING = was_allowed
         _internals._r.setstate(state)
     raise only

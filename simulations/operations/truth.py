@@ -190,7 +190,7 @@ class Truth:
         for group in self.groups:
             met = set(group).union(*(member.run.met for member in group))
             for member in group:
-                member.run.met = met
+                member.run.met = set(met)
                 self._detect(member, group)
             verdicts = set().union(*(member.verdicts for member in group))
             for member in group:
@@ -230,6 +230,8 @@ class Truth:
             host = view.members[member.id].host
             if member in group and observer.contacts.get(member, ("",))[0] != host:
                 observer.contacts[member] = (host, self.now)
+        # Once a suspicion has ended in doubt, a witness comes too late.
+        run.met -= {one for one in run.met if one.id in view.members and one.id in view.missing.keys() - live}
         if view.is_partial:
             # It may adopt the doubts of the nodes that it meets.
             observer.peers = observer.peers.union(listed, *(one.peers for one in group)) - {observer}
@@ -262,7 +264,10 @@ class Truth:
         if not joined or not self.is_cluster(group) or self.awaits_seeds(group):
             return False
         absent = set().union(*(member.peers for member in group)).difference(group)
-        is_explained = any(one.run.companions or one.peers <= one.told.union(group) for one in joined)
+        # A newcomer misses nobody, but cannot account for members that it never met.
+        is_explained = any(
+            one.run.companions or absent <= one.told | (one.contacts.keys() - one.peers) for one in joined
+        )
         return is_explained or len(joined) > len(absent) or len(group) == len(absent) == 1
 
     def awaits_seeds(self, group: list[Member]) -> bool:
