@@ -32,7 +32,7 @@ SPREAD_S: Final = 1.0
 ESTABLISHED_S: Final = 60.0
 """How much older than this node's doubt an unfamiliar peer's identity must be to settle it."""
 IN_DOUBT_KEY: Final = b"i"
-"""The fact that tells peers not to take this node's view as complete."""
+"""The fact that tells peers not to take this node's view as complete. Its metadata counts the node's other facts."""
 
 NOT_SYNCED: Final = "this node has not synced its catalog with the cluster yet"
 STOPPING: Final = "this node is leaving its cluster and shutting down"
@@ -102,10 +102,12 @@ class Completeness:
     @property
     def unready_reason(self) -> str:
         """Why clients should be sent elsewhere. Isolation is no reason, since the clients may be cut off too."""
-        if self._peers.first_sync is FirstSync.DONE or self._is_stopping or self._membership.live_count <= 1:
-            return self.unreadable_reason
-        is_syncing = self._peers.first_sync is FirstSync.JOINING and self.view is View.WAITING  # reads wait for that
-        return NOT_SYNCED if self.is_partial and not is_syncing else ""
+        peers = self._peers
+        if peers.first_sync is FirstSync.JOINING and self._membership.live_count > 1 and not self._is_stopping:
+            return "" if self.view is View.WAITING else NOT_SYNCED  # its join is syncing, and reads wait for that
+        awaited = filter(None, map(self._membership.get, peers.ids(AWAITED)))
+        unsynced = [one for one in awaited if one.first_seen > peers.doubted_since - SPREAD_S]
+        return self.unreadable_reason or (NOT_SYNCED if unsynced and len(unsynced) >= len(peers.ids(LIVE)) else "")
 
     def missing(self) -> list[MemberId]:
         """Return the peers in doubt."""
@@ -193,14 +195,19 @@ class Completeness:
     def _has_delivered(self, peer: MemberId, member: Member) -> bool:
         """Return whether a sync with a peer has brought the facts of a member."""
         facts = self._membership.facts
-        if member.id == peer:
+        count, announced = self._count_facts(member.id), facts.get(member.id, IN_DOUBT_KEY)
+        if member.id == peer or (announced and announced.metadata and count >= int.from_bytes(announced.metadata)):
             return True
         if self._driver.now - member.first_seen >= SPREAD_S:
-            return self._is_complete(peer) or bool(facts.of(member.id))
+            return self._is_complete(peer)
         # The peer's doubt may have ended during the sync, or it may have only just learned of the member.
-        doubt = facts.get(peer, IN_DOUBT_KEY)
-        was_complete = doubt is None or (not doubt.value and wall_time() - doubt.version / 1_000 >= SPREAD_S)
-        return was_complete and (self._peers.first_sync is not FirstSync.DONE or bool(facts.of(member.id)))
+        doubt, source = facts.get(peer, IN_DOUBT_KEY), self._membership.get(peer)
+        since_ms = max(0 if doubt is None else doubt.version, 0 if source is None else source.record.begun)
+        was_complete = self._is_complete(peer) and wall_time() - since_ms / 1_000 >= SPREAD_S
+        return was_complete and (self._peers.first_sync is not FirstSync.DONE or count > 0)
+
+    def _count_facts(self, id: MemberId) -> int:
+        return sum(bool(fact.value) for key, fact in self._membership.facts.of(id).items() if key != IN_DOUBT_KEY)
 
     def _weigh_reports(self, now: float, *, is_peer_complete: bool) -> None:
         """Handle the members that arrived accused. That is no verdict if it is recent, or if the peer is in doubt."""
@@ -246,8 +253,11 @@ class Completeness:
             _log_change(before, view)
             self._members.store_settled()
             self._notify()
-            with suppress(InvalidRequest):  # the quota of facts is used up
-                self._driver.publish(IN_DOUBT_KEY, b"\x01" if self._peers.doubted_count else None)
+            own_id, is_in_doubt = self._context.own_id, self._peers.doubted_count > 0
+            if is_in_doubt == self._is_complete(own_id):
+                with suppress(InvalidRequest):  # the quota of facts is used up
+                    count = self._count_facts(own_id).to_bytes(4)
+                    self._driver.publish(IN_DOUBT_KEY, b"\x01" if is_in_doubt else None, count)
         self._timer.deadline = min(self._peers.next_deadline(now), self._members.next_deadline)
 
     def _notify(self) -> None:

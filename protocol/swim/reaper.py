@@ -43,6 +43,8 @@ class Reaper:
         if member is None:
             return
         self.schedule(now, member)
+        if member.entry.eviction is None:  # a lone node's queue does not drain, and would show a newcomer a ghost
+            self._gossip.queue.forget_record(member.record)
         if not self.prune_if_requested(now, member):
             self._context.publish(now, MemberEvent.UNREACHABLE, id)
             if not self._retire_if_replaced(now, member):
@@ -108,9 +110,10 @@ class Reaper:
         member = self._context.membership.get(id)
         if member is None or member.is_live or id == self._context.own_id:
             return
-        if self._context.peers.state(id) is not GONE and self._context.membership.successor(member) is None:
-            self._context.timers.arm(now + self._context.settings.probe_interval_s, Timer.REAP, id)
-        elif now >= member.gone_at + self._context.settings.reap_after_s:
+        reap_after_s = self._context.settings.reap_after_s
+        if self._context.peers.state(id) is not GONE:  # peers ignore an accusation that is older than the reap time
+            member.gone_at = max(member.gone_at, now - reap_after_s / 2)
+        if now >= member.gone_at + reap_after_s:
             self.reap(now, member, member.gone_at)
         elif not self._retire_if_replaced(now, member):
             self.schedule(now, member)

@@ -12,6 +12,7 @@ _TEXTS = {
     "broken-link": "lan 4; cut n1 n2; wait 40",
     "unplugged-past-reap": "lan 3; split n3; wait 100; heal",
     "force-leave-by-rebuilt": "lan 4; lose n4; wait 21; force-leave n3; wait 3; rebuild n3; wait 10; add",
+    "join-an-isolated-node": "lan 3; split n2 n3; wait 100; add",
     "cold-start-of-minority": "lan 5; lose n3 n4 n5; cold-start; wait 25; force-leave n1",
 }
 NAMED = {name: History.parse(text) for name, text in _TEXTS.items()}

@@ -20,7 +20,7 @@ from shoal.simulations.result import Violation
 
 AT_ONCE_S = 1.0
 UNCONFIRMED_FACTOR = 5
-"""How many times longer than usual a verdict on a paused member may take without confirmations."""
+"""How many times longer than usual a verdict may take without confirmations."""
 OUTAGES_OF_FLAPPING = 2
 """A member that was seen to go down this often may be reported as flapping after it has recovered."""
 
@@ -58,7 +58,7 @@ class Oracle:
             self.report(member, _check_agreement(view))
             self.report(member, self._check_doubt(member, view))
         for group in truth.groups if truth.is_settled else ():
-            is_right = can_know = truth.can_know(group) and not self._awaits_paused(group, views)
+            is_right = can_know = truth.can_know(group) and not self._awaits_verdict(group, views)
             self.counts["settled views that must be exact" if can_know else "other settled views"] += len(group)
             for member in group:
                 if can_know and (breaches := list(self._check_exact(views[member], group))):
@@ -68,17 +68,19 @@ class Oracle:
             if is_right:
                 truth.on_agreement(group)
 
-    def _awaits_paused(self, group: list[Member], views: Mapping[Member, View]) -> bool:
-        """Return whether a group may still list a paused member, because it is too small to confirm the suspicion.
+    def _awaits_verdict(self, group: list[Member], views: Mapping[Member, View]) -> bool:
+        """Return whether a group may still list an absent member, because it cannot confirm the suspicion.
 
-        Lifeguard's timeout without confirmations is 24 probe intervals in `lan`, and silent relays slow the probes.
+        That is so if it lacks UDP, or if the member is paused and the group is small. Lifeguard's timeout without
+        confirmations is 24 probe intervals in `lan`, and silent relays slow the probes.
         """
         truth = self._truth
+        absent = set().union(*(views[member].live for member in group)) - {member.id for member in group}
         paused = {member.id for member in truth.members if member.state is State.PAUSED}
-        is_listed = any(paused & views[member].live for member in group)
         listed_count = max(len(views[member].members) for member in group)
         is_few = len(group) <= max(len(paused), confirmations_expected(truth.alpha, listed_count))
-        return is_listed and is_few and truth.now - truth.changed_at < UNCONFIRMED_FACTOR * truth.settle_s
+        is_unconfirmed = (is_few and absent & paused) or (absent and not truth.is_meshed(group, ["udp"]))
+        return bool(is_unconfirmed) and truth.now - truth.changed_at < UNCONFIRMED_FACTOR * truth.settle_s
 
     def _check_denials(self, observer: Member, view: View) -> Breaches:
         truth = self._truth

@@ -49,6 +49,8 @@ class Run:
     """Whether TCP has connected it to a running node."""
     met: set["Member"] = field(default_factory=set)
     """Members whose record can have reached this process, so that it may be probing them."""
+    listed: set["Member"] = field(default_factory=set)
+    """Members that this process has listed as live. It can tell a newcomer of no others."""
     silent_since: dict["Member", float] = field(default_factory=dict)
     witnessed_at: float = -1.0
     """When another node could last respond."""
@@ -138,7 +140,7 @@ class Truth:
         """Record a new process. A newcomer must learn whatever every node that it can join through knows."""
         reachable = [seed for seed in seeds if seed.has_process]
         if not member.has_joined and reachable and all(seed.has_joined for seed in seeds):
-            known = set.intersection(*({seed, *seed.heard_of} for seed in seeds))
+            known = set.intersection(*({seed, *(seed.heard_of.keys() & seed.run.listed)} for seed in seeds))
             member.heard_of |= dict.fromkeys(known - {member}, self.now)
         member.state, member.run = State.RUNNING, Run(self.now, frozenset(seed.host for seed in seeds))
 
@@ -147,6 +149,8 @@ class Truth:
         for other in self.members:
             if other.has_process and is_announced and self._is_linked(member, other):
                 other.verdicts.add(member)
+            if other.state is State.PAUSED and member.has_process:  # its socket may hold the member's datagrams
+                other.peers.add(member)
             if member in other.run.companions and (is_announced or state is State.EXITED):
                 other.told.add(member)
         if member.has_process and not is_announced:
@@ -222,6 +226,7 @@ class Truth:
         """Record what a node has shown that it knows."""
         run, live, group = observer.run, view.live, self.group_of(observer)
         listed = [member for member in self.members if member.id in live and member is not observer]
+        run.listed.update(listed)
         run.live_since = {member: run.live_since.get(member, self.now) for member in listed}
         for member, since in run.live_since.items():
             has_namesake = any(one is not member and one.name == member.name for one in listed)

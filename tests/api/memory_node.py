@@ -358,10 +358,10 @@ class MemoryNode(Facade):
         """Let another member publish its coordinate. This node stays at the origin."""
         self.publish(number, COORDINATE_KEY, coordinate.encode())
 
-    def publish(self, number: int, key: bytes, value: bytes) -> None:
+    def publish(self, number: int, key: bytes, value: bytes, metadata: bytes = b"") -> None:
         """Let another member publish any fact; an empty value deletes it."""
         self._version += 1
-        self.receive(number, sign(number, encode_fact(identity(number).id, key, self._version, value)))
+        self.receive(number, sign(number, encode_fact(identity(number).id, key, self._version, value, metadata)))
 
     def receive(self, number: int, *statements: bytes) -> None:
         """Deliver signed statements in one gossip packet from a member."""

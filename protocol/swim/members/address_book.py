@@ -17,8 +17,8 @@ CONTACTS_MAX = 32_768
 evicted, so short-lived fake identities only displace each other."""
 RETRY_FIRST_INTERVALS = 2
 """Probe intervals before the first retry. The delay doubles with each attempt."""
-RETRY_LONGEST_INTERVALS = 60
-"""Maximum backoff: a minute in the lan profile, which bounds how long two nodes take to find each other again."""
+RETRY_LONGEST_INTERVALS = 15
+"""Maximum backoff: 15 s in the lan profile, which bounds how long two nodes take to find each other again."""
 RETRY_LONGEST_ON_LIST_INTERVALS = 10
 """Maximum backoff for members that are still listed as failed, since most partitions are short."""
 SHORT_QUEUE = 8

@@ -176,14 +176,14 @@ async def test_peer_that_kept_running_vouches_for_the_others_at_once():
     assert not view.node.is_partial
 
 
-async def test_peer_in_doubt_delivers_only_the_members_whose_facts_have_spread():
+async def test_peer_in_doubt_delivers_only_the_members_whose_facts_are_all_here():
     view = await restart(MemoryNode(4))
     for number in (2, 3, 4):
         view.change_member(number)
-    for number in (2, 3):
-        view.publish(number, IN_DOUBT_KEY, b"\x01")
-    for seconds, missing in ((0, ["n3", "n4"]), (1, ["n4"])):
-        wait(view, seconds, 2)
+        view.publish(number, IN_DOUBT_KEY, b"\x01", (2).to_bytes(4))
+    for service, missing in (("db", ["n3", "n4"]), ("web", ["n4"])):
+        view.add_remote("n3", remote_service(service))
+        wait(view, 1, 2)
         assert list(view.catalog.missing().values()) == missing
 
 
