@@ -31,6 +31,8 @@ SPREAD_S: Final = 1.0
 """How long a member's facts take to follow its record through the cluster."""
 ESTABLISHED_S: Final = 60.0
 """How much older than this node's doubt an unfamiliar peer's identity must be to settle it."""
+PAIR: Final = 2
+"""In a cluster of this size, no third member relays gossip."""
 IN_DOUBT_KEY: Final = b"i"
 """The fact that tells peers not to take this node's view as complete. Its metadata counts the node's other facts."""
 
@@ -177,7 +179,8 @@ class Completeness:
         contact = self._context.book.get(member.id)
         was_member = (contact is not None and contact.member_s > 0) or self._members.known_since(member.id) == -inf
         is_starting = wall_time() - member.record.begun / 1_000 < STRAGGLER_WAIT_S
-        return was_member and member.record_at == member.first_seen and not is_starting
+        is_gossiped = is_starting and self._membership.live_count > PAIR
+        return was_member and member.record_at == member.first_seen and not is_gossiped
 
     def handle_synced(self, peer: MemberId) -> None:
         """Record that this node holds every fact that a peer held."""

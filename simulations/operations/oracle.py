@@ -160,7 +160,9 @@ class Oracle:
                 yield "true-status/healthy", f"status is healthy, although {problem}"
         elif not problem and truth.is_settled and truth.can_know(group) and len(view.live) == len(group):
             for finding in status["findings"]:
-                outages = min((self._outages[observer.name, name] for name in finding["members"]), default=0)
+                crashes = {member.name: member.crash_count for member in truth.members}
+                counts = (max(self._outages[observer.name, name], crashes.get(name, 0)) for name in finding["members"])
+                outages = min(counts, default=0)
                 if finding["kind"] != "member-flapping" or outages < OUTAGES_OF_FLAPPING:
                     yield "true-status/unhealthy", f"nothing is wrong, but status says: {finding['summary']}"
 

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from itertools import combinations
 
+from shoal.node.cluster.seeds import RETRY_LONGEST_S
 from shoal.protocol.swim.detector.suspicion import host_timeout_s
 from shoal.protocol.swim.settings import Settings
 from shoal.simulations.operations.history import SETTLE_INTERVALS
@@ -25,6 +26,8 @@ from shoal.simulations.operations.view import View
 
 SPREAD_INTERVALS = 5
 """Probe intervals by which a member's services may lag behind the news that it is alive."""
+SEED_RETRY_S = 2 * RETRY_LONGEST_S
+"""Includes the timeouts of the seeds that are down."""
 DURABLE_S = 2.0
 """A crash may lose what the node learned within this time."""
 
@@ -69,6 +72,7 @@ class Member:
     host: str = ""
     state: State = State.OFF
     run: Run = field(default_factory=Run)
+    crash_count: int = 0
     has_joined: bool = False
     """Whether it has had a complete view, and has not left since."""
     heard_of: dict["Member", float] = field(default_factory=dict)
@@ -154,6 +158,7 @@ class Truth:
             if member in other.run.companions and (is_announced or state is State.EXITED):
                 other.told.add(member)
         if member.has_process and not is_announced:
+            member.crash_count += 1
             durable = self.now - DURABLE_S
             member.heard_of = {one: at for one, at in member.heard_of.items() if at <= durable}
             member.contacts = {one: known for one, known in member.contacts.items() if known[1] <= durable}
@@ -255,7 +260,9 @@ class Truth:
         """Return whether a group can sync over every link, and its members have the addresses to find each other."""
 
         def dials(one: Member, other: Member) -> bool:
-            return other.host in one.run.seeds or one.contacts.get(other, ("",))[0] == other.host
+            # A node that has been running for a while retries its seeds only at the longest backoff.
+            is_due = self.changed_at - one.run.started_at < self.spread_s or self.now - self.changed_at > SEED_RETRY_S
+            return (is_due and other.host in one.run.seeds) or one.contacts.get(other, ("",))[0] == other.host
 
         return self.is_meshed(group, ["tcp"]) and len(_components(group, lambda a, b: dials(a, b) or dials(b, a))) == 1
 

@@ -21,7 +21,7 @@ from shoal.protocol.swim.detector.evidence import (
     is_host_silent,
 )
 from shoal.protocol.swim.detector.ping import Pinger
-from shoal.protocol.swim.detector.suspicion import Suspicion, grace_margin_s
+from shoal.protocol.swim.detector.suspicion import Suspicion, confirmations_expected, grace_margin_s
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.member_events import MemberEvent
@@ -350,6 +350,11 @@ class SuspicionTable:
             kind, status, by, note = ChangeKind.LEAVE, Status.LEFT, by or successor.id, REPLACED
         context.change(now, kind, member, status=status, by=by, paths=paths, confirmations=confirmations, note=note)
         context.publish(now, MemberEvent.FAILED, id)
+        if not confirmations_expected(context.settings.suspicion_alpha, context.membership.live_count):
+            for other, waiting in self._suspicions.items():  # too few members are left to confirm them
+                waiting.expected = 0
+                if context.timers.deadline(Timer.SUSPICION, other) is not None:
+                    self._arm(now, other, waiting)
 
     # --- old accusations ------------------------------------------------------------------------
 

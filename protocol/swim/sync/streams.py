@@ -84,7 +84,7 @@ class Streams:
         self._keys = keys
         self._streams: dict[int, StreamState] = {}
         self.limiter = SyncLimiter(context, gossip)
-        self.push = FactPush(context, self._dial_push)
+        self.push = FactPush(context, self.dial_extra_sync)
         self.id_refusal = IdRefusal(context, pinger)
         self._agreed_at = self._disagreed_at = float("-inf")
         """When an ack last showed a matching view hash, and a different one."""
@@ -127,14 +127,14 @@ class Streams:
         context.counters.syncs += 1
         context.trace("sync", peer, result="begun", why="periodic" if pair is None else "views differ")
 
-    def _dial_push(self, peer: MemberId) -> int | None:
-        """Open a sync for `FactPush`, which has its own limits and takes no slot from the other syncs."""
+    def dial_extra_sync(self, peer: MemberId, why: str = "large facts") -> int | None:
+        """Open a sync for a caller that has its own limits. It takes no slot from the other syncs."""
         context = self._context
         address = context.address(peer)
         if context.silent or address is None:
             return None
         context.counters.syncs += 1
-        context.trace("sync", peer, result="begun", why="large facts")
+        context.trace("sync", peer, result="begun", why=why)
         return self._dial(Purpose.SYNC, peer, address)
 
     def _dial(self, purpose: Purpose, to: MemberId | None, address: Address) -> int:
