@@ -71,7 +71,7 @@ def read_memory_mib(pid: int) -> tuple[float, float]:
 
 @dataclass(frozen=True, slots=True)
 class Carried:
-    """The cumulative traffic on a loopback interface. Each packet counts once."""
+    """The cumulative traffic on an interface. Each packet counts once."""
 
     packet_count: int
     byte_count: int
@@ -97,11 +97,11 @@ def parse_carried(text: str) -> Carried:
     return Carried(0, 0)
 
 
-def read_sent_bytes(pid: int) -> int:
-    """Return the IP bytes sent through eth0 in a process's network namespace. Raises as `read_carried`."""
+def read_sent(pid: int) -> Carried:
+    """Return the traffic sent through eth0 in a process's network namespace. Raises as `read_carried`."""
     counts = (PROC / str(pid) / "net" / "dev").read_text().partition(" eth0:")[2].split()
     byte_count, packet_count = map(int, counts[8:10])
-    return byte_count - ETHERNET_HEADER_SIZE * packet_count
+    return Carried(packet_count, byte_count - ETHERNET_HEADER_SIZE * packet_count)
 
 
 def read_bound_ports(pid: int) -> set[int]:

@@ -14,6 +14,8 @@ from shoal.benchmarks.compare.network import ClusterNetwork, open_network
 from shoal.benchmarks.compare.products.node_process import NodeProcess
 from shoal.benchmarks.compare.products.product import NodeSpec, Product
 from shoal.benchmarks.process_cost import Carried, read_bound_ports, read_carried
+from shoal.client.error import ClientError
+from shoal.client.http import Client
 
 KEY_SIZE = 32
 LISTEN_MAX_S = 60.0
@@ -70,7 +72,7 @@ class ProductCluster:
         self.start_nodes([first])
         return self.start_nodes(others) if others else self.listening_at[first]
 
-    def start_nodes(self, names: Iterable[str]) -> float:
+    def start_nodes(self, names: Iterable[str], poll_s: float = LISTEN_POLL_S) -> float:
         """Start or restart nodes concurrently, and return the time when the last one listens. Raises as `start`."""
         names = list(names)
         for name in names:
@@ -82,9 +84,12 @@ class ProductCluster:
                 self.nodes[name] = NodeProcess(name, command, environ)
         for name in names:
             self.log_reader.add(self.nodes[name])
-        if not self.log_reader.read_until(lambda: self._all_listen(names), LISTEN_MAX_S, LISTEN_POLL_S):
-            silent = ", ".join(name for name in names if name not in self.listening_at)
-            raise ClusterBroke(f"{silent} did not listen on UDP within {LISTEN_MAX_S:g} s")
+        deadline = time.monotonic() + LISTEN_MAX_S
+        while not self._all_listen(names):
+            if time.monotonic() > deadline:
+                silent = ", ".join(name for name in names if name not in self.listening_at)
+                raise ClusterBroke(f"{silent} did not listen on UDP within {LISTEN_MAX_S:g} s")
+            self.log_reader.read_for(poll_s)
         return max(self.listening_at[name] for name in names)
 
     def _all_listen(self, names: list[str]) -> bool:
@@ -101,6 +106,16 @@ class ProductCluster:
                 self.listening_at[spec.name] = at
                 self.events.mark_up(spec.name)
         return all(name in self.listening_at for name in names)
+
+    def wait_for_http(self, name: str) -> str:
+        """Wait until a node serves requests, and return its URL. Raises ClusterBroke if it never does."""
+        url = "http://{}:{}".format(*self.api_address(name))
+        try:
+            with self.network.inside(self._specs[name].number):
+                Client(url).wait()
+        except ClientError as error:
+            raise ClusterBroke(f"{name} did not become ready: {error}") from None
+        return url
 
     def _any_pid(self) -> int:
         """Return a process in the cluster's network."""

@@ -91,8 +91,7 @@ class EventHistory:
 
     def lists(self, observer: str, names: Collection[str]) -> bool:
         """Return whether a node has logged all others as alive, and none of them as failed or left since."""
-        alive = self._alive.get(observer, set())
-        return all(name in alive for name in names if name != observer)
+        return {*names} - self._alive.get(observer, set()) <= {observer}
 
     def lists_any(self, observer: str, names: Collection[str]) -> bool:
         """Return whether a node still considers any of these members alive or suspect."""
@@ -120,6 +119,14 @@ class EventHistory:
             and logged.subject in victims.get(logged.observer, ())
             and not self.lists_any(logged.observer, victims[logged.observer])
         }
+
+    def delays(self, status: ObservedStatus, victims: Mapping[str, Collection[str]], since: float) -> list[float]:
+        """Return how long each observer took to first log a status for each of its victims, if it did."""
+        delays: dict[tuple[str, str], float] = {}
+        for logged in self._logged:
+            if logged.at >= since and logged.status is status and logged.subject in victims.get(logged.observer, ()):
+                delays.setdefault((logged.observer, logged.subject), logged.at - since)
+        return list(delays.values())
 
     def count_false(self, status: ObservedStatus, since: float = float("-inf")) -> int:
         """Count the false alarms of one kind, however many observers logged each."""

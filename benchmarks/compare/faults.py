@@ -5,10 +5,11 @@ Starting a large cluster takes longer than any one fault, so all rounds share a 
 
 import signal
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
+from math import ceil
 from random import Random
-from statistics import mean
+from statistics import mean, median
 
 from shoal.benchmarks.compare.cluster import ProductCluster, open_cluster
 from shoal.benchmarks.compare.events import LoggedObservation, ObservedStatus
@@ -16,11 +17,13 @@ from shoal.benchmarks.compare.lifecycle import ComparisonScale, LifecycleResult,
 from shoal.benchmarks.compare.log_reader import ClusterBroke
 from shoal.benchmarks.compare.network import SwitchedNetwork
 from shoal.benchmarks.compare.products.product import Product
-from shoal.benchmarks.process_cost import read_cpu_s, read_sent_bytes
+from shoal.benchmarks.process_cost import read_cpu_s, read_sent
 
 FAULT_PRODUCTS = ("shoal", "serf")
 BATCH = 10
 """Nodes that are started together."""
+BOOT_POLL_S = 0.1
+"""These starts are not timed, and polling their ports more often would take a core away from them."""
 HOST_ROUNDS = 3
 """Dead hosts per repetition. The wait for the first random probe of a single victim varies by seconds."""
 OUTAGE_S = 3.0
@@ -118,14 +121,19 @@ class FaultRounds:
     def _time_detection(self, stage: str, unreachable: Mapping[str, Collection[str]], since: float) -> None:
         """Measure until each observer has declared all of its unreachable members failed."""
         limit_s = self._scale.fault_max_s
-        sent, cpu_s = self._mean(read_sent_bytes), self._mean(read_cpu_s)
+        before = self._read_costs()
         self._reader.read_until(lambda: not any(self._events.lists_any(*item) for item in unreachable.items()), limit_s)
-        sent, cpu_s = self._mean(read_sent_bytes) - sent, self._mean(read_cpu_s) - cpu_s
+        figures = {key: cost - before[key] for key, cost in self._read_costs().items()}
         times = self._events.detection_times(unreachable, since)
         if missing := len(unreachable) - len(times):
             self._note(f"{stage}: {missing} of {len(unreachable)} did not log every failure within {limit_s:g} s")
         took_s = [times[name] - since if name in times else limit_s for name in unreachable]
-        figures = {"last": max(took_s), "spread": max(took_s) - min(took_s), "bytes": sent / 1e3, "cpu": cpu_s * 1e3}
+        verdicts = self._events.delays(ObservedStatus.FAILED, unreachable, since)
+        verdicts += [limit_s] * (sum(map(len, unreachable.values())) - len(verdicts))
+        # A verdict that was withdrawn and repeated ends the detection later than any first verdict.
+        figures |= summarize_delays(verdicts) | {"last": max(took_s), "spread": max(took_s) - min(took_s)}
+        if suspicions := self._events.delays(ObservedStatus.SUSPECT, unreachable, since):
+            figures |= {f"suspect_{key}": delay for key, delay in summarize_delays(suspicions).items()}
         self._add(**{f"{stage}_{key}": value for key, value in figures.items()})
 
     @contextmanager
@@ -153,9 +161,9 @@ class FaultRounds:
             if now - began_at > self._scale.settle_max_s:
                 self._note(f"{stage}: the cluster had not settled after {self._scale.settle_max_s:g} s")
                 return
-            sent = self._mean(read_sent_bytes)
+            sent_kb = self._read_costs()["bytes"]
             self._reader.read_for(1.0)
-            is_gossiping = self._mean(read_sent_bytes) - sent > QUIET_BYTES_PER_S
+            is_gossiping = (self._read_costs()["bytes"] - sent_kb) * 1e3 > QUIET_BYTES_PER_S
             if is_gossiping or self._events.last_at > now or not self._is_converged():
                 busy_at = time.monotonic()
         self._report(f"settled after {now - began_at:.0f} s")
@@ -166,7 +174,9 @@ class FaultRounds:
 
     def _boot(self, names: Sequence[str]) -> None:
         for index in range(0, len(names), BATCH):
-            self._cluster.start_nodes(names[index : index + BATCH])
+            self._cluster.start_nodes(names[index : index + BATCH], BOOT_POLL_S)
+        for name in filter(self._cluster.has_http, names):
+            self._cluster.wait_for_http(name)
 
     def _disconnect(self, names: Collection[str], duration_s: float | None = None) -> float:
         """Separate nodes from the rest, and return the time just before."""
@@ -178,9 +188,15 @@ class FaultRounds:
         for name in names:
             self._cluster.nodes[name].send_signal(number)
 
-    def _mean(self, read: Callable[[int], float]) -> float:
-        """Return the mean of a per-process counter over the nodes that are up."""
-        return mean(read(self._cluster.nodes[name].pid) for name in self._cluster.up)
+    def _read_costs(self) -> dict[str, float]:
+        """Return the packets, kilobytes and CPU milliseconds so far, as means over the nodes that are up."""
+        pids = [self._cluster.nodes[name].pid for name in self._cluster.up]
+        sent = [read_sent(pid) for pid in pids]
+        return {
+            "packets": mean(one.packet_count for one in sent),
+            "bytes": mean(one.byte_count for one in sent) / 1e3,
+            "cpu": mean(map(read_cpu_s, pids)) * 1e3,
+        }
 
     def _add_false_verdicts(self, stage: str, verdicts: Sequence[LoggedObservation], since: float) -> None:
         count = len({verdict.subject for verdict in verdicts})
@@ -199,6 +215,12 @@ class FaultRounds:
     def _note(self, text: str) -> None:
         self.result.notes.append(text)
         self._report(text)
+
+
+def summarize_delays(delays: Collection[float]) -> dict[str, float]:
+    """Return the median, the 99th percentile by nearest rank, and the largest of one or more delays."""
+    ordered = sorted(delays)
+    return {"median": median(ordered), "p99": ordered[ceil(0.99 * len(ordered)) - 1], "last": ordered[-1]}
 
 
 def partition_alarms(
@@ -234,7 +256,7 @@ def run_faults(
     try:
         with (
             closing(SwitchedNetwork(node_count)) as network,
-            open_cluster(product.without_api(), node_count, network=network) as cluster,
+            open_cluster(product.with_api(), node_count, network=network) as cluster,
         ):
             rounds = FaultRounds(cluster, network, scale, rng, report)
             rounds.start()

@@ -149,10 +149,9 @@ class Lifecycle:
         """Send ordinary requests to the nodes that serve HTTP, so that they load the code that these need."""
         cluster = self._cluster
         for name in filter(cluster.has_http, cluster.up):
-            url = "http://{}:{}".format(*cluster.api_address(name))
+            url = cluster.wait_for_http(name)
             try:
                 with cluster.network.inside():
-                    Client(url).wait()
                     client = Client(url, find_token(url, None, cluster.data_dir(name))[0])
                     for path in READS:
                         client.call("GET", path)

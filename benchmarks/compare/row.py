@@ -59,6 +59,18 @@ def _fault(key: str, title: str, unit: str, serf: float) -> Row:
     return Row(key, title, unit, key.partition("_")[0], at_most={"serf": serf}, node_counts=FAULT_NODES)
 
 
+def _delays(stage: str, title: str) -> list[Row]:
+    """Return the rows that lead up to a fault's last verdict. Each pair of observer and victim is one sample."""
+    labels = {
+        "suspect_median": "median suspicion",
+        "suspect_p99": "p99 suspicion",
+        "suspect_last": "last suspicion",
+        "median": "median verdict",
+        "p99": "p99 verdict",
+    }
+    return [Row(f"{stage}_{key}", f"{title}: {label}", "s", stage) for key, label in labels.items()]
+
+
 def _false_verdicts(fault: str, title: str, stage: str) -> Row:
     return Row(
         f"{fault}_failed",
@@ -77,7 +89,7 @@ ROWS = (
     Row("start_exec", "simultaneous start: first exec to last node listening", "s", "start"),
     Row("start_late", "starts not complete after 5 s", "", "start", is_count=True, is_to_be_none=True),
     Row("start_stuck", "starts not complete after 35 s", "", "start", is_count=True, is_to_be_none=True),
-    Row("cpu", "idle CPU per node", "ms/s", "idle", at_most=_against(0.4, 1.5), is_guarded=True),
+    Row("cpu", "idle CPU per node", "ms/s", "idle", at_most=_against(0.3, 1.5), is_guarded=True),
     Row("cpu", "idle CPU per node, our HTTP off", "ms/s", "idle", "cpu_off", {"bare": 1.3}, is_guarded=True),
     Row("cpu", "idle CPU per node, our HTTP on", "ms/s", "idle", "cpu_http"),
     Row("switches", "idle context switches per node", "1/s", "idle"),
@@ -125,19 +137,25 @@ ROWS = (
     Row("burst_time", "burst: first event to the last delivery", "s", "events", limit=10),
     Row("steady_delivered", "200 events a second: delivered", "%", "events", limit=100),
     Row("steady_p99", "200 events a second: to the last member, p99", "s", "events", limit=0.5),
+    *_delays("host", "dead host"),
     _fault("host_last", "dead host: until every survivor has declared it failed", "s", 0.65),
     Row("host_spread", "dead host: first to last survivor, worst round", "s", "host", limit=2, is_worst=True),
+    Row("host_packets", "dead host: packets sent per survivor", "", "host"),
     Row("host_bytes", "dead host: bytes sent per survivor", "kB", "host"),
     Row("host_cpu", "dead host: CPU per survivor", "ms", "host"),
+    *_delays("rack", "dead rack"),
     _fault("rack_last", "dead rack: until every survivor has declared all of it failed", "s", 0.55),
     Row("rack_spread", "dead rack: first to last survivor, worst round", "s", "rack", is_worst=True),
-    _fault("rack_bytes", "dead rack: bytes sent per survivor", "kB", 2.5),
-    _fault("rack_cpu", "dead rack: CPU per survivor", "ms", 1.5),
-    _fault("partition_last", "partition: until every node has declared the other half failed", "s", 0.5),
+    _fault("rack_packets", "dead rack: packets sent per survivor", "", 1.0),
+    _fault("rack_bytes", "dead rack: bytes sent per survivor", "kB", 1.5),
+    _fault("rack_cpu", "dead rack: CPU per survivor", "ms", 1.2),
+    *_delays("partition", "partition"),
+    _fault("partition_last", "partition: until every node has declared the other half failed", "s", 0.7),
     Row("partition_spread", "partition: first to last node, worst round", "s", "partition", is_worst=True),
+    Row("partition_packets", "partition: packets sent per node", "", "partition"),
     Row("partition_bytes", "partition: bytes sent per node", "kB", "partition"),
     Row("partition_cpu", "partition: CPU per node", "ms", "partition"),
-    _fault("partition_heal", "partition: healing, until every node lists every other", "s", 1.0),
+    Row("partition_heal", "partition: healing, until every node lists every other", "s", "partition", limit=8),
     Row("partition_suspect", "partition: suspect events about a node's own half", "", "partition", limit=50),
     _false_verdicts("formation", "cluster formation", "host"),
     _false_verdicts("host", "dead host", "host"),

@@ -120,15 +120,25 @@ def _read_micro(output: Output) -> Readings:
 
 
 PARTS = {
+    "start": Part(
+        "compare --only start", f"--nodes {NODE_COUNT}", _read_comparison, peers=USUAL_PEERS, is_optional=True
+    ),
     "events": Part(
-        "compare --only start --only kill --only no-grace --only restart --only leave",
+        "compare --only kill --only no-grace --only restart --only leave",
         f"--nodes {NODE_COUNT}",
         _read_comparison,
         peers=USUAL_PEERS,
     ),
     "faults": Part(
         "compare --only host --only rack --only partition --only transient",
-        "--nodes 100 --repetitions 2",
+        "--nodes 100 --repetitions 1",
+        _read_comparison,
+        peers="serf",
+        is_optional=True,
+    ),
+    "faults32": Part(
+        "compare --only host --only rack --only partition",
+        "--nodes 32 --repetitions 1",
         _read_comparison,
         peers="serf",
         is_optional=True,

@@ -17,9 +17,11 @@ LINE_WIDTH = 120
 ABSENT = "-"
 
 # Each row is the key of a reading, its label and its unit.
-EVENTS = (
+START = (
     ("start", "Simultaneous start, until every node lists every other", "s"),
     ("start_exec", "Launching the processes, until the last one listens", "s"),
+)
+EVENTS = (
     ("kill_suspect", "Crash, until the first node suspects it", "s"),
     ("kill_last", "Crash, until every node has declared it failed", "s"),
     ("no_grace_last", "Crash, until every node has declared it failed, with `--restart-grace 0`", "s"),
@@ -104,6 +106,8 @@ TARGETS = {
 }
 """Upper bounds for readings whose benchmark has no absolute target of its own."""
 COMPARED = {row.our_key: row for row in ROWS}
+COMPARED_32 = {key: replace(row, at_most={}) for key, row in COMPARED.items()}
+"""The target ratios of the faults are set for 100 nodes. Their absolute targets apply at any size."""
 COMPARED_160 = COMPARED | {"rack_last": replace(COMPARED["rack_last"], at_most={"serf": 1.0})}
 NOT_MEASURED = "Run `python -m benchmarks report --only {}` to measure this table.\n"
 
@@ -288,8 +292,10 @@ def _bullets(lines: Iterable[str]) -> str:
 
 def _tables(results: Results) -> dict[str, Table]:
     makers: dict[str, Callable[[PartResult], Table]] = {
+        "start": partial(_comparison, rows=START),
         "events": partial(_comparison, rows=EVENTS),
         "faults": partial(_comparison, rows=FAULT_ROWS),
+        "faults32": partial(_comparison, rows=FAULT_ROWS, compared=COMPARED_32),
         "rack160": partial(_comparison, rows=RACK_160, compared=COMPARED_160),
         "hogs": partial(_comparison, rows=HOGS),
         "idle": partial(_comparison, rows=IDLE),

@@ -84,10 +84,6 @@ class Product(ABC):
         """Return the product configured so that every node serves its client API."""
         return self
 
-    def without_api(self) -> "Product":
-        """Return the product configured so that no node serves its client API, if that can be turned off."""
-        return self
-
     def has_http(self, number: int) -> bool:
         """Return whether the node of this number serves HTTP."""
         return False

@@ -69,8 +69,5 @@ class Shoal(Product):
     def with_api(self) -> Product:
         return Shoal(*self._flags, serves_http=True)
 
-    def without_api(self) -> Product:
-        return Shoal(*self._flags, serves_http=False)
-
     def has_http(self, number: int) -> bool:
         return number % 2 == 1 if self._serves_http is None else self._serves_http

@@ -10,7 +10,7 @@ import pytest
 
 from shoal.benchmarks.command import main
 from shoal.benchmarks.compare.events import EventHistory, LoggedObservation, Observation, ObservedStatus
-from shoal.benchmarks.compare.faults import partition_alarms
+from shoal.benchmarks.compare.faults import partition_alarms, summarize_delays
 from shoal.benchmarks.compare.network import SwitchedNetwork, why_no_switch
 from shoal.benchmarks.compare.products.shoal import Shoal
 from shoal.benchmarks.compare.row import FAULTS, ROWS
@@ -34,6 +34,18 @@ def test_detection_ends_with_an_observers_last_victim():
     for at, observer, subject in ((2, "a", "x"), (3, "b", "x"), (4, "a", "y"), (5, "a", "z")):
         events.add(at, observer, Observation(FAILED, subject))
     assert events.detection_times(victims, since=1) == {"a": 4}
+
+
+def test_delays_count_each_observer_and_victim_once():
+    events = EventHistory()
+    for at, observer, subject in ((0, "a", "x"), (2, "a", "x"), (3, "b", "x"), (4, "a", "x"), (5, "a", "z")):
+        events.add(at, observer, Observation(SUSPECT, subject))
+    events.add(6, "a", Observation(FAILED, "y"))
+    assert events.delays(SUSPECT, {"a": "xy", "b": "xy"}, since=1) == [1, 2]
+
+
+def test_one_straggler_shows_only_in_the_last_delay():
+    assert summarize_delays([500, *range(1, 100)]) == {"median": 50.5, "p99": 99, "last": 500}
 
 
 @pytest.mark.parametrize(("incarnation", "false_count"), [(1, 0), (2, 1)])
@@ -100,6 +112,8 @@ def test_stage_reports_all_of_its_rows(stage, capsys):
     assert set(figures) == {"formation_failed", *(row.key for row in ROWS if row.stage == stage)}
     if stage != "transient":
         assert 0 <= figures[f"{stage}_spread"] < figures[f"{stage}_last"]
+        assert figures[f"{stage}_suspect_median"] < figures[f"{stage}_median"] <= figures[f"{stage}_last"]
+        assert figures[f"{stage}_packets"] > 0
         assert figures[f"{stage}_bytes"] > 0
         assert figures[f"{stage}_cpu"] > 0
         assert figures[f"{stage}_failed"] == 0
