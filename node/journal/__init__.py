@@ -8,6 +8,7 @@ Read in this order:
     journal    the queue, and the task that writes it
     tables     the SQL; baseline tells real changes from what a restarted node learns again
     file       opening `journal.db`, and replacing it if it is damaged
+    spool      a cheap copy of the queue on disk, between transactions
 
 The node never depends on its journal. Only a search raises an error.
 """

@@ -9,7 +9,7 @@ import logging
 import os
 import sqlite3
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from itertools import count
 from pathlib import Path
@@ -17,7 +17,8 @@ from typing import TypeVar
 
 import trio
 
-from shoal.node.journal.entry import AGENT, Entry
+from shoal.node.journal.entry import AGENT, Entry, Observation
+from shoal.node.journal.spool import Spool
 from shoal.node.journal.tables import PAGE_SIZE, VERSION, Tables
 from shoal.node.process import inherited
 from shoal.node.runtime.host import run_in_thread, wall_time
@@ -38,6 +39,7 @@ class JournalFile:
     def __init__(self, path: Path, node_name: str, is_in_place: Callable[[], bool] = lambda: True) -> None:
         """`is_in_place` returns whether the directory is still the one that this node has locked."""
         self.path = path
+        self.spool = Spool(path)
         self.found_modified_at: float | None = None
         """The file's modification time before this process first opened it."""
         self._node_name = node_name
@@ -56,6 +58,14 @@ class JournalFile:
             StoreError: nothing was changed.
         """
         return await run_in_thread(self._transact, work, limiter=self._limiter)
+
+    async def save_queue(self, queue: Sequence[Observation]) -> bool:
+        """Make the observations since the last write survive a crash. Return False if that needs a transaction."""
+        return await run_in_thread(self._save_queue, queue, limiter=self._limiter)
+
+    def _save_queue(self, queue: Sequence[Observation]) -> bool:
+        with self._lock:
+            return self._is_in_place() and self.spool.save(queue)
 
     async def touch(self) -> None:
         """Set the modification time, from which the next run learns when this one crashed. It needs no free space."""
@@ -97,6 +107,8 @@ class JournalFile:
                 tables.create(self._whole_since)
             result = work(tables)
             connection.execute("COMMIT")
+            if connection.total_changes:
+                self.spool.clear()
         self._whole_since = wall_time()
         return result
 

@@ -1,4 +1,8 @@
-"""Queues entries in memory, writes them in batches, and keeps track of when the node was running."""
+"""Queues entries in memory, writes them in batches, and keeps track of when the node was running.
+
+What the node observes of members, services and checks goes to the spool, and stays queued until there is a reason for a
+transaction: a long queue, a search, an administrative action, or an entry about the node itself.
+"""
 
 import logging
 from collections import Counter
@@ -16,7 +20,11 @@ from shoal.node.storage.error import StoreError
 from shoal.node.version import VERSION
 
 BATCH_S = 0.5
-"""How long an entry waits for others. This and one write are what kill -9 can lose."""
+"""How long a transaction waits for more entries. This and one write are what kill -9 can lose of actions."""
+SPOOL_S = 4.5
+"""The same for the spool, and so for observations."""
+SPOOLED_MAX = 256
+"""A longer queue is worth a transaction."""
 RETRY_S = 5.0
 QUEUE_MAX = 16_384
 """Unwritten entries of each budget: about 8 MB, and more than a sync delivers between two writes."""
@@ -52,6 +60,7 @@ class Journal:
         self._settled: tuple[int, Collection[str]] | None = None
         """The arguments of a `settle` that is not written yet."""
         self._is_due = trio.Event()
+        self._has_unsaved = trio.Event()
         self._lock = trio.Lock()
         self.record(Observation(Entry(AGENT, self._started_at, "agent-start", node_name, f"started Shoal {VERSION}")))
 
@@ -66,7 +75,10 @@ class Journal:
             now, text = wall_time(), f"dropped {budget.kind} entries that could not be written in time"
             since = self._gaps[budget].at if budget in self._gaps else now
             self._gaps[budget] = Entry(AGENT, since, "journal-gap", self._node_name, text, until=now)
-        self._is_due.set()
+        if budget in (ADMIN, ROUTINE, AGENT) or len(self._queue) > SPOOLED_MAX:
+            self._is_due.set()
+        else:
+            self._has_unsaved.set()
 
     def record_action(self, event: str, name: str, text: str, *, id: str = "", is_routine: bool = False) -> None:
         """Record an administrative action and who requested it. No argument may contain a secret."""
@@ -100,6 +112,7 @@ class Journal:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._mark_running)
+                nursery.start_soon(self._spool_queue)
                 while True:
                     await self._is_due.wait()
                     await trio.sleep(RETRY_S if self.failure else BATCH_S)
@@ -107,6 +120,15 @@ class Journal:
         finally:
             self._is_due.set()
             await self.flush(stopped_at=wall_time())
+
+    async def _spool_queue(self) -> None:
+        while True:
+            await self._has_unsaved.wait()
+            await trio.sleep(SPOOL_S)
+            async with self._lock:
+                self._has_unsaved = trio.Event()
+                if self._queue and not self.failure and not await self.file.save_queue(self._queue[:SPOOLED_MAX]):
+                    self._is_due.set()
 
     async def _mark_running(self) -> None:
         while True:
@@ -125,9 +147,10 @@ class Journal:
         """Write what is queued. If that fails, set `failure` and keep the queue for the next attempt."""
         with trio.CancelScope(shield=True):
             async with self._lock:
-                if not self._is_due.is_set():
+                if self._is_due.is_set():
+                    self._is_due = trio.Event()
+                elif not self._queue:
                     return
-                self._is_due = trio.Event()
                 try:
                     await self._write(stopped_at)
                 except Exception as error:  # nothing that happens to the journal may stop the node
@@ -146,9 +169,12 @@ class Journal:
         retention, now = self._retention(), wall_time()
 
         def write(tables: Tables) -> dict[str, list[str]]:
-            earlier = self.earlier_services if self._is_start_written else tables.unobserved_services(None)
-            if not self._is_start_written and (last_run := tables.last_run()):
-                tables.add([self._describe_downtime(*last_run)])
+            earlier = self.earlier_services
+            if not self._is_start_written:
+                tables.observe(self.file.spool.read(), retention)
+                earlier = tables.unobserved_services(None)
+                if last_run := tables.last_run():
+                    tables.add([self._describe_downtime(*last_run)])
             tables.set_run(stopped_at)
             tables.observe(batch, retention)
             tables.add(list(gaps.values()))

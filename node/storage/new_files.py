@@ -14,8 +14,10 @@ KEY_FILE_NAME = "cluster.key"
 """An up-to-date export of the keyring. Other nodes can join with a copy of it."""
 
 JOURNAL_NAME = "journal.db"
+SPOOL_SUFFIX = "-spool"
 
-_NODE_FILES = (JOURNAL_NAME, f"{JOURNAL_NAME}-journal", KEY_FILE_NAME, ADMIN_TOKEN_FILE_NAME, IDENTITY_FILE_NAME)
+_JOURNAL_FILES = (JOURNAL_NAME, f"{JOURNAL_NAME}-journal", JOURNAL_NAME + SPOOL_SUFFIX)
+_NODE_FILES = (*_JOURNAL_FILES, KEY_FILE_NAME, ADMIN_TOKEN_FILE_NAME, IDENTITY_FILE_NAME)
 
 
 class NewFiles:

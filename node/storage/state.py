@@ -5,7 +5,8 @@ The engine's persistence effects are queued and written in batches by one task. 
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
@@ -50,6 +51,9 @@ PersistEffect = (
     | RevocationDropped
 )
 
+AGE_DELAY_S = 10.0
+"""How long a contact whose only change is its age waits to share another write, such as that of a verdict."""
+
 K = TypeVar("K")
 T = TypeVar("T")
 
@@ -74,6 +78,8 @@ class State:
         self.tag_changes: dict[str, str | None] = dict(own.tag_changes)
         self._configured_tags = store.load_configured_tags()
         self.contacts = store.load_contacts()
+        self._endpoints = {contact.id: (contact.name, contact.address) for contact in self.contacts}
+        """The name and address of each contact that is stored or queued."""
         self._loaded_members = store.load_members()
         self.cursors = store.load_cursors()
         self._joined_ms = store.load_joined_ms()
@@ -93,6 +99,7 @@ class State:
         self._queued = 0
         self._written = 0
         self._work = trio.Event()
+        self._is_urgent = trio.Event()
         self._done = trio.Event()
         self._awaited = trio.Event()
         """Set by `flush`, to retry a failed write immediately."""
@@ -122,6 +129,7 @@ class State:
 
     def put(self, effect: PersistEffect) -> None:
         """Queue a persistence effect, replacing any queued one for the same subject."""
+        is_urgent = True
         match effect:
             case PersistReserve(incarnation):
                 self._meta["reserve"] = incarnation
@@ -131,13 +139,16 @@ class State:
                 self._meta["joined_ms"] = int(wall_time() * 1_000)
             case PersistContact(contact):
                 self._contacts[contact.id] = (contact, wall_time())
+                is_urgent = self._endpoints.get(contact.id) != (contact.name, contact.address)
+                self._endpoints[contact.id] = (contact.name, contact.address)
             case ForgetContact(id):
                 self._contacts[id] = None
+                self._endpoints.pop(id, None)
             case RevocationMerged(revocation):
                 self._revocations[revocation.subject] = effect
             case RevocationDropped(id):
                 self._revocations[id] = None
-        self._wake()
+        self._wake(is_urgent=is_urgent)
 
     def pop_members(self) -> tuple[ClockReading | None, dict[MemberId, StoredMember | None]]:
         """Return the member list of the previous run, and release its memory. See `Store.load_members`."""
@@ -170,9 +181,11 @@ class State:
         self._keyring_changed = True
         self._wake()
 
-    def _wake(self) -> None:
+    def _wake(self, *, is_urgent: bool = True) -> None:
         self._queued += 1
         self._work.set()
+        if is_urgent:
+            self._is_urgent.set()
 
     async def flush(self, done: str = "") -> None:
         """Wait until everything queued so far is on disk.
@@ -183,6 +196,8 @@ class State:
         wanted = self._queued
         self._awaited.set()
         while self._written < wanted:
+            if self._work.is_set():
+                self._is_urgent.set()
             await self._done.wait()
             if self._write_failure:
                 raise StoreError(
@@ -195,6 +210,9 @@ class State:
         """Write the queue until cancelled. After a failure, retry every 5 s and on every `flush`."""
         while True:
             await self._work.wait()
+            if not (self._is_urgent.is_set() or self._write_failure):
+                with trio.move_on_after(AGE_DELAY_S):
+                    await self._is_urgent.wait()
             if not await self.write():
                 self._awaited = trio.Event()
                 with trio.move_on_after(RETRY_S):
@@ -202,7 +220,7 @@ class State:
 
     async def write(self) -> bool:
         """Write what is queued now; return whether it is on the disk."""
-        self._work = trio.Event()
+        self._work, self._is_urgent = trio.Event(), trio.Event()
         until = self._queued
         try:
             await self._write_all()
@@ -228,8 +246,9 @@ class State:
         await _drain(self._revocations, lambda queue: self.store.save_revocations(*_split(queue)))
         await _drain(self._cursors, self.store.save_cursors)
         await _drain(self._forgotten_names, self.store.drop_display_names)
-        await _drain(self._contacts, lambda queue: self.store.save_contacts(*_split(queue)))
-        await _drain(self._members, self.store.save_members)
+        with _popped(self._contacts) as contacts, _popped(self._members) as members:
+            if contacts or members:
+                await self.store.save_contacts(*_split(contacts), members.items())
 
     # --- direct writes --------------------------------------------------------------------------
 
@@ -300,13 +319,19 @@ def surviving_changes(
 
 
 async def _drain(queue: dict[K, T], save: Callable[[dict[K, T]], Awaitable[None]]) -> None:
-    """Save and clear a queue. After an error its entries are queued again, unless newer ones replaced them."""
-    if not queue:
-        return
+    """Save and clear a queue."""
+    if queue:
+        with _popped(queue) as entries:
+            await save(entries)
+
+
+@contextmanager
+def _popped(queue: dict[K, T]) -> Iterator[dict[K, T]]:
+    """Clear a queue and yield its entries. After an error they are queued again, unless newer ones replaced them."""
     entries = dict(queue)
     queue.clear()
     try:
-        await save(entries)
+        yield entries
     except StoreError:
         queue.update(entries | queue)
         raise

@@ -35,6 +35,8 @@ MetaKey = Literal[
 ]  # fmt: skip
 RunKey = tuple[MemberId, int]
 """A sender of user events, and one start of its process."""
+MemberRow = tuple[MemberId | None, StoredMember | ClockReading | None]
+"""A member to store, or with None to delete. The clock has the ID None."""
 T = TypeVar("T")
 
 _CURSOR = struct.Struct(">16s4Q")
@@ -178,8 +180,16 @@ class Store(Database):
             for id_, public_key, name, host, port, incarnation, member_s in rows
         ]
 
-    async def save_contacts(self, kept: Iterable[tuple[Contact, float]], forgotten: Iterable[MemberId] = ()) -> None:
-        """Store contacts with the unix time at which each was last seen, and delete others."""
+    async def save_contacts(
+        self,
+        kept: Iterable[tuple[Contact, float]],
+        forgotten: Iterable[MemberId] = (),
+        members: Iterable[MemberRow] = (),
+    ) -> None:
+        """Store contacts with the unix time at which each was last seen, and delete others.
+
+        Changes to the member list share the transaction, so that a crash cannot separate a member from its contact.
+        """
         query = "INSERT OR REPLACE INTO contacts VALUES (?, ?, ?, ?, ?, ?, ?, ?)"
         statements: list[Statement] = [
             (query, (peer.id, peer.public_key, peer.name, *peer.address, peer.incarnation, at, peer.member_s))
@@ -192,7 +202,7 @@ class Store(Database):
         if self._contacts_saved >= TRIM_EVERY:
             self._contacts_saved = 0
             statements.append(_TRIM_CONTACTS)
-        await self._save(*statements)
+        await self._save(*statements, *map(_member_statement, members))
 
     def load_members(self) -> tuple[ClockReading | None, dict[MemberId, StoredMember | None]]:
         """Read the member list and its clock. A member is None if its row or the clock cannot be decoded."""
@@ -207,17 +217,6 @@ class Store(Database):
                     members[id] = msgspec.msgpack.decode(value, type=StoredMember)
         dismissed = self._load_meta("dismissed", bytes) or b""
         return clock, with_states(members, {MemberId(dismissed[at : at + 16]) for at in range(0, len(dismissed), 16)})
-
-    async def save_members(self, rows: Mapping[MemberId | None, StoredMember | ClockReading | None]) -> None:
-        """Store members, and delete those that are None. The clock has the key None."""
-        statements: list[Statement] = []
-        for id, row in rows.items():
-            key = "member_clock" if id is None else f"member:{format_ulid(id)}"
-            if row is None:
-                statements.append(("DELETE FROM meta WHERE key = ?", (key,)))
-            else:
-                statements.append(("INSERT OR REPLACE INTO meta VALUES (?, ?)", (key, msgspec.msgpack.encode(row))))
-        await self._save(*statements)
 
     def load_seeds(self) -> list[str]:
         """Read the addresses that this node joined through, in their order."""
@@ -347,6 +346,14 @@ class Store(Database):
             return msgspec.json.decode(raw, type=Inheritance) if raw else None
         except ValueError:
             raise self._damaged_meta() from None
+
+
+def _member_statement(row: MemberRow) -> Statement:
+    id, value = row
+    key = "member_clock" if id is None else f"member:{format_ulid(id)}"
+    if value is None:
+        return "DELETE FROM meta WHERE key = ?", (key,)
+    return "INSERT OR REPLACE INTO meta VALUES (?, ?)", (key, msgspec.msgpack.encode(value))
 
 
 _KEEP_REVOCATION = (

@@ -27,7 +27,7 @@ from shoal.protocol.swim.reconnect import ALONE_PACE
 from shoal.protocol.ulid import MemberId, format_ulid
 
 SAVE_DELAY_S: Final = 5.0
-"""How long updates and suspicions are collected for one write. Joins, failures and leaves are written at once."""
+"""How long updates and failures are collected for one write. Joins, returns and leaves are written at once."""
 
 _log = logging.getLogger("shoal.node")
 
@@ -147,9 +147,9 @@ class MemberList:
     def store(self, ids: list[MemberId]) -> None:
         """Store some members that have changed."""
         self._unsaved.update(ids)
-        if any(self._summarize(id) != self._saved.get(id) for id in ids):
+        if any(map(self._is_urgent, ids)):
             self.flush()
-        elif ids:
+        elif not all(map(self._is_under_suspicion, ids)):
             self._save_at = min(self._save_at, self._driver.now + SAVE_DELAY_S)
 
     def store_settled(self) -> None:
@@ -159,10 +159,26 @@ class MemberList:
             self._expire_at = self._driver.now
             self.store(settled)
 
+    def _is_urgent(self, id: MemberId) -> bool:
+        """Return whether a member has to be stored at once.
+
+        A failure can wait, because a node that loses it in a crash merely awaits the member again. A member that is
+        stored as GONE, or not at all, would have its services denied.
+        """
+        saved, current = self._saved.get(id), self._summarize(id)
+        if saved is None or current is None or current[0] is not Status.FAILED:
+            return current != saved
+        return saved[1] is GONE and current[1] is not GONE
+
+    def _is_under_suspicion(self, id: MemberId) -> bool:
+        """Return whether a verdict or a refutation will follow, whose write can include the suspicion."""
+        member = self._membership.get(id)
+        return member is not None and member.status is Status.SUSPECT and not member.listed_accused
+
     def _summarize(self, id: MemberId) -> tuple[Status, PeerState] | None:
-        """Return what has to be stored at once. A start makes no difference between LIVE and AWAITED."""
-        entry, state = self.get(id) or self._past.get(id), self._peers.state(id)
-        return None if entry is None else (entry.serf_status, LIVE if state is AWAITED else state)
+        """Return what decides how a start treats a member. It makes no difference between LIVE and AWAITED."""
+        known, state = self._membership.get(id) or self._past.get(id), self._peers.state(id)
+        return None if known is None else (known.serf_status, LIVE if state is AWAITED else state)
 
     def flush(self) -> None:
         """Queue a write of the members that have changed."""
@@ -188,6 +204,7 @@ class MemberList:
             self._reap(member.id, Status.LEFT)  # in case the engine rejected its record, which may have another license
         else:
             driver.perform(driver.engine.force_leave(driver.now, member.id, prune=prune))
+        self.flush()
 
     def follow(self, changed: Iterable[MemberId] | None) -> list[MemberId]:
         """Catch up with the engine's list, and return the peers that have changed. None means that any may have."""

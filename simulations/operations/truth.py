@@ -30,6 +30,8 @@ SEED_RETRY_S = 2 * RETRY_LONGEST_S
 """Includes the timeouts of the seeds that are down."""
 DURABLE_S = 2.0
 """A crash may lose what the node learned within this time."""
+VERDICT_DURABLE_S = 5.0
+"""The same for the failure of a member."""
 
 
 class State(Enum):
@@ -162,7 +164,7 @@ class Truth:
             durable = self.now - DURABLE_S
             member.heard_of = {one: at for one, at in member.heard_of.items() if at <= durable}
             member.contacts = {one: known for one, known in member.contacts.items() if known[1] <= durable}
-            member.peers |= {one for one, at in member.dismissed_at.items() if at > durable}
+            member.peers |= {one for one, at in member.dismissed_at.items() if at >= self.now - VERDICT_DURABLE_S}
         member.state = state
 
     def on_leave(self, member: Member) -> None:

@@ -35,7 +35,8 @@ def wait(view, seconds, *in_sync_with):
 
 
 async def restart(view, down_s=3_600):
-    """Return the node after a crash. The old one goes on to play the rest of the cluster."""
+    """Return the node after a crash that lost no write. The old one goes on to play the rest of the cluster."""
+    view.node.member_list.flush()
     await view.node._state.flush()
     with (
         mock.patch.object(memory_node, "_database_image", view.store._connection.serialize),

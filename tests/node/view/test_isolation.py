@@ -224,8 +224,9 @@ async def test_contacts_of_an_earlier_release_are_not_missing(tmp_path, is_upgra
 async def test_members_that_were_stored_without_a_state(lost, dismissed, missing):
     view = MemoryNode()
     lose(view, *lost)
+    view.node.member_list.flush()
     await view.node._state.flush()
     rows = view.store.load_members()[1]
-    await view.store.save_members({id: msgspec.structs.replace(row, state=None) for id, row in rows.items()})
+    await view.store.save_contacts([], [], [(id, msgspec.structs.replace(row, state=None)) for id, row in rows.items()])
     await view.store.save_meta({"dismissed": b"".join(identity(number).id for number in dismissed)})
     assert list((await restart(view)).catalog.missing().values()) == missing

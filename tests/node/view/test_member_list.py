@@ -4,6 +4,7 @@ import time
 
 import msgspec
 import pytest
+import trio
 
 from shoal.node.storage.members import ClockReading
 from shoal.node.view.member_list import SAVE_DELAY_S
@@ -11,6 +12,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Synced
 from shoal.protocol.wire.message import Packet
 from shoal.protocol.wire.statement import Process
+from shoal.simulations.operations import simulated
 from tests.api import memory_node
 from tests.api.http_client import fetch
 from tests.api.memory_node import MemoryNode, identity, member_id
@@ -194,6 +196,28 @@ async def test_isolated_node_does_not_trust_the_failures_that_it_remembers():
     assert (statuses(view), view.node.is_isolated) == ({"n2": "failed", "n3": "failed"}, True)
 
 
+@pytest.mark.parametrize("status", ["alive", "left"])
+@simulated(nodes=1)
+async def test_only_a_failure_waits_to_be_stored(cluster, status):
+    n1, n2 = cluster["n1"], await cluster.add()
+    store = n1.node._state.store
+
+    async def stored_when(shown):
+        await cluster.until(lambda: n1.statuses().get("n2") == shown)
+        await trio.sleep(0.001)
+        (row,) = store.load_members()[1].values()
+        return row.status.value
+
+    assert (await stored_when("alive"), len(store.load_contacts())) == ("alive", 1)
+    await trio.sleep(20)
+    await n2.crash()
+    assert await stored_when("failed") != "failed"
+    await trio.sleep(SAVE_DELAY_S)
+    assert await stored_when("failed") == "failed"
+    await (n2.start() if status == "alive" else n1.force_leave("n2"))
+    assert await stored_when(status) == status
+
+
 async def test_updates_share_one_write():
     view = MemoryNode(2)
     before = view.node._state._queued
@@ -211,6 +235,7 @@ async def test_updates_share_one_write():
 async def test_damaged_row_costs_only_its_member(value):
     view = with_gone(3)
     view.set_status(2, Status.FAILED)
+    wait(view, SAVE_DELAY_S)
     await view.node._state.flush()
     view.store._connection.execute("UPDATE meta SET value = ? WHERE key = ?", (value, f"member:{member_id(2)}"))
     assert statuses(await restart(view)) == {"n3": "failed"}
