@@ -97,6 +97,7 @@ def test_agent_serves_what_the_released_member_stored(tmp_path, release, source)
             for _ in range(2):
                 agent.kill()
                 agent.start()
+                wait_until("the agent has loaded its HTTP API", agent.view, 60)
                 check_members(agent, expected["members"])
                 check_settings(agent, expected["settings"])
                 check_tokens(agent, expected)

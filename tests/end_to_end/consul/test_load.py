@@ -164,6 +164,7 @@ def _waiting(agent: AgentProcess, index: int) -> Iterator[list[socket.socket]]:
 
 def _wait_settled(agent: AgentProcess) -> None:
     """Wait until the agent's processor use is low again, so that all queries wait."""
+    get(agent, "health/service/web")  # it queues behind them; an agent that is starved of CPU looks idle too
     seen: list[float] = []
 
     def is_settled() -> bool:
