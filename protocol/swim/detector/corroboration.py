@@ -39,7 +39,7 @@ from shoal.protocol.swim.detector.evidence import PathResult, is_gone, is_host_s
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.detector.probe_attempt import ProbeAttempt
-from shoal.protocol.swim.detector.suspicion import gone_timeout_s, grace_margin_s, host_timeout_s
+from shoal.protocol.swim.detector.suspicion import Finding, gone_timeout_s, grace_margin_s, host_timeout_s
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.effects import StreamClose
 from shoal.protocol.swim.gossip.gossiper import Gossiper
@@ -135,7 +135,7 @@ class Corroborator:
         live_count = context.membership.live_count
         if settings.corroborate and live_count > CORROBORATORS and context.rng.random() * live_count >= CORROBORATORS:
             latest_s, suspicion = gone_timeout_s(settings), self._suspicion_table.suspicion(id)
-            if suspicion is not None and suspicion.lacks_evidence:
+            if suspicion is not None and suspicion.finding is Finding.UNKNOWN:
                 latest_s = min(latest_s, host_timeout_s(settings) - 2 * settings.probe_interval_s)
             first = min(LATE_MAX, max(LATE_MIN, latest_s / settings.probe_interval_s)) / 2
             span = min(first, live_count / CORROBORATORS - 1.0)  # about CORROBORATORS per interval, if they fit
@@ -147,14 +147,19 @@ class Corroborator:
     def handle_timer(self, now: float, id: MemberId) -> None:
         """Corroborate an accusation that nobody has refuted yet."""
         context, suspicion = self._context, self._suspicion_table.suspicion(id)
-        if not context.settings.corroborate or context.silent or suspicion is None or suspicion.is_silent:
+        if (
+            not context.settings.corroborate
+            or context.silent
+            or suspicion is None
+            or suspicion.finding is Finding.SILENT
+        ):
             return
-        if suspicion.lacks_evidence and self._is_checking(id):
+        if suspicion.finding is Finding.UNKNOWN and self._is_checking(id):
             return
         short_s = max(grace_margin_s(context.settings), self._pinger.shortest_wait_s(id))
         if attempt := self._register(id, short_s, accuses=False):
             suspicion.corroboration_count += 1
-            attempt.expects_silence = suspicion.lacks_evidence
+            attempt.expects_silence = suspicion.finding is Finding.UNKNOWN
             self._ping(now, attempt, short_s, self._probe_directly)
         else:
             self._retry(now, id)
@@ -280,7 +285,7 @@ class Corroborator:
         member, suspicion = self._context.membership.get(id), self._suspicion_table.suspicion(id)
         if suspicion is not None and not attempt.is_watch_check:
             self._suspicion_table.handle_corroborated(now, id, paths)
-            if suspicion.lacks_evidence and suspicion.corroboration_count < ATTEMPTS_MAX:
+            if suspicion.finding is Finding.UNKNOWN and suspicion.corroboration_count < ATTEMPTS_MAX:
                 self._retry(now, id)
         elif member is not None and (attempt.is_watch_check or is_host_silent(paths) or is_gone(paths)):
             self._suspicion_table.accuse(now, member, paths)

@@ -6,22 +6,10 @@ timeout  = max(shortest, longest - (longest - shortest) * ln(C + 1) / ln(expecte
 
 C is the number of confirmations. They never push the timeout below `shortest`, because an insider can create any number
 of identities. Only this node's own probe of the suspect can. It has asked the suspect itself, so no refutation has to
-spread, and neither cluster size nor confirmations matter:
+spread. What it found (`Finding`) selects the timeout from the table in `Suspicion.timeout_s`.
 
-the port is closed (`evidence.is_gone`)          gone = grace + margin, where margin = min(grace / 10, probe timeout)
-the host is silent (`evidence.is_host_silent`)   the host timeout
-the host accepts connections                     the timeout above
-no conclusion                                    the timeout above, or the host timeout if that is longer
-
-Silence is inconclusive once anything suggests that the host is up, including an accusation without `host_silent`. A
-paused process looks like a dead host once its accept queue is full, but its first accuser dialed before that. An
-unhealthy observer multiplies the host timeout by its awareness score + 1, up to the timeout for no conclusion.
-
-If the host may be up, an observer whose own host is saturated multiplies the timeout by its awareness floor + 1
-(`stall`), up to `longest`. The suspect may be waiting for the same cores.
-
-The margin is the wait for the final probe's last ping, which is sent once the restart grace period is over. A closed
-port without a relay's nack cannot shorten the timeout, but it does extend it to `gone` if the grace period is longer.
+An exited process gets the restart grace period plus a margin, min(grace / 10, probe timeout). The margin is the wait
+for the final probe's last ping, which is sent once the grace period is over.
 
 A member that announced a restart is not accused until its stop grace period is over (`planned_restart`). That period
 replaces the restart grace period, so for such a member `gone` is the margin alone. Its own announcement replaces the
@@ -29,6 +17,7 @@ confirmations, which a lone survivor would never get.
 """
 
 from dataclasses import dataclass, field
+from enum import IntEnum, auto
 from math import log, log10
 
 from shoal.protocol.swim.detector.evidence import PathTried
@@ -88,6 +77,24 @@ def suspicion_timeout_s(shortest_s: float, longest_s: float, expected: int, conf
     return max(shortest_s, longest_s - (longest_s - shortest_s) * share)
 
 
+class Finding(IntEnum):
+    """What is known about a suspect's host. A higher value overrules a lower one."""
+
+    UNKNOWN = auto()
+    """Every accuser reports a silent host, but this node has yet to see that for itself."""
+    SILENT = auto()
+    """This node found the host silent while its own network worked."""
+    MAY_BE_UP = auto()
+    """Something, first-hand or not, contradicts silence. A paused process looks like a dead host once its accept queue
+    is full, but its first accuser dialed before that."""
+    ACCEPTED = auto()
+    """The host accepted a connection from this node."""
+    REFUSED = auto()
+    """This node found the port closed."""
+    GONE = auto()
+    """The port is closed, and a relay got no response either (`evidence.is_gone`)."""
+
+
 @dataclass(slots=True)
 class Suspicion:
     """The suspicion timer for one member at one incarnation."""
@@ -98,22 +105,15 @@ class Suspicion:
     longest_s: float
     expected: int
     gone_s: float
-    """The timeout if `seen_gone`."""
+    """The timeout for an exited process."""
     host_s: float = 0.0
-    """The timeout if `is_silent`."""
+    """The timeout for a silent host."""
     accusers: set[MemberId] = field(default_factory=set)
-    seen_gone: bool = False
-    """Whether this node has first-hand evidence that the process exited."""
-    seen_refused: bool = False
-    """Whether this node found the port closed, with or without a relay's nack."""
-    gone_paths: tuple[PathTried, ...] = ()
-    """The probe results behind `seen_gone`, which the verdict cites."""
-    silent_paths: tuple[PathTried, ...] = ()
-    """The results of this node's probe that found the host silent, if any did."""
-    seen_accepted: bool = False
-    """Whether the host accepted a connection from this node."""
-    may_be_up: bool = False
-    """Whether anything, first-hand or not, suggests that the host is up. It is never reset."""
+    finding: Finding = Finding.UNKNOWN
+    paths: tuple[PathTried, ...] = ()
+    """The probe results that the verdict cites."""
+    was_accepted: bool = False
+    """Whether the finding has been `ACCEPTED`, even if it is higher now."""
     awareness: int = 0
     """The awareness score when the timer last fired. It omits the floor, since load does not silence a kernel."""
     load: int = 0
@@ -145,29 +145,18 @@ class Suspicion:
         self.longest_s = self.shortest_s
 
     @property
-    def is_silent(self) -> bool:
-        """Whether this node found the host silent, and nothing contradicts that."""
-        return bool(self.silent_paths) and not self.may_be_up
-
-    @property
-    def lacks_evidence(self) -> bool:
-        """Whether the host is reported to be silent, but this node has yet to see that for itself."""
-        return not (self.silent_paths or self.may_be_up)
-
-    @property
     def timeout_s(self) -> float:
         """The current timeout. The first accuser opens the suspicion, and the others confirm it."""
-        if self.seen_gone:
-            return self.gone_s
-        timeout_s = suspicion_timeout_s(self.shortest_s, self.longest_s, self.expected, max(0, len(self.accusers) - 1))
-        if self.seen_refused:
-            return max(timeout_s, self.gone_s)
-        if self.may_be_up:
-            timeout_s = min(self.longest_s, timeout_s * (self.load + 1))
-        if self.seen_accepted:
-            return timeout_s
-        timeout_s = max(timeout_s, self.host_s)
-        return min(timeout_s, self.host_s * (self.awareness + 1)) if self.is_silent else timeout_s
+        usual_s = suspicion_timeout_s(self.shortest_s, self.longest_s, self.expected, max(0, len(self.accusers) - 1))
+        loaded_s = min(self.longest_s, usual_s * (self.load + 1))  # the suspect may be waiting for the same cores
+        return {
+            Finding.UNKNOWN: max(usual_s, self.host_s),
+            Finding.SILENT: min(max(usual_s, self.host_s), self.host_s * (self.awareness + 1)),
+            Finding.MAY_BE_UP: max(loaded_s, self.host_s),
+            Finding.ACCEPTED: loaded_s,
+            Finding.REFUSED: max(usual_s, self.gone_s),
+            Finding.GONE: self.gone_s,
+        }[self.finding]
 
     @property
     def deadline(self) -> float:

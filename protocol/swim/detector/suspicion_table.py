@@ -21,7 +21,7 @@ from shoal.protocol.swim.detector.evidence import (
     is_host_silent,
 )
 from shoal.protocol.swim.detector.ping import Pinger
-from shoal.protocol.swim.detector.suspicion import Suspicion, confirmations_expected, grace_margin_s
+from shoal.protocol.swim.detector.suspicion import Finding, Suspicion, confirmations_expected, grace_margin_s
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.member_events import MemberEvent
@@ -74,9 +74,9 @@ class SuspicionTable:
     def is_in_mass_failure(self, id: MemberId) -> bool:
         """Return whether a member is one of several suspects whose hosts are reported to be silent."""
         suspicion = self._suspicions.get(id)
-        if suspicion is None or suspicion.may_be_up:
+        if suspicion is None or suspicion.finding > Finding.SILENT:
             return False
-        return any(other is not suspicion and not other.may_be_up for other in self._suspicions.values())
+        return any(other is not suspicion and other.finding <= Finding.SILENT for other in self._suspicions.values())
 
     # --- accusing -------------------------------------------------------------------------------
 
@@ -98,15 +98,15 @@ class SuspicionTable:
         elif self.is_in_mass_failure(member.id):  # the host timeout needs no confirmations
             return
         else:
-            host_silent = not suspicion.may_be_up
+            host_silent = suspicion.finding <= Finding.SILENT
         claim = Claim(self.sign_accusation(member, host_silent=host_silent))
         status_before = member.status
         context.membership.apply(now, claim)
         self.handle_accused(now, member, claim, status_before)
         if context.settings.corroborate and (suspicion := self._suspicions.get(member.id)) is not None:
             self._apply_evidence(now, member.id, paths)
-            lacks_nack = dial_result(paths) is PathResult.REFUSED and not suspicion.seen_gone
-            if lacks_nack or not suspicion.may_be_up:
+            lacks_nack = dial_result(paths) is PathResult.REFUSED and suspicion.finding is not Finding.GONE
+            if lacks_nack or suspicion.finding <= Finding.SILENT:
                 context.publish(now, MemberEvent.SUSPECTED, member.id)
 
     def sign_accusation(self, member: Member, *, host_silent: bool) -> Accusation:
@@ -127,9 +127,9 @@ class SuspicionTable:
     def handle_sign_of_life(self, now: float, id: MemberId) -> None:
         """Rule out the host timeout for the rest of a member's suspicion."""
         suspicion = self._suspicions.get(id)
-        if suspicion is not None and not suspicion.may_be_up:
-            suspicion.may_be_up = True
-            if suspicion.silent_paths:
+        if suspicion is not None and suspicion.finding <= Finding.SILENT:
+            before, suspicion.finding = suspicion.finding, Finding.MAY_BE_UP
+            if before is Finding.SILENT:
                 self._arm(now, id, suspicion)
 
     def handle_corroborated(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
@@ -146,17 +146,20 @@ class SuspicionTable:
     def _apply_evidence(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
         """Record what this node's own probe showed about a suspect, and move its timer accordingly."""
         context, suspicion, result = self._context, self._suspicions.get(id), dial_result(paths)
-        if suspicion is None or suspicion.seen_gone:
+        if suspicion is None or suspicion.finding is Finding.GONE:
             return
         timeout_s = suspicion.timeout_s
-        suspicion.may_be_up |= self._may_be_up(now, id, paths)
+        finding = Finding.UNKNOWN
         if result is PathResult.REFUSED:
-            suspicion.seen_refused, suspicion.seen_gone = True, is_gone(paths)
-            suspicion.gone_paths = paths if suspicion.seen_gone else ()
+            finding = Finding.GONE if is_gone(paths) else Finding.REFUSED
         elif result is PathResult.ACCEPTED:
-            suspicion.seen_accepted = True
+            finding, suspicion.was_accepted = Finding.ACCEPTED, True
+        elif self._may_be_up(now, id, paths):
+            finding = Finding.MAY_BE_UP
         elif is_host_silent(paths) and now - context.behind_at > context.settings.probe_interval_s:
-            suspicion.silent_paths = paths
+            finding = Finding.SILENT
+        if finding >= suspicion.finding:
+            suspicion.finding, suspicion.paths = finding, paths
         if result is PathResult.REFUSED or suspicion.timeout_s != timeout_s:
             self._arm(now, id, suspicion)
 
@@ -202,7 +205,7 @@ class SuspicionTable:
             self.handle_sign_of_life(now, member.id)
         if not suspicion.confirm(accusation.accuser):
             return
-        if not suspicion.is_silent:
+        if suspicion.finding is not Finding.SILENT:
             self._arm(now, member.id, suspicion)
         if opened or not self.is_in_mass_failure(member.id):
             self._gossip.broadcast(now, claim)
@@ -228,7 +231,7 @@ class SuspicionTable:
 
     def handle_refuted(self, now: float, id: MemberId) -> None:
         """End a suspicion because of a newer record, and remember if the member had been paused."""
-        if (suspicion := self._suspicions.get(id)) is not None and suspicion.seen_accepted:
+        if (suspicion := self._suspicions.get(id)) is not None and suspicion.was_accepted:
             self._context.times.of(id).resumed_at = now
         self.clear(id)
 
@@ -246,14 +249,16 @@ class SuspicionTable:
     def handle_timer(self, now: float, id: MemberId) -> None:
         """Start a suspect's final probe, or declare it failed if final probes are disabled."""
         suspicion = self._suspicions.get(id)
-        if suspicion is not None and suspicion.is_silent:
+        if suspicion is not None and suspicion.finding is Finding.SILENT:
             suspicion.awareness = self._context.awareness.lifeguard_score
             if suspicion.awareness and now < (at := self._timer_at(id, suspicion)):  # poll, since it may improve
                 self._context.timers.arm(min(at, now + self._context.settings.probe_timeout_s), Timer.SUSPICION, id)
                 return
         if suspicion is None or not self._context.settings.final_probe:
             self.declare_failed(now, id)
-        elif suspicion.seen_gone and now < self._timer_at(id, suspicion):  # local health has improved since
+        elif suspicion.finding is Finding.GONE and now < self._timer_at(
+            id, suspicion
+        ):  # local health has improved since
             self._arm(now, id, suspicion)
         else:
             self._probe_finally(now, id, suspicion)
@@ -272,7 +277,7 @@ class SuspicionTable:
         if not settings.final_probe:
             return suspicion.deadline
         length_s = self._final_probe_s(id, suspicion)
-        if suspicion.seen_gone:
+        if suspicion.finding is Finding.GONE:
             length_s = min(length_s, grace_margin_s(settings) + length_s * (FINAL_PINGS - 1) / FINAL_PINGS)
         return suspicion.deadline - length_s
 
@@ -280,7 +285,7 @@ class SuspicionTable:
         """Return the length of the final probe, which is shorter for an exited process with a short grace period."""
         settings = self._context.settings
         length_s = settings.probe_timeout_s
-        if suspicion.seen_gone:
+        if suspicion.finding is Finding.GONE:
             length_s = min(length_s, max(FINAL_PINGS * grace_margin_s(settings), self._pinger.shortest_wait_s(id)))
         return self._context.awareness.scale(length_s)
 
@@ -298,28 +303,32 @@ class SuspicionTable:
                 return
             suspicion.load = max(suspicion.load, context.awareness.floor)
             if answered:  # alive, but its refutations are rate-limited
-                suspicion.seen_gone, suspicion.may_be_up = False, True
+                suspicion.finding = min(max(suspicion.finding, Finding.MAY_BE_UP), Finding.REFUSED)
                 self._gossip.request_refutation(at, id)
                 context.timers.arm(at + context.settings.probe_interval_s, Timer.SUSPICION, id)
             elif suspicion.timeout_s > timeout_s and suspicion.deadline > at:
                 self._arm(at, id, suspicion)  # new evidence extended the timeout
-            elif suspicion.is_silent and context.behind_at > now and at < suspicion.started_at + suspicion.longest_s:
+            elif (
+                suspicion.finding is Finding.SILENT
+                and context.behind_at > now
+                and at < suspicion.started_at + suspicion.longest_s
+            ):
                 self._arm(at, id, suspicion)  # the ack may be waiting in the socket
             else:
                 self.declare_failed(at, id)
 
         left_s = suspicion.deadline - now
-        fits = left_s >= context.settings.probe_timeout_s and not suspicion.seen_gone
+        fits = left_s >= context.settings.probe_timeout_s and suspicion.finding is not Finding.GONE
         wait_s = left_s if fits else self._final_probe_s(id, suspicion)
         if self._pinger.is_busy or self._final_probe_count >= FINAL_PROBES_MAX:
             context.timers.arm(now + wait_s, Timer.SUSPICION, id)
         else:
             self._final_probe_count += 1
             claims = self._gossip.accusations_against(now, id)
-            if suspicion.seen_refused and (member := context.membership.get(id)) is not None:
+            if suspicion.finding >= Finding.REFUSED and (member := context.membership.get(id)) is not None:
                 # The acks of a process that restarted below this incarnation look like replays until it learns of it.
                 claims = (Claim(member.record), *claims)
-            is_plain = suspicion.is_silent
+            is_plain = suspicion.finding is Finding.SILENT
             times = SILENT_FINAL_PINGS if is_plain else FINAL_PINGS
             self._pinger.ask(
                 now, id, wait_s, done, claims=claims, introduce=True, is_brief=True, is_plain=is_plain, times=times
@@ -339,10 +348,10 @@ class SuspicionTable:
         context.counters.failures += 1
         paths = self._paths.pop(id, ())
         note = LISTED_ACCUSED if was_listed_accused else ""
-        if suspicion.seen_gone:
-            paths, note = suspicion.gone_paths, GONE
-        elif suspicion.is_silent:
-            paths, note = suspicion.silent_paths, note or HOST_SILENT
+        if suspicion.finding is Finding.GONE:
+            paths, note = suspicion.paths, GONE
+        elif suspicion.finding is Finding.SILENT:
+            paths, note = suspicion.paths, note or HOST_SILENT
         kind = ChangeKind.LEAVE if member.entry.eviction else ChangeKind.FAILED
         by = member.entry.eviction.issuer if member.entry.eviction else None
         status, confirmations = None, max(0, len(suspicion.accusers) - 1)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from shoal.protocol.swim.detector.suspicion import Finding
 from shoal.protocol.swim.effects import Dial, Send, StreamClose
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.settings import Settings
@@ -98,7 +99,7 @@ def test_accepted_connection_ends_the_probe_and_outlasts_the_suspicion():
     assert not requests(advance(engine, 2.0))
     deliver_claim(engine, 2.0, SUBJECT.record(FIRST + 1), sender=SUBJECT)
     report_silent(engine, 2.0, FIRST + 1)
-    assert engine.suspicions.suspicion(SUBJECT.id).may_be_up
+    assert engine.suspicions.suspicion(SUBJECT.id).finding is Finding.MAY_BE_UP
 
 
 def test_only_the_last_ping_to_a_silent_host_is_an_introduction():
