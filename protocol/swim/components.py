@@ -79,24 +79,24 @@ class Components:
         self.key_repair = KeyRepair(context, keys)
         self.coordinates = CoordinateTracker(context, gossip, facts)
         measure = self.coordinates.measure
-        self.suspicions = suspicions = SuspicionTable(context, gossip, pinger, sign)
+        self.datagram_check = check = DatagramCheck(context, gossip, pinger)
+        self.late_accusations = late = LateAccusations(context, gossip, pinger)
+        self.suspicions = suspicions = SuspicionTable(context, gossip, pinger, late, sign)
         self.stall_detector = StallDetector(context, suspicions.postpone)
         self.relayed_acks = relayed_acks = RelayedAckCheck(context, gossip, pinger, suspicions.accuse)
-        self.prober = prober = Prober(context, gossip, relayed_acks, suspicions.accuse, measure)
+        self.prober = prober = Prober(context, gossip, relayed_acks, pinger, check, suspicions, measure)
         self.corroborator = corroborator = Corroborator(context, gossip, pinger, prober, suspicions)
-        self.ring_check = RingCheck(context, pinger, suspicions, corroborator)
+        self.ring_check = RingCheck(context, gossip, pinger, suspicions, corroborator)
         self.watches = Watches(context, corroborator)
         self.restarts = PlannedRestarts(context, prober, corroborator, self.watches)
         self.stop_sequence = StopSequence(context, local, pinger, self.watches)
-        self.datagram_check = check = DatagramCheck(context, gossip, pinger)
         self.tunnels = Tunnels(context, gossip, check)
         self.reaper = reaper = Reaper(context, gossip, facts, keys, suspicions)
         self.revocation_handler = RevocationHandler(context, gossip, keys, reaper)
-        late = LateAccusations(context, gossip, pinger)
         self.updates = updates = UpdateHandler(
             context, gossip, local, facts, suspicions, reaper, self.revocation_handler, self.restarts, late
         )
-        self.streams = streams = Streams(context, gossip, local, pinger, prober, corroborator, check, updates, keys)
+        self.streams = streams = Streams(context, gossip, local, pinger, prober, check, updates, keys)
         facts.push = streams.push.record_fact
         self.reconnector = Reconnector(context, gossip, pinger, streams)
         self.leave_sequence = LeaveSequence(context, gossip, local, pinger, prober, suspicions, self.watches)
@@ -109,7 +109,6 @@ class Components:
             gossip,
             local,
             prober,
-            corroborator,
             pinger,
             streams,
             updates,

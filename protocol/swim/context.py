@@ -119,6 +119,7 @@ class Context:
         """Moving average of how late timers fire. It also estimates how long incoming datagrams wait."""
         self.answered_at = float("-inf")
         """When this node last received a response from any member."""
+        self.answered_by: MemberId | None = None
         self._last_stream = 0
         self._outbox: list[Effect] = []
 

@@ -5,8 +5,8 @@ from typing import assert_never
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.corroboration import Corroborator
 from shoal.protocol.swim.detector.datagram_check import DatagramCheck
+from shoal.protocol.swim.detector.evidence import PathResult
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.gossip.gossiper import Gossiper
@@ -59,7 +59,6 @@ class Dispatcher:
         gossip: Gossiper,
         local: OwnRecord,
         prober: Prober,
-        corroborator: Corroborator,
         pinger: Pinger,
         streams: Streams,
         updates: UpdateHandler,
@@ -73,7 +72,6 @@ class Dispatcher:
         self._gossip = gossip
         self._local = local
         self._prober = prober
-        self._corroborator = corroborator
         self._pinger = pinger
         self._streams = streams
         self._updates = updates
@@ -101,7 +99,8 @@ class Dispatcher:
                 if sender in self._gossip.proofs.asked:
                     self._gossip.proofs.record_response(sender, message.number)
                 self._datagram_check.handle_ack(now, sender)
-                if self._was_awaited(now, sender, message.number) and message.view_hash is not None:
+                was_awaited = self._pinger.handle_response(now, sender, message.number, PathResult.ACK)
+                if was_awaited and message.view_hash is not None:
                     self._streams.consider_hash(now, sender, message.view_hash)
             case PingReq():
                 self._pinger.relay(now, sender, message)
@@ -110,8 +109,7 @@ class Dispatcher:
             case RecordReq():
                 self._pinger.relay_record_req(now, sender, message)
             case Nack():
-                self._prober.handle_nack(now, sender, message.number)
-                self._corroborator.handle_nack(now, sender, message.number)
+                self._pinger.handle_response(now, sender, message.number, PathResult.NACK)
             case Forgotten():
                 self._updates.handle_forgotten(now, message.subject, message.incarnation, 0)
             case ShowKeys():
@@ -133,13 +131,6 @@ class Dispatcher:
                 self._context.counters.unknown_messages[message.kind] += 1
             case _:
                 assert_never(message)
-
-    def _was_awaited(self, now: float, sender: MemberId, number: int) -> bool:
-        return (
-            self._prober.handle_ack(now, sender, number)
-            or self._pinger.handle_ack(now, sender, number)
-            or self._corroborator.handle_ack(now, sender, number)
-        )
 
     def _answer_twin_ping(self, now: float, sender: MemberId, ping: TwinPing) -> None:
         if self._local.answer_twin(now, ping.twin, ping.address):

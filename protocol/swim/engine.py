@@ -121,11 +121,11 @@ class Engine(Components):
             Timer.RELAYED_ACK: self.relayed_acks.handle_timer,
             Timer.REAP: self.reaper.handle_timer,
             Timer.PROBE: self.prober.handle_timer,
-            Timer.PROBE_TIMEOUT: self.prober.handle_timeout,
+            Timer.RING: self.ring_check.handle_timer,
             Timer.GOSSIP: self.gossip.handle_timer,
             Timer.SYNC: self.streams.handle_sync_timer,
             Timer.RETRY: self.reconnector.handle_timer,
-            Timer.CHECK: self.suspicions.handle_check_timer,
+            Timer.CHECK: self.late_accusations.handle_timer,
             Timer.REFUTATION: self.local.handle_timer,
             Timer.WATERMARK: self.facts.handle_timer,
             Timer.ID_IN_USE: self.streams.id_refusal.handle_timer,
@@ -461,13 +461,13 @@ class Engine(Components):
     def handle_stream_connected(self, now: float, stream: int) -> list[Effect]:
         """Handle a dial that the peer's kernel has accepted. Its host is up, whether or not a handshake follows."""
         self.check_stall(now)
-        self.streams.handle_dial_result(now, stream, PathResult.ACCEPTED, "")
+        self.pinger.handle_dial_result(now, stream, PathResult.ACCEPTED, "")
         return self.context.drain()
 
     def handle_host_unreachable(self, now: float, stream: int, reason: str) -> list[Effect]:
         """Handle a dial that timed out before it connected, or for which the network reported the host as down."""
         self.check_stall(now)
-        self.streams.handle_dial_result(now, stream, PathResult.SILENCE, reason)
+        self.pinger.handle_dial_result(now, stream, PathResult.SILENCE, reason)
         return self.handle_stream_closed(now, stream, None, reason)
 
     def handle_stream_proposed(self, now: float, stream: int, candidate: Candidate, *, dialled: bool) -> list[Effect]:

@@ -7,7 +7,11 @@ ack makes it obsolete.
 
 The accusation is merged after a short wait, whatever the subject does, so views still converge. Fresh accusations and
 this node's own probes are never delayed. This is part of `Settings.corroborate`.
+
+A member that is already accused when this node learns of it gets the same ping, but is a suspect from the start.
 """
+
+from collections.abc import Callable
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
@@ -27,8 +31,8 @@ WAIT_INTERVALS_MIN, WAIT_INTERVALS_MAX = 1, 4
 whole cluster refutes at once."""
 SUBJECTS_MAX = 16_384
 """Members with deferred accusations: the capacity of the member list."""
-CHECKS_MAX = 128
-"""Concurrent pings, a quarter of `PINGS_MAX`. The refutations of further subjects arrive by gossip or sync."""
+CHECKS_PER_ROUND = 16
+"""Pings per gossip interval. Old accusations arrive in bulk, and many are refuted before their turn."""
 
 
 class LateAccusations:
@@ -40,7 +44,8 @@ class LateAccusations:
         self._pinger = pinger
         self._deferred: dict[MemberId, dict[Accusation, int]] = {}
         """Each accusation with the age at which it arrived."""
-        self._check_count = 0
+        self._checks: dict[MemberId, Callable[[float], None] | None] = {}
+        """The members to ping, oldest first, and what to call if one does not respond."""
 
     def __contains__(self, accusation: Accusation) -> bool:
         return accusation in self._deferred.get(accusation.subject, ())
@@ -79,19 +84,40 @@ class LateAccusations:
         interval_s = context.settings.probe_interval_s
         wait_s = min(max(WAIT_SHARE * age_s, WAIT_INTERVALS_MIN * interval_s), WAIT_INTERVALS_MAX * interval_s)
         context.timers.arm(now + wait_s, Timer.LATE_ACCUSATION, id)
-        self._check(now, accusation, age_s, wait_s)
+        self.check(now, id)
 
-    def _check(self, now: float, accusation: Accusation, age_s: int, wait_s: float) -> None:
-        id = accusation.subject
+    def check(self, now: float, id: MemberId, on_silence: Callable[[float], None] | None = None) -> None:
+        """Queue a ping that lets a member refute an old accusation."""
+        if len(self._checks) < SUBJECTS_MAX:
+            self._checks[id] = on_silence
+        if self._context.timers.deadline(Timer.CHECK) is None:
+            self._context.timers.arm(now, Timer.CHECK)
+
+    def handle_timer(self, now: float) -> None:
+        """Ping the next batch of members."""
+        count = 0
+        while self._checks and count < CHECKS_PER_ROUND and not self._pinger.is_busy:
+            count += self._ping(now, next(iter(self._checks)))
+        if self._checks:
+            self._context.timers.arm(now + self._context.settings.gossip_interval_s, Timer.CHECK)
+
+    def _ping(self, now: float, id: MemberId) -> bool:
+        """Ping a member with the accusation against it. Return False if there is nothing left to refute."""
+        context, on_silence = self._context, self._checks.pop(id)
+        late = next(filter(self._is_unrefuted, self._deferred.get(id, ())), None)
+        claims = (Claim(late, self._deferred[id][late]),) if late else self._gossip.accusations_against(now, id)
+        if not claims or context.silent or not context.membership.is_live(id):
+            return False
 
         def done(at: float, answered: bool) -> None:
-            self._check_count -= 1
-            if answered and self._is_unrefuted(accusation):  # the ping was bare, or the accuser is unknown there
-                self._gossip.send(at, id, (Forgotten(id, accusation.incarnation),), piggyback=False)
+            if answered and late and self._is_unrefuted(late):  # the ping was bare, or the accuser is unknown there
+                self._gossip.send(at, id, (Forgotten(id, late.incarnation),), piggyback=False)
+            elif not answered and on_silence is not None:
+                on_silence(at)
 
-        if self._check_count < CHECKS_MAX:
-            self._check_count += 1
-            self._pinger.ask(now, id, wait_s, done, claims=(Claim(accusation, age_s),), is_brief=True)
+        wait_s = context.awareness.scale(context.settings.probe_interval_s)
+        self._pinger.ask(now, id, wait_s, done, claims=claims, introduce=late is None, is_brief=late is not None)
+        return True
 
     def pop(self, id: MemberId) -> list[Claim]:
         """Remove and return the deferred accusations of a member."""

@@ -15,10 +15,10 @@ class Timer(IntEnum):
 
     PROBE = auto()
     """End the current probe and start the next."""
-    PROBE_TIMEOUT = auto()
-    """The current probe's direct ping has timed out."""
+    RING = auto()
+    """Walk the ring, to find the other victims of a mass failure."""
     PING = auto()
-    """A ping that is not part of a probe (relay, retry, join, leave) has timed out. Keyed by its nonce."""
+    """A ping has timed out. Keyed by its nonce."""
     SUSPICION = auto()
     """A suspicion has timed out."""
     GOSSIP = auto()
@@ -28,7 +28,7 @@ class Timer(IntEnum):
     RETRY = auto()
     """Retry a contact from the address book."""
     CHECK = auto()
-    """Ping the next batch of members that were already accused when this node learned of them."""
+    """Ping the next batch of members whose accusations arrived late."""
     REAP = auto()
     """Reap a failed or departed member."""
     REFUTATION = auto()

@@ -7,12 +7,12 @@ from shoal.protocol.swim.detector.corroboration import CORROBORATIONS_MAX
 from shoal.protocol.swim.detector.datagram_check import CHECKS_MAX as DATAGRAM_CHECKS_MAX
 from shoal.protocol.swim.detector.ping import PINGS_MAX, RELAYS_EACH_MAX, RELAYS_MAX
 from shoal.protocol.swim.detector.relayed_ack import ROUNDS as RELAYED_ACK_ROUNDS
-from shoal.protocol.swim.detector.suspicion_table import CHECKS_MAX
 from shoal.protocol.swim.facts.coordinate_tracker import PEERS_MAX
 from shoal.protocol.swim.facts.overflow import OVERFLOW_SIZE_MAX, OVERFLOW_TOTAL_MAX
 from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FACTS_TOTAL_SIZE_MAX
 from shoal.protocol.swim.gossip.broadcast_queue import BROADCASTS_MAX
 from shoal.protocol.swim.gossip.gossiper import FACT_BROADCASTS_MAX, FORMER_KEYS_MAX
+from shoal.protocol.swim.late_accusations import SUBJECTS_MAX
 from shoal.protocol.swim.members.address_book import CONTACTS_MAX
 from shoal.protocol.swim.members.admission import RECENT_MAX
 from shoal.protocol.swim.members.member import EVIDENCE_MAX
@@ -73,7 +73,7 @@ def _measures(node: Node) -> Iterator[Measure]:
     yield "OVERFLOW_TOTAL_MAX", membership.facts.overflow.size, OVERFLOW_TOTAL_MAX
     yield "OVERFLOW_SIZE_MAX", membership.facts.overflow.largest_size(), OVERFLOW_SIZE_MAX
     yield "the member list (fact owners)", len(owned), len(membership)
-    yield "PINGS_MAX", len(pinger._outstanding), PINGS_MAX
+    yield "PINGS_MAX", len(pinger._outstanding), PINGS_MAX + CORROBORATIONS_MAX + 2  # probes never wait
     yield "RELAYS_MAX", max(pinger._relay_count, sum(pinger._relays.values())), RELAYS_MAX
     yield "RELAYS_EACH_MAX", max(pinger._relays.values(), default=0), RELAYS_EACH_MAX
     accepted = engine.streams.accepted()
@@ -81,13 +81,13 @@ def _measures(node: Node) -> Iterator[Measure]:
     yield "PEER_STREAMS_MAX", max(accepted.values(), default=0), PEER_STREAMS_MAX
     yield "SETTLED_MAX", len(engine.streams.limiter.settled), SETTLED_MAX
     yield "BACKOFFS_MAX", len(engine.streams.limiter.backoffs), BACKOFFS_MAX
-    yield "CHECKS_MAX", len(suspicions._checks), CHECKS_MAX
+    yield "SUBJECTS_MAX", len(engine.late_accusations._checks), SUBJECTS_MAX
     yield "CORROBORATIONS_MAX", len(engine.corroborator), CORROBORATIONS_MAX
     yield "ROUNDS * awareness_max", len(engine.relayed_acks), RELAYED_ACK_ROUNDS * max(2, node.settings.awareness_max)
     yield "PEERS_MAX", len(engine.coordinates._read), PEERS_MAX
     yield "the member list and the address book (times)", len(context.times), len(membership) + len(context.book)
     yield from _paths(node)
-    yield "the member list (suspicion paths)", len(suspicions._paths), len(membership)
+    yield "the member list (suspicions)", len(suspicions._suspicions), len(membership)
     yield "the member list (key requests)", len(engine.keys._asked), len(membership)
     yield "the member list (key confirmations)", len(engine.keys._shown), len(membership)
     yield "the member list (suspicions)", len(suspicions._suspicions), len(membership)

@@ -134,7 +134,7 @@ class PartsAgree(Checker):
         armed = context.timers._armed
         judged = {MemberId(about) for timer, about in armed if timer is Timer.SUSPICION and isinstance(about, bytes)}
         reaped = {MemberId(about) for timer, about in armed if timer is Timer.REAP and isinstance(about, bytes)}
-        asked = {ping.target for ping in node.engine.pinger._outstanding.values()}
+        asked = {target for target, _ in node.engine.pinger._outstanding.values()}
         if not suspects <= judged | asked:
             return f"{_name(node, suspects - judged - asked)} is suspect, but no verdict is pending"
         if strange := {id for id in judged if _status(node, id) is not Status.SUSPECT}:

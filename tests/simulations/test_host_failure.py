@@ -5,6 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from shoal.protocol.swim.detector.corroboration import Reason
 from shoal.protocol.swim.detector.evidence import HOST_SILENT
 from shoal.protocol.swim.effects import Change, ChangeKind
 from shoal.protocol.swim.settings import Settings
@@ -127,5 +128,5 @@ def test_ring_check_yields_to_the_probe_cycle():
             world.crash(node, host=True)
         engine = observer.engine
         assert world.run_until(lambda: engine.prober.current and engine.prober.current.timed_out, 5.0, 0.01) is not None
-        engine.corroborator.check_host(observer.now(world.now), engine.prober.current.subject)
+        engine.corroborator.check(observer.now(world.now), engine.prober.current.subject, Reason.RING)
         assert len(engine.corroborator) == 0

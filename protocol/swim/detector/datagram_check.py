@@ -27,10 +27,10 @@ take a tunnel without waiting for the verdict.
 from dataclasses import dataclass
 
 from shoal.protocol.path_condition import PathCondition
-from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.detector.evidence import PathResult
 from shoal.protocol.swim.detector.ping import Pinger, ignore_answer
-from shoal.protocol.swim.effects import DatagramsBlocked, Dial, PathChanged, StreamClose
+from shoal.protocol.swim.effects import DatagramsBlocked, PathChanged
 from shoal.protocol.swim.gossip.gossiper import PAYLOAD_CAPACITY, Gossiper
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.ulid import MemberId
@@ -85,8 +85,6 @@ class DatagramCheck:
         self._gossip = gossip
         self._pinger = pinger
         self._underway: dict[MemberId, _Check] = {}
-        self._streams: dict[int, _Check] = {}
-        """The check that owns each pending dial."""
         self._found_at: dict[MemberId, float] = {}
         """When each member was last reported as reachable only over TCP."""
         self._tested_at: dict[MemberId, float] = {}
@@ -204,14 +202,16 @@ class DatagramCheck:
         self._pinger.ask(now, check.id, wait_s, done, introduce=True, padding=0)
 
     def _dial(self, check: _Check) -> bool:
-        context = self._context
-        address = context.address(check.id)
-        if context.silent or address is None or not context.membership.is_live(check.id):
-            return False
-        stream = context.new_stream()
-        self._streams[stream] = check
-        context.emit(Dial(stream, check.id, address, Purpose.PING))
-        return True
+        def done(at: float, result: PathResult, _detail: str) -> None:
+            if self._underway.get(check.id) is not check or check.was_reached:
+                return
+            if result is PathResult.ACK:
+                check.is_awake = True
+                self._ask(at, check)
+            elif result is not PathResult.ACCEPTED:  # TCP fails too, which is the failure detector's business
+                del self._underway[check.id]
+
+        return self._may_check(check.id) and self._pinger.dial(check.id, done) is not None
 
     def handle_ack(self, now: float, sender: MemberId) -> None:
         """Record that a datagram made the round trip."""
@@ -228,23 +228,6 @@ class DatagramCheck:
             self._trust(now, sender)
         else:
             self.recheck(now, sender)
-
-    def handle_stream_opened(self, now: float, stream: int) -> bool:
-        """Return whether a check dialed this stream. If so, send its final ping."""
-        check = self._streams.pop(stream, None)
-        if check is None:
-            return False
-        self._context.emit(StreamClose(stream))
-        if self._underway.get(check.id) is check and not check.was_reached:
-            check.is_awake = True
-            self._ask(now, check)
-        return True
-
-    def handle_stream_failed(self, stream: int) -> None:
-        """End the check of a member that TCP can't reach either, and leave it to the failure detector."""
-        check = self._streams.pop(stream, None)
-        if check is not None and self._underway.get(check.id) is check and not check.was_reached:
-            del self._underway[check.id]
 
     def _report_blocked(self, now: float, id: MemberId) -> None:
         context = self._context

@@ -1,15 +1,16 @@
-"""Pings outside the probe cycle: relayed pings, reconnect attempts, join checks and leave notices.
+"""Pings and dials, and the two tables that match every response to its request.
 
-An unanswered ping of this kind says nothing about local health, so it does not affect awareness.
+Probes (`probe_attempt`) use the tables directly. Relays, reconnect attempts, join checks and leave notices use `ask`.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 
 from shoal.protocol.address import Address
 from shoal.protocol.budget import Budget
+from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.effects import Send
+from shoal.protocol.swim.detector.evidence import PathResult
+from shoal.protocol.swim.effects import Dial, Send, StreamClose
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
@@ -36,22 +37,15 @@ lan profile. Two round trips are added to it."""
 
 Answered = Callable[[float, bool], None]
 """Called with (now, whether an ack arrived) when a ping is answered or times out."""
+Responded = Callable[[float, MemberId, PathResult], bool]
+"""Called with (now, sender, `ACK` or `NACK`), or with `SILENCE` on a timeout. Returns whether that was awaited."""
+Dialed = Callable[[float, PathResult, str], None]
+"""Called with (now, result, detail). `ACK` is a completed handshake. Only `ACCEPTED` is followed by another call."""
 
 
 def ignore_answer(now: float, answered: bool) -> None:
     """Do nothing. The callback for pings that need no handling beyond that of any ack."""
     del now, answered
-
-
-@dataclass(slots=True)
-class _Outstanding:
-    target: MemberId
-    done: Answered
-    send: Callable[[float], None]
-    wait_s: float
-    """Time to wait after each transmission."""
-    left: int
-    """Remaining transmissions."""
 
 
 class Pinger:
@@ -60,7 +54,8 @@ class Pinger:
     def __init__(self, context: Context, gossip: Gossiper) -> None:
         self._context = context
         self._gossip = gossip
-        self._outstanding: dict[int, _Outstanding] = {}
+        self._outstanding: dict[int, tuple[MemberId, Responded]] = {}
+        self._dials: dict[int, Dialed] = {}
         self._relays: dict[MemberId, int] = {}
         self._relay_count = 0
         self._askers = Budget(context.settings.probe_interval_s * RELAYS_PERIOD, RELAYS_BURST)
@@ -115,56 +110,80 @@ class Pinger:
         if self.is_busy or address is None:
             done(now, False)
             return
-        number = context.number()
-        while number in self._outstanding:
-            number = context.number()
+
+        def respond(at_s: float, sender: MemberId, result: PathResult) -> bool:
+            if sender != target or result is PathResult.NACK:
+                return False
+            if result is PathResult.SILENCE and left:
+                send(at_s)
+            else:
+                self.forget(number)
+                done(at_s, result is PathResult.ACK)
+            return True
 
         def send(at_s: float) -> None:
-            is_last_chance = times > 1 and not self._outstanding[number].left
-            is_bare = is_brief and not is_last_chance and not self._gossip.proofs.is_proven(target, address)
+            nonlocal left
+            left -= 1
+            context.timers.arm(at_s + wait_s / times, Timer.PING, number)
+            is_last_chance = times > 1 and not left
+            is_proven = at is None and self._gossip.proofs.is_proven(target, address)
+            if not is_proven:
+                self._gossip.proofs.record_challenge(target, number, address)
             if padding is not None:
-                if not self._gossip.proofs.is_proven(target, address):
-                    self._gossip.proofs.record_challenge(target, number, address)
                 packet = Packet((message(number), Padding(padding)))
                 context.emit(Send(target, address, packet, introduce, is_plain=not introduce))
-            elif at is not None or is_bare:
-                self._gossip.proofs.record_challenge(target, number, address)
-                context.emit(Send(target, address, Packet((message(number),)), is_plain=True))
-            elif is_plain and not is_last_chance:
-                attached = tuple(claims[:1]) if self._outstanding[number].left == times - 1 else ()
+            elif at is not None or (not is_last_chance and (is_plain or (is_brief and not is_proven))):
+                attached = tuple(claims[:1]) if is_proven and left == times - 1 else ()
                 context.emit(Send(target, address, Packet((message(number),), attached), is_plain=True))
             else:
                 self._gossip.send(at_s, target, (message(number),), claims, introduce=introduce)
 
-        self._outstanding[number] = _Outstanding(target, done, send, wait_s / times, times)
-        self._send(now, number)
+        number, left = self.expect(target, respond), times
+        send(now)
 
-    def handle_ack(self, now: float, sender: MemberId, number: int) -> bool:
-        """Handle an ack; return False if no ping to that sender has this number."""
-        ping = self._outstanding.get(number)
-        if ping is None or ping.target != sender:
-            return False
+    def expect(self, target: MemberId, respond: Responded, number: int | None = None) -> int:
+        """Return an unused sequence number, preferably `number`. Its responses and `Timer.PING` go to `respond`."""
+        while number is None or number in self._outstanding:
+            number = self._context.number()
+        self._outstanding[number] = (target, respond)
+        return number
+
+    def forget(self, number: int) -> None:
+        """Stop waiting for a sequence number."""
         del self._outstanding[number]
         self._context.timers.disarm(Timer.PING, number)
-        ping.done(now, True)
-        return True
 
-    def _send(self, now: float, number: int) -> None:
-        ping = self._outstanding[number]
-        ping.left -= 1
-        self._context.timers.arm(now + ping.wait_s, Timer.PING, number)
-        ping.send(now)
+    def handle_response(self, now: float, sender: MemberId, number: int, result: PathResult) -> bool:
+        """Handle an ack or a nack. Return whether it was awaited."""
+        request = self._outstanding.get(number)
+        return request is not None and request[1](now, sender, result)
 
     def handle_timer(self, now: float, number: int) -> None:
-        """Retransmit a ping, or report that it timed out."""
-        ping = self._outstanding.get(number)
-        if ping is None:
-            return
-        if ping.left:
-            self._send(now, number)
-        else:
-            del self._outstanding[number]
-            ping.done(now, False)
+        """End the wait of a request."""
+        target, respond = self._outstanding[number]
+        respond(now, target, PathResult.SILENCE)
+
+    def dial(self, target: MemberId, done: Dialed) -> int | None:
+        """Open a stream to a peer. Return its number, or None if the address is unknown."""
+        address = self._context.address(target)
+        if address is None:
+            return None
+        stream = self._context.new_stream()
+        self._dials[stream] = done
+        self._context.emit(Dial(stream, target, address, Purpose.PING))
+        return stream
+
+    def cancel_dial(self, stream: int) -> None:
+        """Give up a dial if it is still pending, so that it does not block other streams."""
+        if self._dials.pop(stream, None) is not None:
+            self._context.emit(StreamClose(stream))
+
+    def handle_dial_result(self, now: float, stream: int, result: PathResult, detail: str = "") -> bool:
+        """Report how a host responded. Return False if the stream is not a pending dial."""
+        done = self._dials.get(stream) if result is PathResult.ACCEPTED else self._dials.pop(stream, None)
+        if done is not None:
+            done(now, result, detail)
+        return done is not None
 
     def answer_padded(self, sender: MemberId, ping: Ping, padding: Padding) -> None:
         """Answer a ping that tests the path. The ack is no larger than the ping, so any address may get it."""

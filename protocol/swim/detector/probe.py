@@ -17,11 +17,14 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.detector.datagram_check import DatagramCheck
 from shoal.protocol.swim.detector.evidence import PathResult
+from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe_attempt import ProbeAttempt
 from shoal.protocol.swim.detector.probe_ring import ProbeRing
-from shoal.protocol.swim.detector.relayed_ack import Accuse, RelayedAckCheck
+from shoal.protocol.swim.detector.relayed_ack import RelayedAckCheck
 from shoal.protocol.swim.detector.suspicion import suspicion_shortest_s
+from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
@@ -39,6 +42,7 @@ SettleProbe = Callable[[float, MemberId], float | None]
 class Probe(ProbeAttempt):
     """The probe in progress."""
 
+    number: int = 0
     began_at: float = 0.0
     timed_out: bool = False
     early_s: float = 0.0
@@ -55,7 +59,9 @@ class Prober:
         context: Context,
         gossip: Gossiper,
         relayed_acks: RelayedAckCheck,
-        accuse: Accuse,
+        pinger: Pinger,
+        datagram_check: DatagramCheck,
+        suspicions: SuspicionTable,
         measure: Measure,
     ) -> None:
         """`measure` gets the round trip of each answered probe."""
@@ -66,12 +72,12 @@ class Prober:
         self._context = context
         self._gossip = gossip
         self._relayed_acks = relayed_acks
-        self._accuse = accuse
+        self._pinger = pinger
+        self._datagram_check = datagram_check
+        self._suspicions = suspicions
         self._measure = measure
         self._ring = ProbeRing(context.rng, context.shared_view, context.own_id)
         self._probe: Probe | None = None
-        self._dialled: dict[int, Probe] = {}
-        """The probe that owns each pending dial. A dial can outlast its probe."""
         self._missed_relays: set[MemberId] = set()
         """The silent relays that last raised the awareness score."""
 
@@ -97,18 +103,21 @@ class Prober:
 
     def stop(self) -> None:
         """Stop probing and abandon the current probe."""
-        self._probe = None
+        self._end()
         self._context.timers.disarm(Timer.PROBE)
-        self._context.timers.disarm(Timer.PROBE_TIMEOUT)
+
+    def _end(self) -> None:
+        if self._probe is not None:
+            self._pinger.forget(self._probe.number)
+            self._probe.end()
+            self._probe = None
 
     def handle_timer(self, now: float) -> None:
         """Fail the current probe if it is still unanswered, and start the next."""
-        context, probe = self._context, self._probe
-        self._probe = None
-        if probe is not None:
-            context.timers.disarm(Timer.PROBE_TIMEOUT)
+        if (probe := self._probe) is not None:
+            self._end()
             self._fail(now, probe)
-        if not context.silent:
+        if not self._context.silent:
             self._begin_next(now)
 
     def begin_early(self, now: float) -> None:
@@ -130,8 +139,7 @@ class Prober:
         probe = self._probe
         if probe is None or probe.is_retry:
             return
-        self._probe = None
-        self._context.timers.disarm(Timer.PROBE_TIMEOUT)
+        self._end()
         if self._context.membership.is_available(probe.subject):
             self._begin(now, probe.subject, probe.number, probe.early_s, is_retry=True)
         else:
@@ -155,9 +163,11 @@ class Prober:
             return
         member = context.membership.get(target)
         incarnation = member.record.incarnation if member else 0
-        self._probe = Probe(number, target, incarnation, began_at=now, early_s=early_s, is_retry=is_retry)
+        probe = self._probe = Probe(context, self._gossip, self._pinger, self._handle_fallback, target, incarnation)
+        number = probe.number = self._pinger.expect(target, self._handle_direct, number)
+        probe.began_at, probe.early_s, probe.is_retry = now, early_s, is_retry
         scale = context.awareness.scale
-        context.timers.arm(now + scale(context.settings.probe_timeout_s), Timer.PROBE_TIMEOUT)
+        context.timers.arm(now + scale(context.settings.probe_timeout_s), Timer.PING, number)
         context.timers.arm(now + scale(context.settings.probe_interval_s), Timer.PROBE)
         messages = (Ping(number),) if self.rider is None else (Ping(number), *self.rider(target))
         self._gossip.send(now, target, messages, self._gossip.buddy_claims(now, target))
@@ -165,7 +175,8 @@ class Prober:
     def handle_timeout(self, now: float) -> None:
         """Fall back to relays and a stream, and repeat the ping with an introduction."""
         context, probe = self._context, self._probe
-        if probe is None:
+        if probe is None or self._suspicions.is_settled(probe.subject):
+            self._end()
             return
         probe.timed_out = True
         left_s = context.awareness.scale(context.settings.probe_interval_s - context.settings.probe_timeout_s)
@@ -173,37 +184,36 @@ class Prober:
         self._gossip.send(
             now, probe.subject, (Ping(probe.number),), self._gossip.buddy_claims(now, probe.subject), introduce=True
         )
-        probe.ask_relays(now, context, self._gossip, left_s, context.settings.indirect_probes)
-        if context.settings.stream_fallback and probe.dial(context) is not None and probe.stream is not None:
-            self._dialled[probe.stream] = probe
+        probe.ask_relays(now, left_s, context.settings.indirect_probes)
+        if context.settings.stream_fallback:
+            probe.dial()
 
-    def handle_ack(self, now: float, sender: MemberId, number: int) -> bool:
-        """Handle an ack from the target or a relay. Return False if it does not belong to the current probe."""
+    def _handle_direct(self, now: float, sender: MemberId, result: PathResult) -> bool:
         probe = self._probe
-        if probe is None or number not in (probe.number, probe.relay_number):
+        if probe is None or sender != probe.subject or result is PathResult.NACK:
             return False
-        if sender == probe.subject and number == probe.number:
+        if result is PathResult.SILENCE:
+            self.handle_timeout(now)
+        else:
             self._record_rtt(now, probe)
             if self._context.traces:  # hot path: skip building the arguments
                 self._context.trace("probe", sender, result="answered", rtt_s=now - probe.began_at)
             self._succeed(probe, -1 if not probe.timed_out else 0)
-            return True
-        if sender in probe.relays and number == probe.relay_number:
+        return True
+
+    def _handle_fallback(self, now: float, probe: Probe, result: PathResult, relay: MemberId | None) -> None:
+        if result is not PathResult.ACK:
+            return
+        if relay is None:
+            self._relayed_acks.end(probe.subject)
+            self._datagram_check.handle_slow_probe(now, probe.subject, has_events=self.rider is not None)
+        else:
             self._context.counters.answered_by_relay += 1
             self._context.times.of(probe.subject).is_relayed = True
             self._context.trace("probe", probe.subject, result="answered through another member")
             self._succeed(probe, 0)
-            probe.relays[sender] = PathResult.ACK
             if probe.stream_result is not PathResult.ACK:
-                self._relayed_acks.begin(now, probe, sender)
-            return True
-        return False
-
-    def handle_nack(self, now: float, sender: MemberId, number: int) -> None:
-        """Record that a relay is healthy but could not reach the target."""
-        probe = self._probe
-        if probe is not None and probe.relay_number == number:
-            probe.handle_nack(now, self._context, sender)
+                self._relayed_acks.begin(now, probe, relay)
 
     def handle_pong(self, sender: MemberId, number: int) -> None:
         """Handle a pong over the stream: the target is alive even if datagrams don't reach it."""
@@ -212,21 +222,6 @@ class Prober:
             self._context.counters.answered_by_stream += 1
             self._context.trace("probe", probe.subject, result="answered over TCP only")
             self._succeed(probe, 0)
-
-    def handle_stream_opened(self, stream: int) -> bool:
-        """Return whether a probe dialed this stream. If so, the handshake proves that its target is alive."""
-        probe = self._dialled.pop(stream, None)
-        if probe is None:
-            return False
-        probe.stream_result = PathResult.ACK
-        self._relayed_acks.end(probe.subject)
-        return True
-
-    def handle_dial_result(self, stream: int, result: PathResult, detail: str) -> None:
-        """Record how the host responded to a dial. Any result but `ACCEPTED` ends the stream."""
-        probe = self._dialled.get(stream) if result is PathResult.ACCEPTED else self._dialled.pop(stream, None)
-        if probe is not None:
-            probe.record_dial(result, detail)
 
     def handle_suspected(self, now: float, id: MemberId) -> None:
         """Undo a silent relay's effect on the awareness score if another member found its host silent too."""
@@ -248,10 +243,9 @@ class Prober:
 
     def _succeed(self, probe: Probe, awareness: int) -> None:
         timers = self._context.timers
-        timers.disarm(Timer.PROBE_TIMEOUT)
         if probe.early_s and (due := timers.deadline(Timer.PROBE)) is not None:
             timers.arm(due + probe.early_s, Timer.PROBE)
-        self._probe = None
+        self._end()
         self._context.awareness.apply_delta(awareness)
 
     def _count_missed(self, now: float, probe: Probe) -> int:
@@ -260,13 +254,11 @@ class Prober:
         A nack from a long-lived peer shows that this node is healthy. Without that rule, thousands of silent fake
         identities would raise every real member's score and slow its probes sevenfold.
 
-        If the target's host is silent, the relays may have failed with it, so a response from any member will do.
+        The relays may have failed together with the target. A refused connection therefore shows it too, and so does
+        any member's response if the target's host is silent.
         """
-        if (
-            self._context.settings.corroborate
-            and probe.stream_result is PathResult.SILENCE
-            and self._context.answered_at > probe.began_at
-        ):
+        is_heard = probe.stream_result is PathResult.SILENCE and self._context.answered_at > probe.began_at
+        if self._context.settings.corroborate and (is_heard or probe.stream_result is PathResult.REFUSED):
             return 0
         long_lived = self._context.long_lived_peers
         if long_lived.is_active and any(
@@ -295,15 +287,12 @@ class Prober:
         return now - member.first_seen > longest_s or (times is not None and times.rtt_s is not None)
 
     def _fail(self, now: float, probe: Probe) -> None:
-        context = self._context
-        if context.membership.get(probe.subject) is None:  # revoked or reaped during the probe
-            return
-        if probe.subject in context.membership.restarting:  # announced during the probe
+        context, member = self._context, self._context.membership.get(probe.subject)
+        if member is None or probe.subject in context.membership.restarting:  # either happened during the probe
             return
         context.counters.probe_failures += 1
         context.trace("probe", probe.subject, result="no answer", relays=len(probe.relays), stream=probe.stream_detail)
         context.awareness.apply_delta(self._count_missed(now, probe) if probe.relays else 1)
         context.times.of(probe.subject).is_silent = True
-        member = context.membership.get(probe.subject)
-        if member is not None and member.is_live and member.record.incarnation == probe.incarnation:
-            self._accuse(now, member, probe.paths())
+        if member.is_live and member.record.incarnation == probe.incarnation:
+            self._suspicions.accuse(now, member, probe.paths())

@@ -1,4 +1,4 @@
-"""Ring checks: when several hosts fall silent together, each node looks for more among its successors.
+"""Ring checks: when several hosts fail together, each node looks for more among its successors.
 
 Random probes need about ln(v) probe intervals to find the last of v victims. A walk along the ring of `watch` finds
 them all at once:
@@ -7,45 +7,68 @@ them all at once:
                   (skipped)   (probed)   (probed)   (the walk ends; that member checks the rest)
 
 Each victim thus has one accuser, its closest surviving predecessor, and most nodes send a single ping.
+
+Much of the first gossip goes to hosts that are not yet known to be dead. The member that acks is therefore sent the
+accusations that are new since the last walk, so each accusation travels around the ring of survivors.
 """
 
+from collections import deque
 from collections.abc import Iterator
 from itertools import islice
 from math import inf
 
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.corroboration import Corroborator
+from shoal.protocol.swim.detector.corroboration import Corroborator, Reason
 from shoal.protocol.swim.detector.ping import Pinger
+from shoal.protocol.swim.detector.suspicion import Finding
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.detector.watch import ring_successors
+from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 
 STEPS_MAX = 16
 """Members pinged per walk. If half of the cluster fails, one node in 65,536 has more dead successors in a row."""
 STEP_SHARE = 0.2
 """The wait for each ack, as a fraction of the probe timeout. A late ack costs only a probe."""
+REPAIRS_MAX = 64
+"""Accusations passed on per walk. Syncs deliver the rest."""
+REPAIRS_PER_PACKET = 10
 
 
 class RingCheck:
     """Starts at most one walk per probe interval."""
 
     def __init__(
-        self, context: Context, pinger: Pinger, suspicions: SuspicionTable, corroborator: Corroborator
+        self, context: Context, gossip: Gossiper, pinger: Pinger, suspicions: SuspicionTable, corroborator: Corroborator
     ) -> None:
         self._context = context
+        self._gossip = gossip
         self._pinger = pinger
         self._suspicions = suspicions
         self._corroborator = corroborator
         self._began_at = -inf
+        self._unsent: deque[MemberId] = deque(maxlen=REPAIRS_MAX)
 
     def handle_suspected(self, now: float, id: MemberId) -> None:
-        """Start a walk if a new suspect is one of several whose hosts are reported to be silent."""
-        context = self._context
-        is_due = now - self._began_at >= context.awareness.scale(context.settings.probe_interval_s)
-        if is_due and self._suspicions.is_in_mass_failure(id):
-            self._began_at = now
-            unsuspected = (one for one in ring_successors(context) if self._suspicions.suspicion(one) is None)
-            self._step(now, islice(unsuspected, STEPS_MAX))
+        """Schedule a walk if a new suspect is one of several silent hosts, or has exited together with its relays."""
+        context, suspicion = self._context, self._suspicions.suspicion(id)
+        self._unsent.append(id)
+        if self._suspicions.is_in_mass_failure(id) or (suspicion is not None and suspicion.finding is Finding.REFUSED):
+            context.timers.arm(max(now, self._began_at + context.settings.probe_interval_s), Timer.RING)
+
+    def handle_timer(self, now: float) -> None:
+        """Start a walk."""
+        self._began_at = now
+        unsuspected = (id for id in ring_successors(self._context) if self._suspicions.suspicion(id) is None)
+        self._step(now, islice((id for id in unsuspected if id not in self._corroborator), STEPS_MAX))
+
+    def _repair(self, now: float, successor: MemberId) -> None:
+        ids = filter(self._suspicions.suspicion, dict.fromkeys(self._unsent))
+        claims = [claim for id in ids for claim in self._gossip.accusations_against(now, id)]
+        self._unsent.clear()
+        for start in range(0, len(claims), REPAIRS_PER_PACKET):
+            self._gossip.send(now, successor, (), claims[start : start + REPAIRS_PER_PACKET], piggyback=False)
 
     def _step(self, now: float, successors: Iterator[MemberId]) -> None:
         context, id = self._context, next(successors, None)
@@ -53,9 +76,11 @@ class RingCheck:
             return
 
         def done(at: float, answered: bool) -> None:
-            if not answered:
-                self._corroborator.check_host(at, id)
+            if answered:
+                self._repair(at, id)
+            else:
+                self._corroborator.check(at, id, Reason.RING)
                 self._step(at, successors)
 
         wait_s = max(STEP_SHARE * context.settings.probe_timeout_s, self._pinger.shortest_wait_s(id))
-        self._pinger.ask(now, id, wait_s, done, is_plain=True)
+        self._pinger.ask(now, id, wait_s + 2 * context.late_s, done, is_plain=True)

@@ -140,14 +140,15 @@ class Suspicion:
         self.accusers.add(accuser)
         return True
 
-    def shorten_to_minimum(self) -> None:
-        """Use the shortest timeout, because other members have already waited for the longest."""
-        self.longest_s = self.shortest_s
+    @property
+    def confirmations(self) -> int:
+        """The accusers after the first, which opened the suspicion."""
+        return max(0, len(self.accusers) - 1)
 
     @property
     def timeout_s(self) -> float:
-        """The current timeout. The first accuser opens the suspicion, and the others confirm it."""
-        usual_s = suspicion_timeout_s(self.shortest_s, self.longest_s, self.expected, max(0, len(self.accusers) - 1))
+        """The current timeout."""
+        usual_s = suspicion_timeout_s(self.shortest_s, self.longest_s, self.expected, self.confirmations)
         loaded_s = min(self.longest_s, usual_s * (self.load + 1))  # the suspect may be waiting for the same cores
         return {
             Finding.UNKNOWN: max(usual_s, self.host_s),

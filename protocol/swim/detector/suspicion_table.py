@@ -4,8 +4,9 @@ Just before a suspicion expires, the suspect gets a final probe of a few pings. 
 failed.
 """
 
-from collections import deque
-from collections.abc import Callable
+from functools import partial
+from itertools import islice
+from math import inf
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context, Sign
@@ -21,9 +22,15 @@ from shoal.protocol.swim.detector.evidence import (
     is_host_silent,
 )
 from shoal.protocol.swim.detector.ping import Pinger
-from shoal.protocol.swim.detector.suspicion import Finding, Suspicion, confirmations_expected, grace_margin_s
+from shoal.protocol.swim.detector.suspicion import (
+    Finding,
+    Suspicion,
+    confirmations_expected,
+    grace_margin_s,
+)
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.late_accusations import LateAccusations
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.timers import Timer
@@ -36,47 +43,65 @@ from shoal.protocol.wire.statement import (
     encode_eviction,
 )
 
-CHECKS_PER_ROUND = 16
-"""Batch size for checking old accusations, which a newcomer receives in bulk in its first sync."""
 FINAL_PROBES_MAX = 128
 """Concurrent final probes: a quarter of `PINGS_MAX`, so that many suspects cannot starve other pings. The rest wait for
 one probe timeout."""
 FINAL_PINGS = 3
 """Pings per final probe. At 14 % packet loss, one ping fails one time in 4, and three fail one time in 57."""
 SILENT_FINAL_PINGS = 5
-"""Pings per final probe of a silent host, whose refutation has had less time to arrive by gossip."""
+"""Pings per final probe of a silent host, whose refutation has had less time to arrive by gossip. The rest of a
+group gets `FINAL_PINGS`."""
 RESUMED_INTERVALS = 10
 """For this many probe intervals after a pause, a member's silence is inconclusive: its accept queue may be full."""
-REGOSSIP_FACTOR = 2
-"""In a mass failure, much of an accusation's gossip goes to hosts that are not yet known to be dead. To make up for
-that, a node gossips it again after corroborating it, with this multiple of the suspects' share as the probability."""
-CHECKS_MAX = 16_384
-"""The capacity of the member list."""
+WITNESS_INTERVALS = 4
+"""Probe intervals for which one full probe stands for the other suspects of a mass failure."""
+GROUP_MIN = 4
+"""Silent suspects from which one full probe stands for all. Packet loss alone rarely produces so many at once."""
 
 
 class SuspicionTable:
     """The open suspicions by member, with their timers."""
 
-    def __init__(self, context: Context, gossip: Gossiper, pinger: Pinger, sign: Sign) -> None:
+    def __init__(self, context: Context, gossip: Gossiper, pinger: Pinger, late: LateAccusations, sign: Sign) -> None:
         self._context = context
         self._gossip = gossip
         self._pinger = pinger
+        self._late = late
         self._sign = sign
         self._suspicions: dict[MemberId, Suspicion] = {}
-        self._paths: dict[MemberId, tuple[PathTried, ...]] = {}
-        self._checks: deque[MemberId] = deque(maxlen=CHECKS_MAX)
+        self._witnessed_at = -inf
+        """When a full probe by this node last found a host silent."""
         self._final_probe_count = 0
 
     def suspicion(self, id: MemberId) -> Suspicion | None:
         """Return a member's running suspicion."""
         return self._suspicions.get(id)
 
-    def is_in_mass_failure(self, id: MemberId) -> bool:
-        """Return whether a member is one of several suspects whose hosts are reported to be silent."""
-        suspicion = self._suspicions.get(id)
-        if suspicion is None or suspicion.finding > Finding.SILENT:
-            return False
-        return any(other is not suspicion and other.finding <= Finding.SILENT for other in self._suspicions.values())
+    # --- mass failures --------------------------------------------------------------------------
+
+    def has_silent(self, count: int) -> bool:
+        """Return whether the hosts of at least `count` suspects are reported to be silent."""
+        silent = (one for one in self._suspicions.values() if one.finding <= Finding.SILENT)
+        return any(islice(silent, count - 1, None))
+
+    def is_in_mass_failure(self, id: MemberId, size: int = 2) -> bool:
+        """Return whether a member is one of at least `size` suspects whose hosts are reported to be silent."""
+        return id in self._suspicions and self._suspicions[id].finding <= Finding.SILENT and self.has_silent(size)
+
+    def is_settled(self, id: MemberId) -> bool:
+        """Return whether more probes would add nothing: this node found the host silent, and it is one of several."""
+        return self.is_in_mass_failure(id) and self._suspicions[id].finding is Finding.SILENT
+
+    def shares_evidence(self, id: MemberId) -> bool:
+        """Return whether pings are enough for a suspect, given a witness. They are not on a path that loses them."""
+        times = self._context.times.find(id)
+        is_faulty = id in self._context.paths or (times is not None and times.is_relayed)
+        return not is_faulty and self.is_in_mass_failure(id, GROUP_MIN)
+
+    def has_witness(self, now: float) -> bool:
+        """Return whether a recent full probe showed that hosts are silent although this node's network works."""
+        context = self._context
+        return now - self._witnessed_at < context.awareness.scale(WITNESS_INTERVALS * context.settings.probe_interval_s)
 
     # --- accusing -------------------------------------------------------------------------------
 
@@ -90,9 +115,7 @@ class SuspicionTable:
             return
         member = context.membership.writable(member.id)
         context.record_evidence(now, member, "probe-failed", by=context.own_id, paths=paths)
-        self._paths[member.id] = paths
-        if context.settings.corroborate:
-            self._apply_evidence(now, member.id, paths)
+        self._apply_own_probe(now, member.id, paths)
         if (suspicion := self._suspicions.get(member.id)) is None:
             host_silent = dial_result(paths) is PathResult.SILENCE and not self._may_be_up(now, member.id, paths)
         elif self.is_in_mass_failure(member.id):  # the host timeout needs no confirmations
@@ -102,12 +125,16 @@ class SuspicionTable:
         claim = Claim(self.sign_accusation(member, host_silent=host_silent))
         status_before = member.status
         context.membership.apply(now, claim)
-        self.handle_accused(now, member, claim, status_before)
-        if context.settings.corroborate and (suspicion := self._suspicions.get(member.id)) is not None:
-            self._apply_evidence(now, member.id, paths)
-            lacks_nack = dial_result(paths) is PathResult.REFUSED and suspicion.finding is not Finding.GONE
-            if lacks_nack or suspicion.finding <= Finding.SILENT:
-                context.publish(now, MemberEvent.SUSPECTED, member.id)
+        self.handle_accused(now, member, claim, status_before, paths)
+        self._apply_own_probe(now, member.id, paths)
+        if context.settings.corroborate and (
+            dial_result(paths) is PathResult.REFUSED or not self._may_be_up(now, member.id, paths)
+        ):
+            context.publish(now, MemberEvent.SUSPECTED, member.id)
+
+    def _apply_own_probe(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
+        finding = self._finding(now, id, paths) if self._context.settings.corroborate else Finding.MAY_BE_UP
+        self.raise_finding(now, id, finding, paths)
 
     def sign_accusation(self, member: Member, *, host_silent: bool) -> Accusation:
         """Sign an accusation. The caller applies and broadcasts it."""
@@ -124,44 +151,54 @@ class SuspicionTable:
             or any(path.result in (PathResult.ACK, PathResult.ACCEPTED, PathResult.REFUSED) for path in paths)
         )
 
-    def handle_sign_of_life(self, now: float, id: MemberId) -> None:
-        """Rule out the host timeout for the rest of a member's suspicion."""
+    def _finding(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> Finding:
+        """Return what a failed probe by this node shows."""
+        context, result = self._context, dial_result(paths)
+        if result is PathResult.REFUSED:
+            return Finding.GONE if is_gone(paths) else Finding.REFUSED
+        if self._may_be_up(now, id, paths):
+            return Finding.ACCEPTED if result is PathResult.ACCEPTED else Finding.MAY_BE_UP
+        is_silent = is_host_silent(paths) or (bool(paths) and self.shares_evidence(id) and self.has_witness(now))
+        was_reading = now - context.behind_at > context.settings.probe_interval_s
+        return Finding.SILENT if is_silent and was_reading else Finding.UNKNOWN
+
+    def raise_finding(self, now: float, id: MemberId, finding: Finding, paths: tuple[PathTried, ...] = ()) -> None:
+        """Record a finding about a suspect unless a higher one overrules it, and move the timer accordingly."""
         suspicion = self._suspicions.get(id)
-        if suspicion is not None and suspicion.finding <= Finding.SILENT:
-            before, suspicion.finding = suspicion.finding, Finding.MAY_BE_UP
-            if before is Finding.SILENT:
-                self._arm(now, id, suspicion)
+        if suspicion is None:
+            return
+        suspicion.was_accepted |= finding is Finding.ACCEPTED
+        if finding > suspicion.finding or not suspicion.paths:
+            suspicion.paths = paths or suspicion.paths
+        if finding is Finding.SILENT and is_host_silent(paths):
+            self._witnessed_at = now
+        timeout_s, suspicion.finding = suspicion.timeout_s, max(finding, suspicion.finding)
+        if suspicion.timeout_s != timeout_s:
+            self._arm(now, id, suspicion)
+        if finding >= Finding.REFUSED:
+            self._limit_confirmations(now)
+
+    def _limit_confirmations(self, now: float) -> None:
+        """Stop waiting for confirmations if too few members are left to send them. A closed port sends none."""
+        context, alpha = self._context, self._context.settings.suspicion_alpha
+        if context.membership.live_count - len(self._suspicions) >= alpha:
+            return
+        running = context.membership.live_count - sum(
+            one.finding >= Finding.REFUSED for one in self._suspicions.values()
+        )
+        for id, suspicion in self._suspicions.items():
+            if suspicion.expected and not confirmations_expected(
+                alpha, running + (suspicion.finding >= Finding.REFUSED)
+            ):
+                suspicion.expected = 0
+                if context.timers.deadline(Timer.SUSPICION, id) is not None:
+                    self._arm(now, id, suspicion)
 
     def handle_corroborated(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
         """Record that a suspect did not respond to this node's corroboration."""
-        self._context.record_evidence(
-            now, self._context.membership.writable(id), "corroborated", by=self._context.own_id, paths=paths
-        )
-        self._paths.setdefault(id, paths)
-        self._apply_evidence(now, id, paths)
-        suspect_share = len(self._suspicions) / self._context.membership.live_count
-        if self.is_in_mass_failure(id) and self._context.rng.random() < REGOSSIP_FACTOR * suspect_share:
-            self._gossip.broadcast(now, *self._gossip.accusations_against(now, id))
-
-    def _apply_evidence(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
-        """Record what this node's own probe showed about a suspect, and move its timer accordingly."""
-        context, suspicion, result = self._context, self._suspicions.get(id), dial_result(paths)
-        if suspicion is None or suspicion.finding is Finding.GONE:
-            return
-        timeout_s = suspicion.timeout_s
-        finding = Finding.UNKNOWN
-        if result is PathResult.REFUSED:
-            finding = Finding.GONE if is_gone(paths) else Finding.REFUSED
-        elif result is PathResult.ACCEPTED:
-            finding, suspicion.was_accepted = Finding.ACCEPTED, True
-        elif self._may_be_up(now, id, paths):
-            finding = Finding.MAY_BE_UP
-        elif is_host_silent(paths) and now - context.behind_at > context.settings.probe_interval_s:
-            finding = Finding.SILENT
-        if finding >= suspicion.finding:
-            suspicion.finding, suspicion.paths = finding, paths
-        if result is PathResult.REFUSED or suspicion.timeout_s != timeout_s:
-            self._arm(now, id, suspicion)
+        context = self._context
+        context.record_evidence(now, context.membership.writable(id), "corroborated", by=context.own_id, paths=paths)
+        self.raise_finding(now, id, self._finding(now, id, paths), paths)
 
     def evict(self, now: float, member: Member, *, prune: bool) -> Claim:
         """Sign an eviction, which turns a member's failure into a leave. The caller applies and broadcasts it."""
@@ -189,7 +226,9 @@ class SuspicionTable:
             claims.append(Claim(self.evict(now, member, prune=eviction.prune).statement, age_s))
         return claims
 
-    def handle_accused(self, now: float, member: Member, claim: Claim, status_before: Status) -> None:
+    def handle_accused(
+        self, now: float, member: Member, claim: Claim, status_before: Status, paths: tuple[PathTried, ...] = ()
+    ) -> None:
         """Open or confirm a suspicion, and rebroadcast the accusation if confirmations are still needed."""
         accusation = claim.statement
         if not isinstance(accusation, Accusation) or member.status is not Status.SUSPECT:
@@ -202,30 +241,38 @@ class SuspicionTable:
             suspicion = Suspicion.begin(now, accusation.incarnation, live, context.settings, is_overdue=is_overdue)
             self._suspicions[member.id] = suspicion
         if not accusation.host_silent or self._may_be_up(now, member.id):
-            self.handle_sign_of_life(now, member.id)
+            self.raise_finding(now, member.id, Finding.MAY_BE_UP)
         if not suspicion.confirm(accusation.accuser):
             return
         if suspicion.finding is not Finding.SILENT:
             self._arm(now, member.id, suspicion)
         if opened or not self.is_in_mass_failure(member.id):
             self._gossip.broadcast(now, claim)
-        confirmations = len(suspicion.accusers) - 1
         if opened or status_before is Status.ALIVE:
             context.counters.suspicions += 1
-            paths, note = self._own_paths(accusation), LISTED_ACCUSED if member.listed_accused else ""
+            note = LISTED_ACCUSED if member.listed_accused else ""
             context.change(now, ChangeKind.SUSPECT, member, by=accusation.accuser, paths=paths, note=note)
             had_time = (
                 claim.age_s >= suspicion.longest_s and now - member.first_seen < context.settings.probe_interval_s
             )
             if had_time or member.listed_accused:
-                self._check_later(now, member.id)
+                self._late.check(now, member.id, partial(self._shorten_if_old, member.id))
             if not had_time and accusation.accuser != context.own_id:
                 context.publish(now, MemberEvent.SUSPECTED, member.id)
         else:
-            context.record_evidence(now, member, "confirmed", by=accusation.accuser, confirmations=confirmations)
+            context.record_evidence(
+                now, member, "confirmed", by=accusation.accuser, confirmations=suspicion.confirmations
+            )
 
-    def _own_paths(self, accusation: Accusation) -> tuple[PathTried, ...]:
-        return self._paths.get(accusation.subject, ()) if accusation.accuser == self._context.own_id else ()
+    def _shorten_if_old(self, id: MemberId, now: float) -> None:
+        """Use the shortest timeout for a suspect that missed a ping, if others have already waited for the longest.
+
+        It does not fail at once, because the sender could have lied about the age and the ping could have been lost.
+        """
+        suspicion, member = self._suspicions.get(id), self._context.membership.get(id)
+        if suspicion is not None and member is not None and member.age_s(now) >= suspicion.longest_s:
+            suspicion.longest_s = suspicion.shortest_s
+            self._arm(now, id, suspicion)
 
     # --- verdicts -------------------------------------------------------------------------------
 
@@ -237,7 +284,6 @@ class SuspicionTable:
 
     def clear(self, id: MemberId) -> None:
         """End a suspicion without a verdict."""
-        self._paths.pop(id, None)
         if self._suspicions.pop(id, None) is not None:
             self._context.timers.disarm(Timer.SUSPICION, id)
 
@@ -329,7 +375,7 @@ class SuspicionTable:
                 # The acks of a process that restarted below this incarnation look like replays until it learns of it.
                 claims = (Claim(member.record), *claims)
             is_plain = suspicion.finding is Finding.SILENT
-            times = SILENT_FINAL_PINGS if is_plain else FINAL_PINGS
+            times = SILENT_FINAL_PINGS if is_host_silent(suspicion.paths) and is_plain else FINAL_PINGS
             self._pinger.ask(
                 now, id, wait_s, done, claims=claims, introduce=True, is_brief=True, is_plain=is_plain, times=times
             )
@@ -346,59 +392,17 @@ class SuspicionTable:
         was_listed_accused = member.listed_accused
         context.membership.mark_failed(now, member)
         context.counters.failures += 1
-        paths = self._paths.pop(id, ())
+        paths = suspicion.paths
         note = LISTED_ACCUSED if was_listed_accused else ""
         if suspicion.finding is Finding.GONE:
-            paths, note = suspicion.paths, GONE
+            note = GONE
         elif suspicion.finding is Finding.SILENT:
-            paths, note = suspicion.paths, note or HOST_SILENT
+            note = note or HOST_SILENT
         kind = ChangeKind.LEAVE if member.entry.eviction else ChangeKind.FAILED
         by = member.entry.eviction.issuer if member.entry.eviction else None
-        status, confirmations = None, max(0, len(suspicion.accusers) - 1)
+        status, confirmations = None, suspicion.confirmations
         if (successor := context.membership.successor(member)) is not None:
             kind, status, by, note = ChangeKind.LEAVE, Status.LEFT, by or successor.id, REPLACED
         context.change(now, kind, member, status=status, by=by, paths=paths, confirmations=confirmations, note=note)
         context.publish(now, MemberEvent.FAILED, id)
-        if not confirmations_expected(context.settings.suspicion_alpha, context.membership.live_count):
-            for other, waiting in self._suspicions.items():  # too few members are left to confirm them
-                waiting.expected = 0
-                if context.timers.deadline(Timer.SUSPICION, other) is not None:
-                    self._arm(now, other, waiting)
-
-    # --- old accusations ------------------------------------------------------------------------
-
-    def _check_later(self, now: float, id: MemberId) -> None:
-        self._checks.append(id)
-        if self._context.timers.deadline(Timer.CHECK) is None:
-            self._context.timers.arm(now, Timer.CHECK)
-
-    def handle_check_timer(self, now: float) -> None:
-        """Ping a batch of members that were already accused when this node learned of them.
-
-        If the accusation is older than the longest suspicion, the subject has had time to refute. If it does not answer
-        this ping either, it fails after the shortest timeout. It does not fail immediately, because the sender could
-        have lied about the age and the ping could have been lost.
-        """
-        context = self._context
-        for _ in range(min(CHECKS_PER_ROUND, len(self._checks))):
-            if self._pinger.is_busy:
-                break
-            id = self._checks.popleft()
-            if id in self._suspicions:
-                wait_s = context.awareness.scale(context.settings.probe_interval_s)
-                self._pinger.ask(
-                    now, id, wait_s, self._checked(id), claims=self._gossip.accusations_against(now, id), introduce=True
-                )
-        if self._checks:
-            context.timers.arm(now + context.settings.gossip_interval_s, Timer.CHECK)
-
-    def _checked(self, id: MemberId) -> Callable[[float, bool], None]:
-        def done(now: float, answered: bool) -> None:
-            suspicion, member = self._suspicions.get(id), self._context.membership.get(id)
-            if answered or suspicion is None or member is None:
-                return
-            if member.age_s(now) >= suspicion.longest_s:
-                suspicion.shorten_to_minimum()
-                self._arm(now, id, suspicion)
-
-        return done
+        self._limit_confirmations(now)

@@ -9,7 +9,7 @@ from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.evidence import REPLACED
+from shoal.protocol.swim.detector.evidence import REPLACED, PathResult
 from shoal.protocol.swim.detector.ping import Pinger, ignore_answer
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.duplicate_identity import ASKS, DuplicateCheck, Holder
@@ -142,7 +142,7 @@ class JoinCheck:
         if self._silent.get(id) == start:
             for message in messages:  # a live process sends an ack with its record; a replay does not
                 if isinstance(message, Ack):
-                    self._pinger.handle_ack(now, id, message.number)
+                    self._pinger.handle_response(now, id, message.number, PathResult.ACK)
         elif not self._duplicates.is_busy and self._introductions.take(now, id):
             self._duplicates.ask(now, id, introduction.process, introduction.address, done)
 

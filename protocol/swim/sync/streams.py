@@ -8,7 +8,6 @@ from shoal.protocol.error import MalformedMessage
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.corroboration import Corroborator
 from shoal.protocol.swim.detector.datagram_check import DatagramCheck
 from shoal.protocol.swim.detector.evidence import PathResult
 from shoal.protocol.swim.detector.ping import Pinger
@@ -68,7 +67,6 @@ class Streams:
         local: OwnRecord,
         pinger: Pinger,
         prober: Prober,
-        corroborator: Corroborator,
         datagram_check: DatagramCheck,
         updates: UpdateHandler,
         keys: KeySharing,
@@ -78,7 +76,6 @@ class Streams:
         self._local = local
         self._pinger = pinger
         self._prober = prober
-        self._corroborator = corroborator
         self._datagram_check = datagram_check
         self._updates = updates
         self._keys = keys
@@ -146,7 +143,7 @@ class Streams:
     def consider_hash(self, now: float, peer: MemberId, view_hash: int) -> None:
         """Compare a peer's view hash with ours, and start a sync if they differ and gossip won't fix it soon."""
         context = self._context
-        context.answered_at = now
+        context.answered_at, context.answered_by = now, peer
         times = context.times.of(peer)
         if view_hash == context.membership.hash.hint:
             times.agreed_at = self._agreed_at = now
@@ -218,14 +215,8 @@ class Streams:
             self.handle_closed(now, stream, Refusal.REVOKED, "", own_echo=False)
             context.emit(StreamClose(stream))
             return
-        if self._prober.handle_stream_opened(stream):
-            self._datagram_check.handle_slow_probe(now, peer, has_events=self._prober.rider is not None)
+        if self._pinger.handle_dial_result(now, stream, PathResult.ACK):
             self._ask_probed(stream, peer)
-            return
-        if self._datagram_check.handle_stream_opened(now, stream):
-            return
-        if self._corroborator.handle_stream_opened(now, stream):
-            context.emit(StreamClose(stream))
             return
         state = self._streams.get(stream)
         if state is None:
@@ -266,7 +257,7 @@ class Streams:
 
     def _ask_probed(self, stream: int, peer: MemberId) -> None:
         probe = self._prober.current
-        if probe is None or probe.stream != stream:  # the probe has already ended
+        if probe is None or probe.stream != stream:  # only the current probe needs more than the handshake
             self._context.emit(StreamClose(stream))
             return
         self._streams[stream] = StreamState(Purpose.PING, Expecting.PONG, peer, number=probe.number)
@@ -298,21 +289,15 @@ class Streams:
             case _:
                 raise MalformedMessage(f"unexpected {type(message).__name__} at this point in the stream")
 
-    def handle_dial_result(self, now: float, stream: int, result: PathResult, detail: str) -> None:
-        """Tell the failure detector how a host responded to a dial."""
-        self._prober.handle_dial_result(stream, result, detail)
-        self._corroborator.handle_dial_result(now, stream, result, detail)
-
     def handle_port_refused(self, now: float, stream: int, reason: str) -> None:
         """Handle a dial that failed because the port is closed."""
-        self.handle_dial_result(now, stream, PathResult.REFUSED, reason)
+        self._pinger.handle_dial_result(now, stream, PathResult.REFUSED, reason)
         self.handle_closed(now, stream, None, reason, own_echo=False)
 
     def handle_closed(self, now: float, stream: int, refusal: Refusal | None, reason: str, *, own_echo: bool) -> None:
         """Handle a stream that failed to open or ended early."""
         why = reason or (refusal.sentence if refusal else "")
-        self.handle_dial_result(now, stream, PathResult.UNKNOWN, why)
-        self._datagram_check.handle_stream_failed(stream)
+        self._pinger.handle_dial_result(now, stream, PathResult.UNKNOWN, why)
         state = self._streams.pop(stream, None)
         if state is None:
             return

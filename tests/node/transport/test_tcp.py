@@ -165,7 +165,7 @@ async def test_engine_learns_how_the_host_responded_to_a_dial(served: Served, mo
         raise OSError(code, os.strerror(code))
 
     engine, results = served.parts.engine, []
-    monkeypatch.setattr(engine.prober, "handle_dial_result", lambda _stream, result, _detail: results.append(result))
+    monkeypatch.setattr(engine.pinger, "handle_dial_result", lambda _now, _id, result, _why: results.append(result))
     if code:
         monkeypatch.setattr(tcp, "connect", fail)
     with socket.create_server(("127.0.0.1", 0)) as paused:

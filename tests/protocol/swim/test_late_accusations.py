@@ -38,7 +38,7 @@ def observer() -> Engine:
 
 def test_refuted_accusation_raises_no_event() -> None:
     engine = observer()
-    effects = deliver_claim(engine, NOW, ACCUSATION, age_s=OLD_S)
+    effects = deliver_claim(engine, NOW, ACCUSATION, age_s=OLD_S) + advance(engine, NOW)
     assert ACCUSATION in statements_to(effects, SUBJECT.id)
     effects += deliver_claim(engine, NOW, SUBJECT.record(FIRST + 1), sender=SUBJECT)
     assert not kinds(effects + advance(engine, NOW + 2 * WAIT_INTERVALS_MAX))
@@ -46,7 +46,7 @@ def test_refuted_accusation_raises_no_event() -> None:
 
 def test_accusation_is_merged_if_the_subject_acks_but_never_refutes() -> None:
     engine = observer()
-    (ping,) = messages_to(deliver_claim(engine, NOW, ACCUSATION, age_s=OLD_S), SUBJECT.id)
+    (ping,) = messages_to(deliver_claim(engine, NOW, ACCUSATION, age_s=OLD_S) + advance(engine, NOW), SUBJECT.id)
     assert isinstance(ping, Ping)
     effects = deliver_message(engine, NOW, Ack(ping.number, None), sender=SUBJECT)
     assert messages_to(effects, SUBJECT.id) == [Forgotten(SUBJECT.id, FIRST)]

@@ -194,7 +194,7 @@ def test_stream_opened_after_its_probe_was_over_is_closed() -> None:
 def test_stream_that_failed_is_forgotten() -> None:
     engine, stream = dialling()
     engine.handle_stream_closed(NOW, stream, None, "refused")
-    assert engine.prober._dialled == {}
+    assert engine.pinger._dials == {}
 
 
 def test_streams_are_bounded() -> None:
