@@ -1,21 +1,23 @@
 """Checks the timing of verdicts: none before the minimum suspicion timeout, and none caused by a pause."""
 
 from dataclasses import dataclass
+from itertools import islice
 from math import log10
 
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import PathKind, PathResult
+from shoal.protocol.swim.detector.evidence import Evidence, PathKind, PathResult
 from shoal.protocol.swim.effects import Change, ChangeKind, Dial, Send
 from shoal.protocol.swim.members.long_lived_peers import LONG_LIVED_MAX
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.message import PingReq
+from shoal.protocol.wire.message import Ping, PingReq
 from shoal.protocol.wire.statement import Accusation, Record
 from shoal.simulations.checkers.checker import Checker, Report, signs_accusation
 from shoal.simulations.world import Node, Step, World
 
 ROUNDING_S = 1e-6
+GROUP_MIN = WITNESS_INTERVALS = 4
 LATENCY_SHARE_MAX = 0.25
 """A fraction of the probe timeout. With longer delays, the network may be the cause of a missing ack."""
 
@@ -34,6 +36,9 @@ class OpenSuspicion:
     """The start of the observer's current period without a stall."""
     since: float
     """The earliest virtual start time of the probe that found the process gone."""
+    lost_pings: int = 0
+    """The observer's pings that a dead host or a faulty link may have swallowed."""
+    is_in_group: bool = False
 
 
 class VerdictInTime(Checker):
@@ -42,7 +47,8 @@ class VerdictInTime(Checker):
     * A process that has exited gets the restart grace period.
     * A silent host gets the host timeout. The verdict must cite the observer's own unanswered dial and a relay's
       nack, and the host must really have been down or behind a faulty link. A longer restart grace period raises
-      the default, up to Lifeguard's minimum.
+      the default, up to Lifeguard's minimum. In a group of four or more suspects, the observer's own lost pings are
+      enough if it recently had that evidence against another member.
     * Any other member, including a paused one, gets at least Lifeguard's minimum. A longer host timeout applies too,
       unless its host can have responded.
 
@@ -63,14 +69,19 @@ class VerdictInTime(Checker):
         """When each observer last dialed a member over a path that could lose the dial, in virtual time."""
 
     def see_step(self, step: Step, touched: tuple[MemberId, ...]) -> None:
-        """Record the probes' dials that the network may leave unanswered."""
-        network = self.world.network
+        """Record the dials and pings that the network may leave unanswered."""
+        opened = self._opened.get((step.node.index, step.node.life), {})
         for effect in step.effects:
             if type(effect) is Dial and effect.purpose is Purpose.PING and effect.to is not None:
-                host = self.world.host_at(effect.address)
-                ways = () if host is None else ((step.node, host), (host, step.node))
-                if any(network.is_cut(*way) or network.loss_between(*way) for way in ways):
+                if self._may_be_lost(step.node, effect):
                     self._lost_dial_at[step.node.index, effect.to] = step.at
+            elif type(effect) is Send and effect.to in opened and Ping in map(type, effect.packet.messages):
+                opened[effect.to].lost_pings += effect.to in self._died_at or self._may_be_lost(step.node, effect)
+
+    def _may_be_lost(self, node: Node, effect: Dial | Send) -> bool:
+        network, host = self.world.network, self.world.host_at(effect.address)
+        ways = () if host is None else ((node, host), (host, node))
+        return any(network.is_cut(*way) or network.loss_between(*way) for way in ways)
 
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
         """Record when members died, in virtual time."""
@@ -99,7 +110,12 @@ class VerdictInTime(Checker):
             if back_by is not None and step.at < back_by - ROUNDING_S and _honors_announcement(step.node, change.id):
                 self.violate(step.at, step.node, f"{change.name} was suspected during its stop grace period")
             key = (step.node.index, step.node.life)
-            self._opened.setdefault(key, {})[change.id] = self._open(step, change)
+            group = self._opened.setdefault(key, {})
+            group[change.id] = self._open(step, change)
+            if len(group) >= GROUP_MIN:
+                for one in islice(reversed(group.values()), GROUP_MIN):
+                    one.is_in_group = True
+                group[change.id].is_in_group = True
         elif change.kind is ChangeKind.FAILED or (change.kind is ChangeKind.LEAVE and not _is_leave(change)):
             opened = self._opened.get((step.node.index, step.node.life), {}).pop(change.id, None)
             if opened is None or opened.incarnation != change.incarnation:
@@ -124,7 +140,8 @@ class VerdictInTime(Checker):
             return opened.least_s
         died_at = self._died_at.get(change.id) if subject is not None and subject.is_host_down else None
         was_lost = self._lost_dial_at.get((node.index, change.id), float("-inf")) >= opened.since
-        if (was_lost or died_at is not None) and _cites_silence(change):
+        is_silent = (was_lost or died_at is not None) and _cites_silence(change.evidence)
+        if is_silent or (opened.is_in_group and opened.lost_pings and _has_witness(node, opened)):
             if settings.host_timeout_s is None:
                 return max(host_s(settings), min(settings.restart_grace_s or 0.0, opened.least_s))
             return host_s(settings)
@@ -284,9 +301,15 @@ def host_s(settings: Settings) -> float:
     return shortest_s(settings, 10) if settings.host_timeout_s is None else settings.host_timeout_s
 
 
-def _cites_silence(change: Change) -> bool:
-    """Return whether a verdict cites an unanswered dial, and a nack if there was a relay to ask."""
-    results = {(path.kind, path.result) for path in change.evidence.paths} if change.evidence else set()
+def _has_witness(node: Node, opened: OpenSuspicion) -> bool:
+    """Return whether one of a node's probes found a host silent during a suspicion, or shortly before it."""
+    since = opened.at - WITNESS_INTERVALS * _longest_probe_s(node)
+    return any(one.at >= since and _cites_silence(one) for member in node.engine.membership for one in member.evidence)
+
+
+def _cites_silence(evidence: Evidence | None) -> bool:
+    """Return whether evidence cites an unanswered dial, and a nack if there was a relay to ask."""
+    results = {(path.kind, path.result) for path in evidence.paths} if evidence else set()
     relayed = {result for kind, result in results if kind is PathKind.RELAY}
     is_witnessed = not relayed or (PathResult.NACK in relayed and PathResult.ACK not in relayed)
     return (PathKind.STREAM, PathResult.SILENCE) in results and is_witnessed

@@ -32,6 +32,8 @@ from shoal.protocol.wire.message import Message, Ping
 
 ANSWERED_INTERVALS = 3
 """A member counts as unresponsive only if some other member responded within this many probe intervals."""
+TARGETS_MAX = 8
+"""Members considered per probe. The suspects of a mass failure are skipped, since they need no confirmations."""
 
 Measure = Callable[[float, MemberId, float], None]
 SettleProbe = Callable[[float, MemberId], float | None]
@@ -147,7 +149,10 @@ class Prober:
 
     def _begin_next(self, now: float, early_s: float = 0.0) -> None:
         context = self._context
-        target = context.long_lived_peers.next_probe_target() or self._ring.next(context.membership.is_available)
+        for _ in range(TARGETS_MAX):
+            target = context.long_lived_peers.next_probe_target() or self._ring.next(context.membership.is_available)
+            if target is None or not self._suspicions.shares_evidence(target):
+                break
         if target is not None:
             self._begin(now, target, self._context.number(), early_s)
 
@@ -175,8 +180,7 @@ class Prober:
     def handle_timeout(self, now: float) -> None:
         """Fall back to relays and a stream, and repeat the ping with an introduction."""
         context, probe = self._context, self._probe
-        if probe is None or self._suspicions.is_settled(probe.subject):
-            self._end()
+        if probe is None:
             return
         probe.timed_out = True
         left_s = context.awareness.scale(context.settings.probe_interval_s - context.settings.probe_timeout_s)

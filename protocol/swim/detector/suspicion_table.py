@@ -79,24 +79,17 @@ class SuspicionTable:
 
     # --- mass failures --------------------------------------------------------------------------
 
-    def has_silent(self, count: int) -> bool:
-        """Return whether the hosts of at least `count` suspects are reported to be silent."""
-        silent = (one for one in self._suspicions.values() if one.finding <= Finding.SILENT)
-        return any(islice(silent, count - 1, None))
-
     def is_in_mass_failure(self, id: MemberId, size: int = 2) -> bool:
         """Return whether a member is one of at least `size` suspects whose hosts are reported to be silent."""
-        return id in self._suspicions and self._suspicions[id].finding <= Finding.SILENT and self.has_silent(size)
-
-    def is_settled(self, id: MemberId) -> bool:
-        """Return whether more probes would add nothing: this node found the host silent, and it is one of several."""
-        return self.is_in_mass_failure(id) and self._suspicions[id].finding is Finding.SILENT
+        if id not in self._suspicions or self._suspicions[id].finding > Finding.SILENT:
+            return False
+        return any(islice((one for one in self._suspicions.values() if one.finding <= Finding.SILENT), size - 1, None))
 
     def shares_evidence(self, id: MemberId) -> bool:
         """Return whether pings are enough for a suspect, given a witness. They are not on a path that loses them."""
-        times = self._context.times.find(id)
-        is_faulty = id in self._context.paths or (times is not None and times.is_relayed)
-        return not is_faulty and self.is_in_mass_failure(id, GROUP_MIN)
+        if not self.is_in_mass_failure(id, GROUP_MIN):
+            return False
+        return id not in self._context.paths and not self._context.times.of(id).is_relayed
 
     def has_witness(self, now: float) -> bool:
         """Return whether a recent full probe showed that hosts are silent although this node's network works."""
@@ -152,15 +145,16 @@ class SuspicionTable:
         )
 
     def _finding(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> Finding:
-        """Return what a failed probe by this node shows."""
+        """Return what a failed probe by this node shows. One that is conclusive by itself becomes the witness."""
         context, result = self._context, dial_result(paths)
         if result is PathResult.REFUSED:
             return Finding.GONE if is_gone(paths) else Finding.REFUSED
         if self._may_be_up(now, id, paths):
             return Finding.ACCEPTED if result is PathResult.ACCEPTED else Finding.MAY_BE_UP
-        is_silent = is_host_silent(paths) or (bool(paths) and self.shares_evidence(id) and self.has_witness(now))
-        was_reading = now - context.behind_at > context.settings.probe_interval_s
-        return Finding.SILENT if is_silent and was_reading else Finding.UNKNOWN
+        if is_host_silent(paths) and now - context.behind_at > context.settings.probe_interval_s:
+            self._witnessed_at = now
+            return Finding.SILENT
+        return Finding.SILENT if paths and self.shares_evidence(id) and self.has_witness(now) else Finding.UNKNOWN
 
     def raise_finding(self, now: float, id: MemberId, finding: Finding, paths: tuple[PathTried, ...] = ()) -> None:
         """Record a finding about a suspect unless a higher one overrules it, and move the timer accordingly."""
@@ -170,8 +164,6 @@ class SuspicionTable:
         suspicion.was_accepted |= finding is Finding.ACCEPTED
         if finding > suspicion.finding or not suspicion.paths:
             suspicion.paths = paths or suspicion.paths
-        if finding is Finding.SILENT and is_host_silent(paths):
-            self._witnessed_at = now
         timeout_s, suspicion.finding = suspicion.timeout_s, max(finding, suspicion.finding)
         if suspicion.timeout_s != timeout_s:
             self._arm(now, id, suspicion)

@@ -26,7 +26,7 @@ CLAIM_SIZE_MIN = 80
 """A lower bound on the size of a claim. The signature alone takes 64 bytes."""
 
 BroadcastKey = tuple[MemberId | None, int, MemberId | None]
-KEYS_KIND = 4
+ACCUSATION_KIND, KEYS_KIND = 2, 4
 
 
 RETRANSMITS_MIN = 6
@@ -44,7 +44,7 @@ def _key_of(statement: Statement) -> BroadcastKey:
         case Record():
             return (statement.id, 1, None)
         case Accusation():
-            return (statement.subject, 2, statement.accuser)
+            return (statement.subject, ACCUSATION_KIND, statement.accuser)
         case Eviction():
             return (statement.subject, 3, None)
         case KeyChange():
@@ -65,6 +65,7 @@ class BroadcastQueue:
         self._by_subject: dict[MemberId | None, set[BroadcastKey]] = {}
         self.size = 0
         """The encoded size of all queued claims, in bytes."""
+        self.accusations_size = 0
 
     def __len__(self) -> int:
         return len(self._sent)
@@ -140,18 +141,23 @@ class BroadcastQueue:
             self._remove(next(iter(fullest)))
         self._sent[key] = 0
         self._classes[0][key] = (broadcast, size)
-        self.size += size
+        self._resize(key, size)
         self._by_subject.setdefault(key[0], set()).add(key)
 
     def _remove(self, key: BroadcastKey) -> None:
         sent = self._sent.pop(key, None)
         if sent is None:
             return
-        self.size -= self._classes[sent].pop(key)[1]
+        self._resize(key, -self._classes[sent].pop(key)[1])
         keys = self._by_subject[key[0]]
         keys.discard(key)
         if not keys:
             del self._by_subject[key[0]]
+
+    def _resize(self, key: BroadcastKey, delta: int) -> None:
+        self.size += delta
+        if key[1] == ACCUSATION_KIND:
+            self.accusations_size += delta
 
     def _count_sent(self, key: BroadcastKey, limit: int) -> None:
         sent = self._sent[key]

@@ -101,7 +101,8 @@ class SyncLimiter:
         quiet = not len(self._gossip.queue) and now - self._gossip.quiet_since >= MISMATCH_QUIET_S
         if quiet and len(self._gossip.fact_queue):  # constant fact updates must not delay member repairs
             quiet = now - self._last_at >= FACTS_SYNC_PAUSE_S
-        if quiet or self._context.peers.doubted_count or self._gossip.queued_size > CONGESTED_SIZE:
+        backlog = self._gossip.queued_size - self._gossip.queue.accusations_size  # ring checks repair accusations
+        if quiet or self._context.peers.doubted_count or backlog > CONGESTED_SIZE:
             return True
         self._waits_since = now if self._waits_since is None else self._waits_since
         return now - self._waits_since >= UNQUIET_LONGEST_S

@@ -245,6 +245,7 @@ class SyncListener:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
+        self.endorse = engine.updates.endorse
 
     def accept_all(self, now: float, sender: MemberId, claims: Sequence[Claim]) -> list[Claim]:
         """Merge claims."""

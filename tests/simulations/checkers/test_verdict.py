@@ -2,6 +2,7 @@
 
 import pytest
 
+from shoal.protocol.swim.detector.evidence import PathResult
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.detector.stall import StallDetector
 from shoal.protocol.swim.detector.suspicion import Suspicion
@@ -46,17 +47,18 @@ def test_verdict_in_time_reports_a_paused_process_that_gets_the_host_timeout(mon
 
 
 def test_stalled_judge_reports_an_engine_that_blames_others_for_its_own_stall(monkeypatch: pytest.MonkeyPatch) -> None:
-    handle_ack = Prober.handle_ack
+    handle_ack = Prober._handle_direct
 
-    def late_is_never(self: Prober, now: float, sender: MemberId, number: int) -> bool:
+    def late_is_never(self: Prober, now: float, sender: MemberId, result: PathResult) -> bool:
         probe = self._probe
-        late = probe is not None and now - probe.began_at > 1.0
-        return not late and handle_ack(self, now, sender, number)
+        late = result is PathResult.ACK and probe is not None and now - probe.began_at > 1.0
+        return not late and handle_ack(self, now, sender, result)
 
     harness = CheckerHarness()
     node = harness.nodes[0]
     monkeypatch.setattr(StallDetector, "check", lambda self, now, due: False)
-    monkeypatch.setattr(Prober, "handle_ack", late_is_never)
+    monkeypatch.setattr(Prober, "_handle_direct", late_is_never)
+    monkeypatch.setattr(Prober, "_handle_fallback", lambda *_: None)
     monkeypatch.setattr(Prober, "handle_pong", lambda self, sender, number: None)
     harness.world.run(10.0)
     assert harness.world.run_until(lambda: node.engine.prober.current is not None, 5.0, 0.0002) is not None

@@ -38,8 +38,8 @@ def gaps(*, on_list: bool) -> list[float]:
 
 
 def test_retries_back_off_and_never_stop() -> None:
-    """The waits between retries grow to 60 intervals, and to 10 while the member is listed."""
-    assert gaps(on_list=False) == [2, 4, 8, 16, 32, *[60] * 8]
+    """The waits between retries grow to 15 intervals, and to 10 while the member is listed."""
+    assert gaps(on_list=False) == [2, 4, 8, *[15] * 10]
     assert gaps(on_list=True) == [2, 4, 8, *[10] * 10]
 
 
