@@ -25,9 +25,12 @@ from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem
 from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, ListenFailed, TlsSlot, serve
 from shoal.node.config.config import Config
-from shoal.node.runtime.scheduler import yield_if_busy
+from shoal.node.runtime.scheduler import Trigger, cancel_when, yield_if_busy
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
+
+JOIN_HEAD_START_S = 1.0
+"""The longest that the import of Quart waits for the node's first sync."""
 
 _log = logging.getLogger("shoal.http")
 
@@ -41,12 +44,25 @@ class Listening:
     prepare_tls: PrepareTls
     load_apps: Callable[[], Awaitable[None]]
     """Returns once requests are being served. Raises `InvalidRequest` if a library is missing."""
+    requested: trio.Event
+    """Set when a request is waiting for `load_apps`."""
+
+    async def load_apps_after(self, synced: Trigger) -> None:
+        """Call `load_apps` once the node has synced, a request is waiting, or the join's head start is over.
+
+        The importing thread can take the GIL for 5 ms at each of the node's system calls, and a join makes many.
+        """
+        with trio.move_on_after(JOIN_HEAD_START_S):
+            async with cancel_when(self.requested.wait):
+                await synced()
+        await self.load_apps()
 
 
 class _PendingApp:
     """An ASGI app that holds requests until the listener's app has been built."""
 
-    def __init__(self) -> None:
+    def __init__(self, requested: trio.Event) -> None:
+        self._requested = requested
         self._is_built = trio.Event()
 
     def resolve(self, app: App) -> None:
@@ -55,6 +71,7 @@ class _PendingApp:
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         if not self._is_built.is_set():
+            self._requested.set()
             if not await wait_unless_closing(self._is_built.wait, Request(scope).closing, inf):
                 response = Problem(503, "NOT_READY", "the agent is shutting down").response(scope["path"])
                 await send({"type": "http.response.start", "status": 503, "headers": response.header_list()})
@@ -117,7 +134,8 @@ async def open_listeners(
     Raises:
         InvalidRequest: a port is in use, an address is exposed without protection, or the TLS files are unusable.
     """
-    http_app, consul_app = _PendingApp(), _PendingApp()
+    requested = trio.Event()
+    http_app, consul_app = _PendingApp(requested), _PendingApp(requested)
     ports = [one.port for one in (config.http, config.consul_http, config.rpc, config.dns) if one and one.port]
     try:
         context = open_tls(config)
@@ -160,4 +178,5 @@ async def open_listeners(
 
         return apply
 
-    return Listening(facade.http, consul_http, prepare_tls, partial(_load_apps, facade, config, http_app, consul_app))
+    load_apps = partial(_load_apps, facade, config, http_app, consul_app)
+    return Listening(facade.http, consul_http, prepare_tls, load_apps, requested)

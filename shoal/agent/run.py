@@ -140,7 +140,7 @@ class _Agent:
                 nursery, self._facade, self._config, self._shutdown, on_certificate=self._record_certificate
             )
             self._reloader.prepare_tls = listening.prepare_tls
-            self._load_apps = listening.load_apps
+            self._load_apps = partial(listening.load_apps_after, self._node.completeness.wait_readable)
             scheme = "https" if self._config.http_tls_cert else "http"
             bound = {"http": listening.http, "consul_http": listening.consul_http}
             urls |= {name: f"{scheme}://{address}" for name, address in bound.items() if address is not None}
@@ -180,7 +180,7 @@ class _Agent:
         )
 
     async def _become_ready(self) -> None:
-        """Load the HTTP apps while the node joins its cluster, then notify the service manager."""
+        """Load the HTTP apps, then notify the service manager."""
         node = self._node
         if self._load_apps is not None:
             await self._load_apps()

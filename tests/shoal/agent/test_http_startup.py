@@ -9,8 +9,11 @@ from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
+import trio
+import trio.testing
 
 import shoal
+from shoal.agent.http import JOIN_HEAD_START_S, Listening
 from shoal.blocking import Cluster
 from tests.support.http import connect
 from tests.support.polling import wait_until
@@ -54,6 +57,26 @@ def agent(request, tmp_path):
                 manager.recv(1024)
             manager.settimeout(30)
             yield SimpleNamespace(process=process, log=log, gate=gate, manager=manager)
+
+
+@pytest.mark.parametrize(
+    ("sync_s", "request_s", "import_s"), [(0.25, 9, 0.25), (9, 0.5, 0.5), (9, 9, JOIN_HEAD_START_S)]
+)
+def test_import_waits_for_a_sync_a_request_or_the_head_start(sync_s, request_s, import_s):
+    imported_at = []
+
+    async def load_apps():
+        imported_at.append(trio.current_time())
+
+    async def start():
+        listening = Listening(None, None, None, load_apps, trio.Event())
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(listening.load_apps_after, lambda: trio.sleep(sync_s))
+            await trio.sleep(request_s)
+            listening.requested.set()
+
+    trio.run(start, clock=trio.testing.MockClock(autojump_threshold=0))
+    assert imported_at == [import_s]
 
 
 def test_requests_and_readiness_wait_for_the_import(agent):
