@@ -39,6 +39,7 @@ CHANGE_LEVELS = {
     ChangeKind.FAILED: logging.WARNING,
     ChangeKind.CONFLICT: logging.WARNING,
 }
+_encode_json = json.JSONEncoder(ensure_ascii=False).encode
 _member_log = logging.getLogger("shoal.member")
 _trace_log = logging.getLogger("shoal.trace")
 
@@ -157,4 +158,4 @@ class _JsonFormatter(logging.Formatter):
         entry |= fields or {"logger": record.name, "message": record.getMessage()}
         if record.exc_info:
             entry["exception"] = self.formatException(record.exc_info)
-        return escape_json(json.dumps(entry, ensure_ascii=False))
+        return escape_json(_encode_json(entry))

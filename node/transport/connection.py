@@ -244,7 +244,8 @@ class StreamConnection:
             peer.process,
         )
         driver.perform(driver.engine.handle_stream_proposed(driver.now, self._number, candidate, dialled=dialled))
-        await self._decided.wait()
+        if not self._decided.is_set():  # it usually is, and a checkpoint costs a loop iteration
+            await self._decided.wait()
         if self._refusal is not None:
             await self._send_last(machine.refuse(self._refusal))
             raise ConnectionEnded(self._refusal.own_sentence, self._refusal)
@@ -333,13 +334,16 @@ class StreamConnection:
                     raise ConnectionEnded(f"the peer left more than {QUEUED_MAX} bytes unread")
                 frame, has_more = self._queue.popleft()
                 self._queued -= len(frame)
+                if self._finishing and not self._queue:
+                    frame += channel.close()  # saves a segment, and a wakeup on each side
                 await self._send(frame, timeout_s)
                 if has_more:
                     async with self._lock:  # as in `_read`
                         driver = self._driver
                         driver.perform(driver.engine.handle_stream_sent(driver.now, self._number))
             if self._finishing:
-                await self._send(channel.close(), timeout_s)
+                if frame := channel.close():
+                    await self._send(frame, timeout_s)
                 await self._stream.send_eof()
                 with trio.move_on_after(LINGER_S):
                     await self._peer_done.wait()
