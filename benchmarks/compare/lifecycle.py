@@ -12,7 +12,7 @@ from shoal.benchmarks.compare.cluster import ProductCluster, open_cluster
 from shoal.benchmarks.compare.events import ObservedStatus
 from shoal.benchmarks.compare.log_reader import ClusterBroke
 from shoal.benchmarks.compare.products.product import Product
-from shoal.benchmarks.process_cost import read_memory_mib, read_used
+from shoal.benchmarks.process_cost import read_cpu_s, read_memory_mib, read_used
 from shoal.client.error import ClientError
 from shoal.client.http import Client
 from shoal.client.token_file import find_token
@@ -171,11 +171,12 @@ class Lifecycle:
         cluster = self._cluster
         carried, began_at = cluster.read_carried(), time.monotonic()
         before = {name: (time.monotonic(), read_used(cluster.nodes[name].pid)) for name in cluster.up}
+        cpu_before_s = {name: read_cpu_s(cluster.nodes[name].pid) for name in before}  # counts threads that end
         yield
         cpu, switches = {}, {}
         for name, (then, used_then) in before.items():
             used, passed_s = read_used(cluster.nodes[name].pid), time.monotonic() - then
-            cpu[name] = used.cpu_s_since(used_then) * 1e3 / passed_s
+            cpu[name] = (read_cpu_s(cluster.nodes[name].pid) - cpu_before_s[name]) * 1e3 / passed_s
             switches[name] = used.switches_since(used_then) / passed_s
         carried_since, passed_s = cluster.read_carried(), time.monotonic() - began_at
         memory = {name: read_memory_mib(cluster.nodes[name].pid) for name in before}
