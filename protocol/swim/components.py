@@ -83,7 +83,7 @@ class Components:
         self.late_accusations = late = LateAccusations(context, gossip, pinger)
         self.suspicions = suspicions = SuspicionTable(context, gossip, pinger, late, sign)
         self.stall_detector = StallDetector(context, suspicions.postpone)
-        self.relayed_acks = relayed_acks = RelayedAckCheck(context, gossip, pinger, suspicions.accuse)
+        self.relayed_acks = relayed_acks = RelayedAckCheck(context, gossip, pinger, suspicions)
         self.prober = prober = Prober(context, gossip, relayed_acks, pinger, check, suspicions, measure)
         self.corroborator = corroborator = Corroborator(context, gossip, pinger, prober, suspicions)
         self.ring_check = RingCheck(context, gossip, pinger, suspicions, corroborator)

@@ -118,7 +118,6 @@ class Engine(Components):
             Timer.TUNNEL: self.tunnels.handle_timer,
             Timer.RESTART: self.restarts.expire,
             Timer.STOP: self.stop_sequence.republish,
-            Timer.RELAYED_ACK: self.relayed_acks.handle_timer,
             Timer.REAP: self.reaper.handle_timer,
             Timer.PROBE: self.prober.handle_timer,
             Timer.RING: self.ring_check.handle_timer,

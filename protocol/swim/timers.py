@@ -41,8 +41,6 @@ class Timer(IntEnum):
     """Resend the leave, or finish it."""
     CORROBORATION = auto()
     """Probe a suspect that others have accused."""
-    RELAYED_ACK = auto()
-    """Ask again, or accuse, a member that only a relay has acked for."""
     EVENT_FLUSH = auto()
     """Send the next batch of this node's user events."""
     EVENT_REPAIR = auto()

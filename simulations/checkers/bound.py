@@ -74,8 +74,8 @@ def _measures(node: Node) -> Iterator[Measure]:
     yield "OVERFLOW_SIZE_MAX", membership.facts.overflow.largest_size(), OVERFLOW_SIZE_MAX
     yield "the member list (fact owners)", len(owned), len(membership)
     yield "PINGS_MAX", len(pinger._outstanding), PINGS_MAX + CORROBORATIONS_MAX + 2  # probes never wait
-    yield "RELAYS_MAX", max(pinger._relay_count, sum(pinger._relays.values())), RELAYS_MAX
-    yield "RELAYS_EACH_MAX", max(pinger._relays.values(), default=0), RELAYS_EACH_MAX
+    yield "RELAYS_MAX", len(pinger._relays), RELAYS_MAX
+    yield "RELAYS_EACH_MAX", max(map(pinger._relays.count, pinger._relays), default=0), RELAYS_EACH_MAX
     accepted = engine.streams.accepted()
     yield "STREAMS_MAX", accepted.total(), STREAMS_MAX
     yield "PEER_STREAMS_MAX", max(accepted.values(), default=0), PEER_STREAMS_MAX

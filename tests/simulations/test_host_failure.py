@@ -6,13 +6,15 @@ from contextlib import contextmanager
 import pytest
 
 from shoal.protocol.swim.detector.corroboration import Reason
-from shoal.protocol.swim.detector.evidence import HOST_SILENT
+from shoal.protocol.swim.detector.evidence import HOST_SILENT, is_host_silent
 from shoal.protocol.swim.effects import Change, ChangeKind
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.wire.message import Claim
 from shoal.simulations.checkers import Watch
 from shoal.simulations.checkers.verdict import VerdictInTime
 from shoal.simulations.world import Node, ObjectTransport, World
 from shoal.simulations.world.sealed_transport import SealedTransport
+from tests.simulations.playbook import deliver
 from tests.support.effort import long_cases
 
 FAULT_AT = 2.0
@@ -130,3 +132,60 @@ def test_ring_check_yields_to_the_probe_cycle():
         assert world.run_until(lambda: engine.prober.current and engine.prober.current.timed_out, 5.0, 0.01) is not None
         engine.corroborator.check(observer.now(world.now), engine.prober.current.subject, Reason.RING)
         assert len(engine.corroborator) == 0
+
+
+def test_survivors_of_a_rack_dial_only_a_few_victims():
+    with cluster(40) as (world, nodes):
+        for victim in nodes[:15]:
+            world.crash(victim, host=True)
+        world.run(10)
+    verdicts = changes(nodes)
+    assert len(verdicts) == 15 * 25
+    assert sum(is_host_silent(change.evidence.paths) for change in verdicts) < 5 * 25
+
+
+def test_ring_spreads_accusations_that_gossip_misses(monkeypatch):
+    monkeypatch.setattr("shoal.protocol.swim.gossip.gossiper.Gossiper.broadcast", lambda *_: None)
+    monkeypatch.setattr("shoal.protocol.swim.sync.sync_limiter.SyncLimiter.is_due", lambda *_: False)
+    with cluster(12) as (world, nodes):
+        for node in nodes:
+            node.engine.prober.stop()
+        for victim in nodes[:2]:
+            world.crash(victim, host=True)
+            report_silent(world, nodes[-1], victim, nodes[-2])
+        world.run(1)
+    assert len(changes(nodes, ChangeKind.SUSPECT)) == 2 * 10
+
+
+@pytest.mark.parametrize("dead", [0, 6])
+def test_group_of_false_accusations_fails_no_reachable_member(dead):
+    with cluster(24) as (world, nodes):
+        for victim in nodes[:dead]:
+            world.crash(victim, host=True)
+        world.run(4)
+        for healthy in nodes[6:12]:
+            report_silent(world, nodes[-1], healthy, nodes[-2])
+        world.run(12)
+    assert {change.id for change in changes(nodes)} == {node.id for node in nodes[:dead]}
+
+
+def test_cut_off_observer_has_no_witness_for_a_group():
+    with cluster(24) as (world, (observer, *others)):
+        world.network.cut([observer], others)
+        for healthy in others[:6]:
+            report_silent(world, others[-1], healthy, observer)
+        world.run(20)
+    assert not changes([observer])
+
+
+def test_lone_survivor_of_a_mass_exit_waits_for_no_confirmations():
+    with cluster(8) as (world, (survivor, *others)):
+        for victim in others:
+            world.crash(victim)
+        world.run(8)
+    assert len(changes([survivor])) == 7
+
+
+def report_silent(world, accuser, subject, observer):
+    accusation = accuser.engine.suspicions.sign_accusation(accuser.engine.membership.get(subject.id), host_silent=True)
+    deliver(world, accuser, observer, Claim(accusation))

@@ -2,11 +2,11 @@
 
 Read in this order:
 
-    probe            the probe cycle; probe_ring chooses its targets, and probe_attempt tracks one probe
-    suspicion        the formulas for the suspicion timeout
+    probe            the probe cycle; probe_ring chooses its targets, and probe_attempt runs its relays and dial
+    suspicion        the findings about a suspect, and the timeout for each
     suspicion_table  from accusation to failure
     awareness        local health, which scales every timeout; stall detects pauses of this process
-    ping             pings outside the probe cycle, including those relayed for other members
+    ping             the tables of awaited acks and dials, and the pings relayed for other members
     corroboration    checking another member's accusation directly
     watch            idle connections that close when a process exits
     ring_check       finding the other victims when several hosts fail together

@@ -56,8 +56,8 @@ class Pinger:
         self._gossip = gossip
         self._outstanding: dict[int, tuple[MemberId, Responded]] = {}
         self._dials: dict[int, Dialed] = {}
-        self._relays: dict[MemberId, int] = {}
-        self._relay_count = 0
+        self._relays: list[MemberId] = []
+        """The requester of each relayed ping in flight."""
         self._askers = Budget(context.settings.probe_interval_s * RELAYS_PERIOD, RELAYS_BURST)
 
     @property
@@ -204,19 +204,18 @@ class Pinger:
                 self._gossip.send(at, origin, (Nack(request.number),))
 
         def done(at: float, answered: bool) -> None:
-            self._end_relay(origin)
+            self._relays.remove(origin)
             answer(at, answered)
 
         if request.target == context.own_id:
             answer(now, True)
             return
-        is_busy = self._relay_count >= RELAYS_MAX or self._relays.get(origin, 0) >= RELAYS_EACH_MAX
+        is_busy = len(self._relays) >= RELAYS_MAX or self._relays.count(origin) >= RELAYS_EACH_MAX
         if is_busy or not self._askers.take(now, origin):
             answer(now, False)
             return
         context.counters.relayed_pings += 1
-        self._relays[origin] = self._relays.get(origin, 0) + 1
-        self._relay_count += 1
+        self._relays.append(origin)
         wait_s = min(request.budget_ms / 1000, context.settings.probe_timeout_s) * NACK_SHARE
         member = context.membership.get(request.target)
         is_plain = member is not None and any(one.host_silent for one in member.entry.accusations)
@@ -232,9 +231,3 @@ class Pinger:
             self._gossip.send(now, origin, (), member.claims(now), piggyback=False)
         elif member.is_live:
             self._context.emit(Send(member.id, member.address, Packet((request,)), is_plain=True))
-
-    def _end_relay(self, origin: MemberId) -> None:
-        self._relay_count -= 1
-        self._relays[origin] -= 1
-        if not self._relays[origin]:
-            del self._relays[origin]

@@ -1,6 +1,6 @@
 """One attempt to reach a member: directly, through relays (SWIM section 3.1) and over TCP (memberlist's fallback).
 
-Every probe runs here, whatever its reason. Its owner chooses the steps and is told of each response. The outcome on
+Every probe uses it, whatever its reason. Its owner chooses the steps and is told of each response. The outcome on
 each path becomes the evidence for an accusation.
 """
 

@@ -13,16 +13,11 @@ thus never suspected. It publishes a new record about every 30 probe intervals, 
 This is an extension to SWIM and Lifeguard, controlled by `Settings.corroborate`.
 """
 
-from collections.abc import Callable
-from dataclasses import dataclass
-
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.evidence import PathTried
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe_attempt import ProbeAttempt
+from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import RecordReq
 
@@ -32,28 +27,16 @@ observers. A lying relay can hide a failure for this long."""
 ROUNDS = 4
 """Duration of a check in probe intervals. Each probe starts at most one, so this also bounds concurrent checks."""
 
-Accuse = Callable[[float, Member, tuple[PathTried, ...]], None]
-
-
-@dataclass(slots=True)
-class _Check:
-    """The state of one check."""
-
-    probe: ProbeAttempt
-    relay: MemberId
-    """The relay that forwarded the ack."""
-    round_count: int = 0
-
 
 class RelayedAckCheck:
     """Requests a fresh record from such members, and accuses those that don't provide one."""
 
-    def __init__(self, context: Context, gossip: Gossiper, pinger: Pinger, accuse: Accuse) -> None:
+    def __init__(self, context: Context, gossip: Gossiper, pinger: Pinger, suspicions: SuspicionTable) -> None:
         self._context = context
         self._gossip = gossip
         self._pinger = pinger
-        self._accuse = accuse
-        self._in_flight: dict[MemberId, _Check] = {}
+        self._suspicions = suspicions
+        self._in_flight: dict[MemberId, ProbeAttempt] = {}
 
     def __len__(self) -> int:
         return len(self._in_flight)
@@ -64,44 +47,34 @@ class RelayedAckCheck:
         if member is None or not settings.corroborate or probe.subject in self._in_flight:
             return
         if now - member.record_at > TRUSTED_INTERVALS * settings.probe_interval_s:
-            self._in_flight[probe.subject] = _Check(probe, relay)
-            self.handle_timer(now, probe.subject)
+            self._in_flight[probe.subject] = probe
+            self._run_round(now, probe, relay, 0)
 
     def end(self, id: MemberId) -> None:
         """End the check of a member, if there is one."""
-        if self._in_flight.pop(id, None) is not None:
-            self._context.timers.disarm(Timer.RELAYED_ACK, id)
+        self._in_flight.pop(id, None)
 
-    def handle_timer(self, now: float, id: MemberId) -> None:
-        """Run the next round, or accuse the member after the last one."""
-        context, check = self._context, self._in_flight[id]
-        member = context.membership.get(id)
-        if context.silent or member is None or not member.is_live:
-            self.end(id)
-        elif member.record.incarnation != check.probe.incarnation:
-            context.trace("probe", id, result="confirmed by a new record")
-            self.end(id)
-        elif check.round_count == ROUNDS:
-            self.end(id)
-            context.record_evidence(now, member, "hearsay", by=check.relay)
-            self._accuse(now, member, check.probe.paths())
-        else:
-            self._ask(now, check)
-
-    def _ask(self, now: float, check: _Check) -> None:
-        context, id = self._context, check.probe.subject
+    def _run_round(self, now: float, probe: ProbeAttempt, relay: MemberId, index: int) -> None:
+        context, id = self._context, probe.subject
 
         def done(at: float, answered: bool) -> None:
-            del at
-            if answered:
+            member = context.membership.get(id)
+            if self._in_flight.get(id) is not probe:
+                return
+            if answered or self._pinger.is_busy or context.silent or member is None or not member.is_live:
                 self.end(id)
+            elif member.incarnation != probe.incarnation:
+                context.trace("probe", id, result="confirmed by a new record")
+                self.end(id)
+            elif index + 1 < ROUNDS:
+                self._run_round(at, probe, relay, index + 1)
+            else:
+                self.end(id)
+                context.record_evidence(at, member, "hearsay", by=relay)
+                self._suspicions.accuse(at, member, probe.paths())
 
-        wait_s = context.awareness.scale(context.settings.probe_interval_s)
-        context.timers.arm(now + wait_s, Timer.RELAYED_ACK, id)
-        self._pinger.ask(now, id, wait_s, done, is_brief=True)
-        if check.round_count:  # the first round only pings, which covers a lost datagram
-            without = frozenset((context.own_id, id, check.relay))
-            others = context.membership.sample_live(context.rng, context.settings.indirect_probes, without)
-            for relay in (check.relay, *others):
-                self._gossip.send(now, relay, (RecordReq(id, check.probe.incarnation),))
-        check.round_count += 1
+        self._pinger.ask(now, id, context.awareness.scale(context.settings.probe_interval_s), done, is_brief=True)
+        if index:  # the first round only pings, which covers a lost datagram
+            without = frozenset((context.own_id, id, relay))
+            for one in (relay, *context.membership.sample_live(context.rng, context.settings.indirect_probes, without)):
+                self._gossip.send(now, one, (RecordReq(id, probe.incarnation),))

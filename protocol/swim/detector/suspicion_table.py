@@ -108,9 +108,10 @@ class SuspicionTable:
             return
         member = context.membership.writable(member.id)
         context.record_evidence(now, member, "probe-failed", by=context.own_id, paths=paths)
-        self._apply_own_probe(now, member.id, paths)
+        finding = self._finding(now, member.id, paths) if context.settings.corroborate else Finding.MAY_BE_UP
+        self.raise_finding(now, member.id, finding, paths)
         if (suspicion := self._suspicions.get(member.id)) is None:
-            host_silent = dial_result(paths) is PathResult.SILENCE and not self._may_be_up(now, member.id, paths)
+            host_silent = dial_result(paths) is PathResult.SILENCE and finding <= Finding.SILENT
         elif self.is_in_mass_failure(member.id):  # the host timeout needs no confirmations
             return
         else:
@@ -119,15 +120,9 @@ class SuspicionTable:
         status_before = member.status
         context.membership.apply(now, claim)
         self.handle_accused(now, member, claim, status_before, paths)
-        self._apply_own_probe(now, member.id, paths)
-        if context.settings.corroborate and (
-            dial_result(paths) is PathResult.REFUSED or not self._may_be_up(now, member.id, paths)
-        ):
+        self.raise_finding(now, member.id, finding, paths)
+        if finding not in (Finding.MAY_BE_UP, Finding.ACCEPTED):
             context.publish(now, MemberEvent.SUSPECTED, member.id)
-
-    def _apply_own_probe(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> None:
-        finding = self._finding(now, id, paths) if self._context.settings.corroborate else Finding.MAY_BE_UP
-        self.raise_finding(now, id, finding, paths)
 
     def sign_accusation(self, member: Member, *, host_silent: bool) -> Accusation:
         """Sign an accusation. The caller applies and broadcasts it."""
@@ -175,13 +170,10 @@ class SuspicionTable:
         context, alpha = self._context, self._context.settings.suspicion_alpha
         if context.membership.live_count - len(self._suspicions) >= alpha:
             return
-        running = context.membership.live_count - sum(
-            one.finding >= Finding.REFUSED for one in self._suspicions.values()
-        )
+        closed = {id for id, one in self._suspicions.items() if one.finding >= Finding.REFUSED}
         for id, suspicion in self._suspicions.items():
-            if suspicion.expected and not confirmations_expected(
-                alpha, running + (suspicion.finding >= Finding.REFUSED)
-            ):
+            count = context.membership.live_count - len(closed) + (id in closed)
+            if suspicion.expected and not confirmations_expected(alpha, count):
                 suspicion.expected = 0
                 if context.timers.deadline(Timer.SUSPICION, id) is not None:
                     self._arm(now, id, suspicion)
@@ -286,18 +278,14 @@ class SuspicionTable:
 
     def handle_timer(self, now: float, id: MemberId) -> None:
         """Start a suspect's final probe, or declare it failed if final probes are disabled."""
-        suspicion = self._suspicions.get(id)
-        if suspicion is not None and suspicion.finding is Finding.SILENT:
-            suspicion.awareness = self._context.awareness.lifeguard_score
-            if suspicion.awareness and now < (at := self._timer_at(id, suspicion)):  # poll, since it may improve
-                self._context.timers.arm(min(at, now + self._context.settings.probe_timeout_s), Timer.SUSPICION, id)
-                return
-        if suspicion is None or not self._context.settings.final_probe:
+        context, suspicion = self._context, self._suspicions.get(id)
+        if suspicion is None:
+            return
+        suspicion.awareness = context.awareness.lifeguard_score
+        if now < (at := self._timer_at(id, suspicion)):  # it depends on local health, which may change again
+            context.timers.arm(min(at, now + context.settings.probe_timeout_s), Timer.SUSPICION, id)
+        elif not context.settings.final_probe:
             self.declare_failed(now, id)
-        elif suspicion.finding is Finding.GONE and now < self._timer_at(
-            id, suspicion
-        ):  # local health has improved since
-            self._arm(now, id, suspicion)
         else:
             self._probe_finally(now, id, suspicion)
 
@@ -340,24 +328,18 @@ class SuspicionTable:
             if self._suspicions.get(id) is not suspicion:
                 return
             suspicion.load = max(suspicion.load, context.awareness.floor)
+            is_extended = suspicion.timeout_s > timeout_s and suspicion.deadline > at
+            may_be_unread = is_plain and context.behind_at > now and at < suspicion.started_at + suspicion.longest_s
             if answered:  # alive, but its refutations are rate-limited
                 suspicion.finding = min(max(suspicion.finding, Finding.MAY_BE_UP), Finding.REFUSED)
                 self._gossip.request_refutation(at, id)
                 context.timers.arm(at + context.settings.probe_interval_s, Timer.SUSPICION, id)
-            elif suspicion.timeout_s > timeout_s and suspicion.deadline > at:
-                self._arm(at, id, suspicion)  # new evidence extended the timeout
-            elif (
-                suspicion.finding is Finding.SILENT
-                and context.behind_at > now
-                and at < suspicion.started_at + suspicion.longest_s
-            ):
-                self._arm(at, id, suspicion)  # the ack may be waiting in the socket
+            elif is_extended or may_be_unread:
+                self._arm(at, id, suspicion)
             else:
                 self.declare_failed(at, id)
 
-        left_s = suspicion.deadline - now
-        fits = left_s >= context.settings.probe_timeout_s and suspicion.finding is not Finding.GONE
-        wait_s = left_s if fits else self._final_probe_s(id, suspicion)
+        wait_s, is_plain = self._final_probe_s(id, suspicion), suspicion.finding is Finding.SILENT
         if self._pinger.is_busy or self._final_probe_count >= FINAL_PROBES_MAX:
             context.timers.arm(now + wait_s, Timer.SUSPICION, id)
         else:
@@ -366,7 +348,6 @@ class SuspicionTable:
             if suspicion.finding >= Finding.REFUSED and (member := context.membership.get(id)) is not None:
                 # The acks of a process that restarted below this incarnation look like replays until it learns of it.
                 claims = (Claim(member.record), *claims)
-            is_plain = suspicion.finding is Finding.SILENT
             times = SILENT_FINAL_PINGS if is_host_silent(suspicion.paths) and is_plain else FINAL_PINGS
             self._pinger.ask(
                 now, id, wait_s, done, claims=claims, introduce=True, is_brief=True, is_plain=is_plain, times=times
@@ -374,18 +355,16 @@ class SuspicionTable:
 
     def declare_failed(self, now: float, id: MemberId) -> None:
         """End a suspicion with a verdict."""
-        suspicion = self._suspicions.pop(id, None)
-        member = self._context.membership.get(id)
+        suspicion, member = self._suspicions.get(id), self._context.membership.get(id)
+        self.clear(id)
         if suspicion is None or member is None or member.status is not Status.SUSPECT:
             return
         if suspicion.incarnation != member.record.incarnation:
             return
         context = self._context
-        was_listed_accused = member.listed_accused
+        paths, note = suspicion.paths, LISTED_ACCUSED if member.listed_accused else ""
         context.membership.mark_failed(now, member)
         context.counters.failures += 1
-        paths = suspicion.paths
-        note = LISTED_ACCUSED if was_listed_accused else ""
         if suspicion.finding is Finding.GONE:
             note = GONE
         elif suspicion.finding is Finding.SILENT:

@@ -41,7 +41,7 @@ def suspected(engine: Engine) -> None:
 def failed(engine: Engine) -> None:
     """Accuse SUBJECT, and declare it failed."""
     suspected(engine)
-    engine.suspicions.handle_timer(LATE, SUBJECT.id)
+    engine.suspicions.declare_failed(LATE, SUBJECT.id)
 
 
 def evicted(engine: Engine) -> None:

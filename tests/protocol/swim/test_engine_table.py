@@ -63,7 +63,7 @@ def in_state(state: str) -> Engine:
     if state in ("suspect", "failed", "evicted", "forgotten"):
         deliver_claim(engine, 0.5, ACCUSER.accuse(ABOUT, FIRST))
     if state in ("failed", "evicted", "forgotten"):
-        engine.suspicions.handle_timer(0.5, ABOUT)
+        engine.suspicions.declare_failed(0.5, ABOUT)
     if state in ("evicted", "forgotten"):
         deliver_claim(engine, 0.5, PEER.evict(ABOUT, FIRST, prune=state == "forgotten"))
     if state == "left":

@@ -75,7 +75,7 @@ def in_state(state: str) -> Engine:
     if state in ("suspect", "failed", "evicted", "reaped"):
         deliver_claim(engine, 0.5, ACCUSER.accuse(ABOUT, FIRST))
     if state in ("failed", "evicted", "reaped"):
-        engine.suspicions.handle_timer(0.5, ABOUT)
+        engine.suspicions.declare_failed(0.5, ABOUT)
         engine.context.timers.disarm(Timer.SUSPICION, ABOUT)  # it was served
     if state == "evicted":
         deliver_claim(engine, 0.5, PEER.evict(ABOUT, FIRST))

@@ -98,7 +98,7 @@ def test_sync_spreads_a_reap() -> None:
     one, other = pair(SUBJECT.record(5))
     for engine in (one, other):
         engine.handle_packet(0.0, ACCUSER.id, packet(ACCUSER.accuse(SUBJECT.id, 5)))
-        engine.suspicions.handle_timer(0.0, SUBJECT.id)
+        engine.suspicions.declare_failed(0.0, SUBJECT.id)
     one.handle_packet(0.0, PEER.id, packet(PEER.evict(SUBJECT.id, 5, prune=True)))
     assert one.membership.get(SUBJECT.id) is None
     sync(one, other)

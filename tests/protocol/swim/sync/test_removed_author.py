@@ -30,7 +30,7 @@ def join(seed):
 @pytest.mark.parametrize("expected", [Status.FAILED, Status.LEFT])
 def test_verdict_outlives_its_author(expected, is_author_listed):
     seed = started(ME, None, ACCUSER.record(), SUBJECT.record(), ACCUSER.accuse(SUBJECT.id))
-    seed.suspicions.handle_timer(0.0, SUBJECT.id)
+    seed.suspicions.declare_failed(0.0, SUBJECT.id)
     if expected is Status.LEFT:
         deliver_claim(seed, 0.0, ACCUSER.evict(SUBJECT.id))
     if not is_author_listed:
