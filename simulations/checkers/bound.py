@@ -73,7 +73,8 @@ def _measures(node: Node) -> Iterator[Measure]:
     yield "OVERFLOW_TOTAL_MAX", membership.facts.overflow.size, OVERFLOW_TOTAL_MAX
     yield "OVERFLOW_SIZE_MAX", membership.facts.overflow.largest_size(), OVERFLOW_SIZE_MAX
     yield "the member list (fact owners)", len(owned), len(membership)
-    yield "PINGS_MAX", len(pinger._outstanding), PINGS_MAX + CORROBORATIONS_MAX + 2  # probes never wait
+    probe_numbers = len(engine.corroborator) + 2 * (engine.prober.current is not None)  # these never wait for a slot
+    yield "PINGS_MAX", len(pinger._outstanding) - probe_numbers, PINGS_MAX
     yield "RELAYS_MAX", len(pinger._relays), RELAYS_MAX
     yield "RELAYS_EACH_MAX", max(map(pinger._relays.count, pinger._relays), default=0), RELAYS_EACH_MAX
     accepted = engine.streams.accepted()

@@ -152,7 +152,7 @@ def test_ring_spreads_accusations_that_gossip_misses(monkeypatch):
             node.engine.prober.stop()
         for victim in nodes[:2]:
             world.crash(victim, host=True)
-            report_silent(world, nodes[-1], victim, nodes[-2])
+            report_silent(world, nodes[1 - victim.index], victim, nodes[-1])
         world.run(1)
     assert len(changes(nodes, ChangeKind.SUSPECT)) == 2 * 10
 

@@ -110,6 +110,7 @@ class Pinger:
         if self.is_busy or address is None:
             done(now, False)
             return
+        left = times
 
         def respond(at_s: float, sender: MemberId, result: PathResult) -> bool:
             if sender != target or result is PathResult.NACK:
@@ -138,7 +139,7 @@ class Pinger:
             else:
                 self._gossip.send(at_s, target, (message(number),), claims, introduce=introduce)
 
-        number, left = self.expect(target, respond), times
+        number = self.expect(target, respond)
         send(now)
 
     def expect(self, target: MemberId, respond: Responded, number: int | None = None) -> int:
