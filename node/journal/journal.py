@@ -7,6 +7,7 @@ transaction: a long queue, a search, an administrative action, or an entry about
 import logging
 from collections import Counter
 from collections.abc import Callable, Collection
+from contextlib import suppress
 
 import trio
 
@@ -25,6 +26,8 @@ SPOOL_S = 4.5
 """The same for the spool, and so for observations."""
 SPOOLED_MAX = 256
 """A longer queue is worth a transaction."""
+SPOOLED_S_MAX = 300.0
+"""How long entries stay in the spool, where a search cannot find them once the disk is full."""
 RETRY_S = 5.0
 QUEUE_MAX = 16_384
 """Unwritten entries of each budget: about 8 MB, and more than a sync delivers between two writes."""
@@ -127,8 +130,10 @@ class Journal:
             await trio.sleep(SPOOL_S)
             async with self._lock:
                 self._has_unsaved = trio.Event()
-                if self._queue and not self.failure and not await self.file.save_queue(self._queue[:SPOOLED_MAX]):
-                    self._is_due.set()
+                with suppress(Exception):  # `flush` reports the error if it fails too
+                    if not self._queue or self.failure or await self.file.save_queue(self._queue[:SPOOLED_MAX]):
+                        continue
+                self._is_due.set()
 
     async def _mark_running(self) -> None:
         while True:
@@ -138,7 +143,7 @@ class Journal:
             if now - before > PAUSE_MIN_S:
                 text = "was suspended, or its clock was set forward"
                 self.record(Observation(Entry(AGENT, before, "agent-down", self._node_name, text, until=now)))
-            if now - self._written_at > EVICT_S:
+            if now - self._written_at > (SPOOLED_S_MAX if self._queue else EVICT_S):
                 self._is_due.set()
             if self._is_start_written:
                 await self.file.touch()

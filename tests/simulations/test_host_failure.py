@@ -169,6 +169,17 @@ def test_group_of_false_accusations_fails_no_reachable_member(dead):
     assert {change.id for change in changes(nodes)} == {node.id for node in nodes[:dead]}
 
 
+def test_accusation_from_the_far_side_of_a_split_shares_no_evidence():
+    with cluster(16) as (world, (observer, neighbor, *others)):
+        for victim in others[:6]:
+            world.crash(victim, host=True)
+            report_silent(world, neighbor, victim, observer)
+        report_silent(world, others[0], neighbor, observer)
+        report_silent(world, others[-1], others[1], observer)
+        assert observer.engine.suspicions.shares_evidence(others[1].id)
+        assert not observer.engine.suspicions.shares_evidence(neighbor.id)
+
+
 def test_cut_off_observer_has_no_witness_for_a_group():
     with cluster(24) as (world, (observer, *others)):
         world.network.cut([observer], others)

@@ -255,7 +255,8 @@ class Corroborator:
         if suspicion is not None and attempt.reason is not Reason.WATCH:
             self._suspicions.handle_corroborated(now, id, paths)
             suspicion.corroboration_count += attempt.dial_count
-            if suspicion.finding is Finding.UNKNOWN and suspicion.corroboration_count < ATTEMPTS_MAX:
+            lacks_nack = attempt.reason is Reason.RING and suspicion.finding is Finding.REFUSED
+            if (suspicion.finding is Finding.UNKNOWN or lacks_nack) and suspicion.corroboration_count < ATTEMPTS_MAX:
                 self._retry(now, id)
         elif attempt.reason is Reason.WATCH or is_host_silent(paths) or attempt.stream_result is PathResult.REFUSED:
             self._suspicions.accuse(now, member, paths)

@@ -30,7 +30,7 @@ from shoal.protocol.swim.detector.suspicion import (
 )
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.late_accusations import LateAccusations
+from shoal.protocol.swim.late_accusations import LATE_INTERVALS, LateAccusations
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.timers import Timer
@@ -86,15 +86,21 @@ class SuspicionTable:
         return any(islice((one for one in self._suspicions.values() if one.finding <= Finding.SILENT), size - 1, None))
 
     def shares_evidence(self, id: MemberId) -> bool:
-        """Return whether pings are enough for a suspect, given a witness. They are not on a path that loses them."""
-        if not self.is_in_mass_failure(id, GROUP_MIN):
+        """Return whether pings are enough for a suspect, given a witness.
+
+        They are not on a path that loses them, or if the accusation may come from the far side of a healing split.
+        """
+        context, get = self._context, self._context.membership.get
+        if (member := get(id)) is None or not self.is_in_mass_failure(id, GROUP_MIN):
             return False
-        return id not in self._context.paths and not self._context.times.of(id).is_relayed
+        accusers = filter(None, (get(one.accuser) for one in member.entry.accusations))
+        is_fresh = member.since - member.gone_at < LATE_INTERVALS * context.settings.probe_interval_s
+        is_reliable = id not in context.paths and not context.times.of(id).is_relayed
+        return is_fresh and is_reliable and any(one.status is Status.ALIVE for one in accusers)
 
     def has_witness(self, now: float) -> bool:
         """Return whether a recent full probe showed that hosts are silent although this node's network works."""
-        context = self._context
-        return now - self._witnessed_at < context.awareness.scale(WITNESS_INTERVALS * context.settings.probe_interval_s)
+        return now - self._witnessed_at < WITNESS_INTERVALS * self._context.settings.probe_interval_s
 
     # --- accusing -------------------------------------------------------------------------------
 
@@ -172,7 +178,7 @@ class SuspicionTable:
             return
         closed = {id for id, one in self._suspicions.items() if one.finding >= Finding.REFUSED}
         for id, suspicion in self._suspicions.items():
-            count = context.membership.live_count - len(closed) + (id in closed)
+            count = context.membership.live_count - (len(closed) - 1 if id in closed else 0)
             if suspicion.expected and not confirmations_expected(alpha, count):
                 suspicion.expected = 0
                 if context.timers.deadline(Timer.SUSPICION, id) is not None:

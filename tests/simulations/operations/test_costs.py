@@ -11,8 +11,8 @@ from shoal.node.storage.database import Database
 from shoal.simulations.operations import simulated
 from shoal.simulations.operations.sockets import TcpSocket, UdpSocket
 
-PACKETS_MAX = 180
-DIALS_MAX = 9
+PACKETS_MAX = 148
+DIALS_MAX = 6.5
 TRANSACTIONS_MAX = 5
 """Each bound is for the mean of the survivors over `WINDOW_S`, and includes their routine probes."""
 
