@@ -153,10 +153,12 @@ class MemberList:
             self._save_at = min(self._save_at, self._driver.now + SAVE_DELAY_S)
 
     def store_settled(self) -> None:
-        """Store the members that are no longer in doubt. They can now be reaped."""
+        """Store the members that are no longer in doubt. They stay listed for at least half of the reap time."""
         doubted = (id for id, (status, state) in self._saved.items() if status is Status.FAILED and state is not GONE)
         if settled := [id for id in doubted if self._peers.state(id) is GONE]:
-            self._expire_at = self._driver.now
+            self._expire_at = now = self._driver.now
+            for member in (self._past[id].member for id in settled if id in self._remembered):
+                member.gone_at = max(member.gone_at, now - self._context.settings.reap_after_s / 2)
             self.store(settled)
 
     def _is_urgent(self, id: MemberId) -> bool:

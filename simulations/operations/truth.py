@@ -155,6 +155,8 @@ class Truth:
         for other in self.members:
             if other.has_process and is_announced and self._is_linked(member, other):
                 other.verdicts.add(member)
+            if not other.has_joined and member.host in other.run.seeds:  # its seed's knowledge ends with the process
+                other.heard_of = {one: at for one, at in other.heard_of.items() if one in other.run.listed}
             if other.state is State.PAUSED and member.has_process:  # its socket may hold the member's datagrams
                 other.peers.add(member)
             if member in other.run.companions and (is_announced or state is State.EXITED):
