@@ -255,6 +255,10 @@ class CatalogView:
         """Return whether a member may only seem failed because this node is cut off."""
         return self.sync.is_unconfirmed(MemberId(parse_ulid(member_id)))
 
+    def lists_as_failed(self, id: MemberId) -> bool:
+        """Return whether the catalog has a member, as a failed one."""
+        return (member := self._node.catalog.nodes.members.get(id)) is not None and member.is_failed
+
     def missing(self) -> dict[str, str]:
         """Return the names of the members that this node has yet to hear from, by ID."""
         members = filter(None, map(self._node.member_list.find, map(format_ulid, self.sync.missing())))

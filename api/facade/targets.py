@@ -43,7 +43,9 @@ def incomplete_reason(facade: Facade) -> str:
 
     Isolation alone is no reason: the node keeps the members that it lost as failed.
     """
-    return facade.away_reason or facade.catalog.sync.unsynced_reason
+    sync = facade.catalog.sync
+    has_all = sync.missing() and all(map(facade.catalog.lists_as_failed, sync.missing()))
+    return facade.away_reason or sync.unreadable_reason or ("" if has_all else sync.cut_off_reason)
 
 
 def agent_targets(facade: Facade, client: str) -> Steps[AgentTargets]:

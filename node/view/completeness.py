@@ -25,14 +25,10 @@ from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.peer_table import AWAITED, LIVE, SILENT, STRAGGLER_WAIT_S, FirstSync, Input, View
 from shoal.protocol.ulid import MemberId, ulid_time_ms
 
-READ_WAIT_S: Final = 3.0
-"""How long a read waits for the sync before it fails; shorter than the 5 s timeout of common clients."""
 SPREAD_S: Final = 1.0
 """How long a member's facts take to follow its record through the cluster."""
 ESTABLISHED_S: Final = 60.0
 """How much older than this node's doubt an unfamiliar peer's identity must be to settle it."""
-PAIR: Final = 2
-"""In a cluster of this size, no third member relays gossip."""
 IN_DOUBT_KEY: Final = b"i"
 """The fact that tells peers not to take this node's view as complete. Its metadata counts the node's other facts."""
 
@@ -62,7 +58,7 @@ class Completeness:
         self._peers = driver.engine.context.peers
         self._members = members
         self._on_change = on_change
-        self._reported = (self.view, 0)
+        self._reported = (self.view, 0, False)
         self._is_stopping = False
         self._changed = trio.Event()
         self._timer = trio.CancelScope()
@@ -96,12 +92,6 @@ class Completeness:
         return STOPPING if self._is_stopping else NOT_SYNCED if self.view is View.WAITING else ""
 
     @property
-    def unsynced_reason(self) -> str:
-        """Why this node lacks facts that it should have; empty if it has them all, although they may be stale."""
-        lacks = any(self._membership.get(id) is None or self._membership.is_live(id) for id in self.missing())
-        return self.unreadable_reason or (NOT_SYNCED if lacks or self.view is View.UNJOINED else "")
-
-    @property
     def unready_reason(self) -> str:
         """Why clients should be sent elsewhere. Isolation is no reason, since the clients may be cut off too."""
         peers = self._peers
@@ -128,14 +118,13 @@ class Completeness:
         """Wait until the view or the number of doubted peers changes."""
         await self._changed.wait()
 
-    async def require_readable(self, timeout_s: float = READ_WAIT_S) -> None:
+    async def require_readable(self) -> None:
         """Wait until cluster-wide reads may be served.
 
         Raises:
-            CatalogUnavailable: the node has not synced within `timeout_s`, or is shutting down.
+            CatalogUnavailable: the node is shutting down.
         """
-        with trio.move_on_after(timeout_s):
-            await self.wait_readable()
+        await self.wait_readable()
         if not self.is_readable:
             raise CatalogUnavailable(self.unreadable_reason)
 
@@ -149,7 +138,7 @@ class Completeness:
     def stop(self) -> None:
         """Fail all reads from now on, because the leave before an exit empties the catalog."""
         self._is_stopping = True
-        self._notify()
+        self._update()
 
     def _on_changed(self, effect: Changed) -> None:
         change, now = effect.change, self._driver.now
@@ -176,37 +165,41 @@ class Completeness:
         """Return whether only a sync can bring a member's facts. A process gossips them once, when it starts."""
         if self._peers.first_sync is not FirstSync.DONE:
             return self._peers.first_sync is FirstSync.RESTARTED
+        if member.record_at != member.first_seen:  # it has been listed all along
+            return False
         contact = self._context.book.get(member.id)
         was_member = (contact is not None and contact.member_s > 0) or self._members.known_since(member.id) == -inf
-        is_starting = wall_time() - member.record.begun / 1_000 < STRAGGLER_WAIT_S
-        is_gossiped = is_starting and self._membership.live_count > PAIR
-        return was_member and member.record_at == member.first_seen and not is_gossiped
+        if wall_time() - member.record.begun / 1_000 < STRAGGLER_WAIT_S:
+            return was_member and not self._peers.ids(LIVE)  # no third member would relay them
+        # This node may have joined through a peer that had not found all members yet.
+        return was_member or self._driver.now - self._peers.doubted_since < STRAGGLER_WAIT_S
 
     def handle_synced(self, peer: MemberId) -> None:
         """Record that this node holds every fact that a peer held."""
-        if not self._membership.is_live(peer):  # a node that has left knows nobody else
+        if (source := self._membership.get(peer)) is None or not source.is_live:  # if it left, it knows nobody else
             return
         self._driver.perform([])  # the members that the sync brought come first
         now, is_complete = self._driver.now, self._is_complete(peer)
+        if self._peers.first_sync is FirstSync.JOINING and not is_complete:  # the peer may lack their facts too
+            self._peers.apply(now, Input.STARTED, self._peers.ids(LIVE))
         awaited = filter(None, map(self._membership.get, self._peers.ids(AWAITED)))
-        delivered = [one.id for one in awaited if one.serf_status is Status.ALIVE and self._has_delivered(peer, one)]
+        delivered = [one.id for one in awaited if one.serf_status is Status.ALIVE and self._has_delivered(source, one)]
         self._weigh_reports(now, is_peer_complete=is_complete)
         self._peers.handle_synced(now, delivered, is_peer_complete=is_complete and self._predates_doubt(peer))
         self._members.drop_removed(filter(self._is_complete, self._peers.ids(LIVE)))
         self._update()
 
-    def _has_delivered(self, peer: MemberId, member: Member) -> bool:
+    def _has_delivered(self, peer: Member, member: Member) -> bool:
         """Return whether a sync with a peer has brought the facts of a member."""
-        facts = self._membership.facts
-        count, announced = self._count_facts(member.id), facts.get(member.id, IN_DOUBT_KEY)
-        if member.id == peer or (announced and announced.metadata and count >= int.from_bytes(announced.metadata)):
+        count, announced = self._count_facts(member.id), self._membership.facts.get(member.id, IN_DOUBT_KEY)
+        if member.id == peer.id or (announced and announced.metadata and count >= int.from_bytes(announced.metadata)):
             return True
-        if self._driver.now - member.first_seen >= SPREAD_S:
-            return self._is_complete(peer)
+        if self._driver.now - max(member.first_seen, peer.first_seen) >= SPREAD_S:
+            return self._is_complete(peer.id)
         # The peer's doubt may have ended during the sync, or it may have only just learned of the member.
-        doubt, source = facts.get(peer, IN_DOUBT_KEY), self._membership.get(peer)
-        since_ms = max(0 if doubt is None else doubt.version, 0 if source is None else source.record.begun)
-        was_complete = self._is_complete(peer) and wall_time() - since_ms / 1_000 >= SPREAD_S
+        doubt = self._membership.facts.get(peer.id, IN_DOUBT_KEY)
+        since_ms = peer.record.begun if doubt is None else doubt.version
+        was_complete = self._is_complete(peer.id) and wall_time() - since_ms / 1_000 >= SPREAD_S
         return was_complete and (self._peers.first_sync is not FirstSync.DONE or count > 0)
 
     def _count_facts(self, id: MemberId) -> int:
@@ -251,22 +244,19 @@ class Completeness:
     def _update(self) -> None:
         now, before = self._driver.now, self.view
         self.view = view = self._peers.view(now)
-        if self._reported != (view, self._peers.doubted_count):
-            self._reported = (view, self._peers.doubted_count)
+        if (current := (view, self._peers.doubted_count, self._is_stopping)) != self._reported:
+            self._reported = current
             _log_change(before, view)
             self._members.store_settled()
-            self._notify()
+            self._changed.set()
+            self._changed = trio.Event()
+            self._on_change()
             own_id, is_in_doubt = self._context.own_id, self._peers.doubted_count > 0
             if is_in_doubt == self._is_complete(own_id):
                 with suppress(InvalidRequest):  # the quota of facts is used up
                     count = self._count_facts(own_id).to_bytes(4)
                     self._driver.publish(IN_DOUBT_KEY, b"\x01" if is_in_doubt else None, count)
         self._timer.deadline = min(self._peers.next_deadline(now), self._members.next_deadline)
-
-    def _notify(self) -> None:
-        self._changed.set()
-        self._changed = trio.Event()
-        self._on_change()
 
 
 def _log_change(before: View, view: View) -> None:

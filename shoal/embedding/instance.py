@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from math import inf
 from typing import Self
 
 from shoal.api.facade import Facade
@@ -51,7 +50,7 @@ async def list_instances(facade: Facade, name: str, passing: bool = False, tags:
         CatalogUnavailable: the node is leaving in order to exit, or is cut off and knows no such instance.
     """
     name, wanted = as_text("the service's name", name), set(as_texts("tags", tags))
-    await facade.catalog.sync.require_readable(inf)
+    await facade.catalog.sync.require_readable()
     found = []
     for node, services in facade.catalog.instances(name):
         view = None if node.is_external or node.is_failed else facade.members.get(MemberId(parse_ulid(node.member_id)))

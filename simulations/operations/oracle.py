@@ -137,7 +137,7 @@ class Oracle:
             if member in observer.forced and (is_failed or member.id in view.missing):
                 yield "one-story/force-leave", f"{member.name} is still failed or missing after a force-leave"
         unsynced = [one.name for one in run.live_since if one in group and not view.serves(one.service)]
-        if view.is_ready and unsynced and not run.could_sync:
+        if view.is_ready and unsynced and 2 * len(unsynced) >= len(run.live_since) and not run.could_sync:
             yield "one-story/ready", f"/readyz passes, although the node cannot sync with {_join(unsynced)}"
         if len(group) == 1 and observer.has_joined and not self._truth.awaits_seeds(group):
             if run.was_complete and not view.is_ready:

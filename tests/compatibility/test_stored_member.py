@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
-from tests.compatibility.test_stored_data import unpack, without_new_fields
+from tests.compatibility.archives import unpack, without_new_fields
 from tests.compatibility.write_member import ADDRESSES, KINDS, inherited_settings, journal, members, tokens
 from tests.support.polling import wait_until
 

@@ -207,7 +207,8 @@ class SuspicionTable:
         member = get(id)
         if member is None or member.serf_status is Status.ALIVE or member.record.has_left:
             return []
-        accusations, eviction, age_s = member.entry.accusations, member.entry.eviction, member.age_s(now)
+        accusations, eviction = member.entry.accusations, member.entry.eviction
+        age_s = member.age_s(min(now, member.gone_at + self._context.settings.reap_after_s - 1))  # as `claims_about`
         claims = []
         if all(get(one.accuser) is None for one in accusations):
             host_silent = all(one.host_silent for one in accusations)

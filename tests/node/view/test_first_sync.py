@@ -11,7 +11,6 @@ from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.facade import Facade
 from shoal.api.http import blocking
 from shoal.embedding.instance import list_instances
-from shoal.node.view.completeness import Completeness
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.swim import peer_table
 from shoal.protocol.swim.effects import Dial
@@ -83,8 +82,8 @@ async def test_unsynced_node_fails_cluster_reads_and_serves_local_ones(start, sh
                 assert (await fetch(address, path)).status == 200, path
         assert list((await fetch(a.consul, "/v1/agent/services")).json) == ["web"]
         assert (await fetch(a.consul, "/v1/agent/service/deregister/web", "PUT")).status == 200
-        with pytest.raises(TimeoutError):
-            await a.node.completeness.require_readable(0.01)
+        with pytest.raises(trio.TooSlowError), trio.fail_after(0.01):
+            await a.node.completeness.require_readable()
 
 
 async def write(agent, path, body):
@@ -119,7 +118,6 @@ async def test_alias_of_another_node_has_no_result_before_the_sync(start):
 
 async def test_embedded_read_outlasts_seeds_that_are_down(start, monkeypatch):
     monkeypatch.setattr(peer_table, "GIVE_UP_S", 0.5)
-    monkeypatch.setattr(Completeness.require_readable, "__defaults__", (0.01,))
     async with start("a", "b") as a:
         await a.offer()
         assert len(await list_instances(Facade(a.node), "web")) == 1
