@@ -266,7 +266,9 @@ class Truth:
         def dials(one: Member, other: Member) -> bool:
             # A node that has been running for a while retries its seeds only at the longest backoff.
             is_due = self.changed_at - one.run.started_at < self.spread_s or self.now - self.changed_at > SEED_RETRY_S
-            return (is_due and other.host in one.run.seeds) or one.contacts.get(other, ("",))[0] == other.host
+            host, since = one.contacts.get(other, ("", 0.0))
+            is_joining = since > self.changed_at and self.now - since < self.spread_s  # through such a late retry
+            return (is_due and other.host in one.run.seeds) or (host == other.host and not is_joining)
 
         return self.is_meshed(group, ["tcp"]) and len(_components(group, lambda a, b: dials(a, b) or dials(b, a))) == 1
 

@@ -317,6 +317,7 @@ class Streams:
             raise MalformedMessage(f"unexpected {type(message).__name__} on a stream opened for another purpose")
         match message:
             case StreamPing():
+                context.answered_at = now  # without UDP, the handshake may be the only sign that the network works
                 context.emit(StreamSend(stream, StreamPong(message.number, context.membership.hash.hint)))
                 self._close(stream)
             case SyncRoot() if state.peer is not None:
