@@ -87,6 +87,8 @@ class Oracle:
         if denying := view.denying(observer.service) or view.denying(SHARED_SERVICE):
             yield "no-false-denial/own", f"{_join(denying)} deny the node's own instance"
         for member in truth.members:
+            if member.state is State.PAUSED and not member.has_joined:  # it has yet to send its services to anyone
+                continue
             if member.has_process and member in observer.heard_of and (denying := view.denying(member.service)):
                 denial = f"{_join(denying)} deny {member.service}"
                 if truth.now - observer.run.live_since.get(member, truth.now) > truth.spread_s:
