@@ -112,12 +112,16 @@ class Tokens:
 
         Raises:
             LastAdminToken: it is the only admin token that never expires.
+            StoreError: the revocation is not saved yet. It still takes effect.
         """
-        name = next((token.stored.name for token in self.list() if token.id == id), id)
-        is_revoked = await self._store.revoke(id) or (self._cluster is not None and await self._cluster.revoke(id))
-        if is_revoked:
-            self._record("token-revoke", name, "was revoked as a token", id=id)
-        return is_revoked
+        token = next((token for token in self.list() if token.id == id), None)
+        if token is None:
+            return False
+        try:
+            return await self._store.revoke(id) or (self._cluster is not None and await self._cluster.revoke(id))
+        finally:
+            if token.is_revoked:
+                self._record("token-revoke", token.stored.name, "was revoked as a token", id=id)
 
 
 def _check_scopes(scopes: Sequence[str]) -> None:

@@ -11,7 +11,7 @@ import logging
 import os
 import sqlite3
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -52,6 +52,8 @@ class Batch:
     """The statements of one transaction, and its result."""
 
     statements: list[Statement] = field(default_factory=list)
+    retried: dict[str, Statement] = field(default_factory=dict)
+    """Those that move to the next batch if this one fails, by the row that they write."""
     is_synced: bool = False
     """Whether any of them must survive a power cut."""
     done: bool = False
@@ -220,6 +222,15 @@ class Database:
         self._waiting.is_synced = True
         await self._save_unsynced(*statements)
 
+    async def _save_or_retry(self, rows: Mapping[str, Statement]) -> None:
+        """Like `_save`, for a change that is already in effect, such as a revocation.
+
+        A failure still raises StoreError, but the statements stay queued ahead of the next save, `check` or `close`.
+        Each key names the row that its statement writes, so the queue has at most one statement per row.
+        """
+        self._waiting.retried.update(rows)
+        await self._save(*rows.values())
+
     async def _save_unsynced(self, *statements: Statement) -> None:
         """Like `_save`, but without an fsync: the write survives kill -9, but perhaps not a power cut."""
         if self._closed:
@@ -233,6 +244,10 @@ class Database:
                     await run_in_thread(self._commit, batch, limiter=self._limiter)
                     if not self._is_starting:  # during startup the error is fatal instead
                         self._set_failure(batch.failure)
+                        if batch.failure and batch.retried:
+                            self._waiting.statements[:0] = batch.retried.values()
+                            self._waiting.retried = batch.retried | self._waiting.retried
+                            self._waiting.is_synced = True
         if batch.failure:
             raise StoreError(batch.failure)
         await trio.lowlevel.checkpoint_if_cancelled()

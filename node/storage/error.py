@@ -15,6 +15,18 @@ class StoreError(Exception):
 
 
 @contextmanager
+def already_in_effect(change: str) -> Iterator[None]:
+    """Make a StoreError say that a change, such as "the token is revoked", applies although its write failed."""
+    try:
+        yield
+    except StoreError as error:
+        raise StoreError(
+            f"{change}, but this is not saved yet ({error}): the node keeps trying, and may forget the change if it "
+            "restarts first"
+        ) from None
+
+
+@contextmanager
 def store_errors(path: Path, verb: str = "written") -> Iterator[None]:
     """Convert errors of the operating system and of SQLite to a StoreError about `path`, which cannot be `verb`."""
     try:

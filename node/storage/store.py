@@ -316,8 +316,8 @@ class Store(Database):
         )
 
     async def delete_token(self, hash: bytes) -> None:
-        """Delete a token; an unknown hash is no error."""
-        await self._save(("DELETE FROM tokens WHERE hash = ?", (hash,)))
+        """Delete a token; an unknown hash is no error. A failed write is retried."""
+        await self._save_or_retry({f"tokens:{hash.hex()}": ("DELETE FROM tokens WHERE hash = ?", (hash,))})
 
     # --- join tokens ----------------------------------------------------------------------------
 
@@ -330,10 +330,10 @@ class Store(Database):
             raise self._damaged_meta() from None
 
     async def save_join_token(self, token: StoredJoinToken) -> None:
-        """Store a join token, replacing any with the same ID."""
-        await self._save(
-            ("INSERT OR REPLACE INTO meta VALUES (?, ?)", (f"join_token:{token.id}", msgspec.json.encode(token)))
-        )
+        """Store a join token, replacing any with the same ID. A failed write of a revoked one is retried."""
+        key = f"join_token:{token.id}"
+        statement = ("INSERT OR REPLACE INTO meta VALUES (?, ?)", (key, msgspec.json.encode(token)))
+        await (self._save_or_retry({key: statement}) if token.is_revoked else self._save(statement))
 
     async def delete_join_token(self, id: str) -> None:
         """Delete a join token; an unknown ID is no error."""

@@ -23,16 +23,9 @@ from pathlib import Path
 import trio
 
 from shoal.node.runtime.host import run_in_thread, wall_time
-from shoal.node.storage.error import StoreError
+from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
-from shoal.node.storage.secret_file import (
-    TOKEN_SIZE,
-    drop_aside,
-    make_admin_token,
-    put_back,
-    read_admin_token,
-    set_aside,
-)
+from shoal.node.storage.secret_file import TOKEN_SIZE, drop_aside, make_admin_token, read_admin_token, set_aside
 from shoal.node.storage.store import Store, StoredToken
 from shoal.protocol.error import InvalidRequest
 
@@ -66,7 +59,7 @@ class HeldToken:
     is_cluster: bool = False
     """Whether it is a cluster token (`node.cluster.cluster_tokens`), which is not in this module's table."""
     is_revoked: bool = False
-    """Only a cluster token stays listed after its revocation."""
+    """A revoked local token stays listed only if the write failed, so that the revocation can be repeated."""
 
     @classmethod
     def of(cls, stored: StoredToken) -> "HeldToken":
@@ -95,7 +88,7 @@ class TokenStore:
     # --- finding --------------------------------------------------------------------------------
 
     def find(self, secret: str) -> HeldToken | None:
-        """Return the token for a secret and record its use, or return None if it is unknown or expired.
+        """Return the token for a secret and record its use, or return None if it is unknown, revoked or expired.
 
         The secret is compared with every token, each in constant time, so that the duration reveals nothing.
         """
@@ -104,7 +97,7 @@ class TokenStore:
             if hmac.compare_digest(token.stored.hash, wanted):
                 found = token
         now = self._now()
-        if found is None or found.has_expired(now):
+        if found is None or found.is_revoked or found.has_expired(now):
             return None
         found.last_used_at = now
         self._uses[found.stored.hash] = now
@@ -145,19 +138,20 @@ class TokenStore:
 
         Raises:
             LastAdminToken: it is the only one with `admin` that never expires.
+            StoreError: the revocation is not saved yet. It still takes effect.
         """
         async with self._lock:
             token = self._tokens.get(id)
             if token is None:
                 return False
-            if _is_permanent_admin(token.stored) and not any(
-                other is not token and _is_permanent_admin(other.stored) for other in self._tokens.values()
-            ):
+            admins = [one for one in self._tokens.values() if _is_permanent_admin(one.stored) and not one.is_revoked]
+            if admins == [token]:
                 raise LastAdminToken(
                     "this is the last admin token that never expires: create another before revoking it"
                 )
-            await self._remove(token)
-        _log.info("token %s (%s) was revoked", id, ascii(token.stored.name))
+            _log.info("token %s (%s) was revoked", id, ascii(token.stored.name))
+            with already_in_effect("the token is revoked"):
+                await self._remove(token)
         return True
 
     async def _evict_expired(self) -> None:
@@ -169,29 +163,20 @@ class TokenStore:
         others = [token for token in self._tokens.values() if token.stored.name != ADMIN_TOKEN_NAME]
         if len(others) < TOKENS_MAX - 1:
             return
-        expired = [token for token in others if token.has_expired(self._now())]
+        expired = [token for token in others if token.is_revoked or token.has_expired(self._now())]
         if not expired:
             raise InvalidRequest(f"this node already has {len(others)} tokens and cannot store more: revoke some")
         await self._remove(min(expired, key=lambda token: token.stored.expires_at or 0.0))
 
     async def _remove(self, token: HeldToken) -> None:
+        token.is_revoked = True
         with trio.CancelScope(shield=True):
-            await self._delete(token.stored)
+            if token.stored.name == ADMIN_TOKEN_NAME:
+                await run_in_thread(set_aside, self._admin_file, limiter=self._files)
+                await run_in_thread(drop_aside, self._admin_file, limiter=self._files)
+            await self._store.delete_token(token.stored.hash)
         del self._tokens[token.id]
         self._uses.pop(token.stored.hash, None)
-
-    async def _delete(self, stored: StoredToken) -> None:
-        if stored.name != ADMIN_TOKEN_NAME:
-            await self._store.delete_token(stored.hash)
-            return
-        is_aside = await run_in_thread(set_aside, self._admin_file, limiter=self._files)
-        try:
-            await self._store.delete_token(stored.hash)
-        except StoreError:
-            if is_aside:
-                await run_in_thread(put_back, self._admin_file, limiter=self._files)
-            raise
-        await run_in_thread(drop_aside, self._admin_file, limiter=self._files)
 
     # --- last use -------------------------------------------------------------------------------
 

@@ -11,7 +11,7 @@ from shoal.node.storage import tokens as tokens_module
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
 from shoal.node.storage.store import Store
-from shoal.node.storage.tokens import ADMIN_TOKEN_NAME
+from shoal.node.storage.tokens import ADMIN_TOKEN_NAME, LastAdminToken
 from tests.node.token_fixture import TokenFixture, refuse_commit
 
 
@@ -130,22 +130,31 @@ async def test_token_is_not_created_on_a_full_disk(fixture: TokenFixture, monkey
     assert len((await fixture.start()).list()) == 1
 
 
-async def test_revocation_on_a_full_disk_changes_nothing(
-    fixture: TokenFixture, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.parametrize("saved_by", ["check", "another write", "repetition", "stop"])
+@pytest.mark.parametrize("name", ["other", ADMIN_TOKEN_NAME])
+async def test_revocation_on_a_full_disk_takes_effect_and_is_saved_later(fixture, monkeypatch, name, saved_by):
     tokens = await fixture.start()
-    admin_secret = fixture.admin_secret()
-    other, _ = await tokens.create("other", ["admin"], None)
+    secrets = {ADMIN_TOKEN_NAME: fixture.admin_secret(), "other": (await tokens.create("other", ["admin"], None))[0]}
+    secret = secrets.pop(name)
+    revoked, kept = tokens.find(secret), tokens.find(*secrets.values())
     with monkeypatch.context() as broken:
         broken.setattr(Store, "_commit", refuse_commit)
-        for held in tokens.list():
-            with pytest.raises(StoreError, match="the disk is full"):
-                await tokens.revoke(held.id)
-    for again in (tokens, await fixture.start()):
-        assert again.find(admin_secret) is not None
-        assert again.find(other) is not None
-        assert fixture.admin_secret() == admin_secret
-        assert len(again.list()) == 2
+        for _ in range(3):
+            with pytest.raises(StoreError, match=r"is revoked.*not saved yet.*the disk is full"):
+                await tokens.revoke(revoked.id)
+            assert tokens.find(secret) is None
+            await fixture.store.check()
+        assert len(fixture.store._waiting.statements) == 1
+        with pytest.raises(LastAdminToken):
+            await tokens.revoke(kept.id)
+    if saved_by == "check":
+        await fixture.store.check()
+    elif saved_by == "another write":
+        await fixture.store.save_seeds([])
+    elif saved_by == "repetition":
+        assert await tokens.revoke(revoked.id)
+    assert len(fixture.rows()) == (2 if saved_by == "stop" else 1)
+    assert [held.id for held in (await fixture.start()).list()] == [kept.id]
 
 
 @pytest.mark.parametrize("call", ["create", "revoke"])
