@@ -60,7 +60,7 @@ class FrontEnds:
     def __init__(self, facade: Facade, token: str) -> None:
         self._facade = facade
         self._responder = Responder(facade, read_options(facade.config))
-        self._headers = [(b"host", b"127.0.0.1"), (b"authorization", f"Bearer {token}".encode())]
+        self._admin_token = token
 
     @cached_property
     def http_app(self) -> HttpApp:
@@ -78,10 +78,11 @@ class FrontEnds:
         assert query is not None
         return await self._responder.respond(query, is_tcp=True)
 
-    async def request(self, app: HttpApp, method: str, target: str, body: object) -> HttpReply:
-        """Dispatch a request with the admin token, and wait for the end of the response."""
+    async def request(self, app: HttpApp, method: str, target: str, body: object, token: str = "") -> HttpReply:
+        """Dispatch a request, by default with the admin token, and wait for the end of the response."""
         path, _, query = target.partition("?")
-        data, headers = b"", self._headers
+        data = b""
+        headers = [(b"host", b"127.0.0.1"), (b"authorization", f"Bearer {token or self._admin_token}".encode())]
         if body is not None:
             data = msgspec.json.encode(body)
             headers = [*headers, (b"content-type", b"application/json"), (b"content-length", b"%d" % len(data))]

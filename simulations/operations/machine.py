@@ -53,6 +53,7 @@ class Machine:
         services: The services that are registered at the first start.
         addresses: Its IP addresses, of which the first has the default route. Only 10.0.0.x is reachable.
         data_dir: The data directory, which moves at a crash or a wipe.
+        clock_offset_s: How far the wall clock is ahead at the next start.
         exit_error: Why the last process ended by itself, if it did.
     """
 
@@ -63,6 +64,7 @@ class Machine:
         self.settings = {"name": name, "bind": f"0.0.0.0:{DEFAULT_GOSSIP_PORT}", **settings}
         self.services = [SHARED_SERVICE, own_service(name)]
         self.addresses = [network.new_address()]
+        self.clock_offset_s = 0.0
         self.exit_error: BaseException | None = None
         self._directories = (directory / f"{name}-{number}" for number in count())
         self.data_dir = next(self._directories)
@@ -122,6 +124,7 @@ class Machine:
     async def _run(self, config: Config, task_status: trio.TaskStatus[None]) -> None:
         rng, exited = Random(self._rng.getrandbits(64)), trio.Event()
         host = VirtualHost(self._network, self._interface, rng, self._booted_at, self.data_dir)
+        host.clock_offset_s = self.clock_offset_s
         services = [] if self.data_dir.exists() else self.services
         try:
             with running_on(host), trio.CancelScope() as scope:
@@ -205,11 +208,11 @@ class Machine:
 
     # --- asking ---------------------------------------------------------------------------------
 
-    async def http(self, target: str, method: str = "GET", body: object = None) -> HttpReply:
+    async def http(self, target: str, method: str = "GET", body: object = None, *, token: str = "") -> HttpReply:
         """Send a request to the native API or Nomad's dialect. `body` is encoded as JSON."""
         front_ends = self._responsive.front_ends
         with running_on(self.host):
-            return await front_ends.request(front_ends.http_app, method, target, body)
+            return await front_ends.request(front_ends.http_app, method, target, body, token)
 
     async def consul(self, target: str, method: str = "GET", body: object = None) -> HttpReply:
         """Send a request to Consul's dialect."""
