@@ -16,7 +16,7 @@ from shoal.node.journal.entry import ADMIN, AGENT, ROUTINE, Budget, Entry, Obser
 from shoal.node.journal.file import JournalFile
 from shoal.node.journal.tables import Tables
 from shoal.node.process.periodic import sleep_until_due
-from shoal.node.runtime.host import wall_time
+from shoal.node.runtime.host import current_host, wall_time
 from shoal.node.storage.error import StoreError
 from shoal.node.version import VERSION
 
@@ -55,7 +55,9 @@ class Journal:
         """The service of each instance from before the start, by node name. `settle` keeps those of failed nodes."""
         self._node_name = node_name
         self._retention = retention
-        self._started_at = self._written_at = wall_time()
+        self._started_at = wall_time()
+        self._uptime_s = current_host().uptime_s
+        self._written_at = self._uptime_s()
         self._is_start_written = False
         self._queue: list[Observation] = []
         self._counts: Counter[Budget] = Counter()
@@ -143,7 +145,7 @@ class Journal:
             if now - before > PAUSE_MIN_S:
                 text = "was suspended, or its clock was set forward"
                 self.record(Observation(Entry(AGENT, before, "agent-down", self._node_name, text, until=now)))
-            if now - self._written_at > (SPOOLED_S_MAX if self._queue else EVICT_S):
+            if self._uptime_s() - self._written_at > (SPOOLED_S_MAX if self._queue else EVICT_S):
                 self._is_due.set()
             if self._is_start_written:
                 await self.file.touch()
@@ -171,9 +173,10 @@ class Journal:
 
     async def _write(self, stopped_at: float | None) -> None:
         batch, counts, gaps, settled = self._queue.copy(), self._counts.copy(), self._gaps.copy(), self._settled
-        retention, now = self._retention(), wall_time()
+        retention, now, uptime_s = self._retention(), wall_time(), self._uptime_s()
 
         def write(tables: Tables) -> dict[str, list[str]]:
+            tables.advance_clock(uptime_s - self._written_at)
             earlier = self.earlier_services
             if not self._is_start_written:
                 tables.observe(self.file.spool.read(), retention)
@@ -191,7 +194,7 @@ class Journal:
             return earlier
 
         self.earlier_services = await self.file.transact(write)
-        self._is_start_written, self._written_at = True, now
+        self._is_start_written, self._written_at = True, uptime_s
         del self._queue[: len(batch)]
         self._counts -= counts
         self._gaps = {budget: gap for budget, gap in self._gaps.items() if gap is not gaps.get(budget)}

@@ -3,6 +3,10 @@
 Each budget has a table whose key is the time in milliseconds followed by a 16-bit serial number. Time ranges, paging
 and eviction therefore need no index, and a search by name is one sequential scan. Triggers keep each table's size.
 
+The wall clock may be wrong, so entries expire on a *retention clock*, which advances only by the time that the node
+has run. `ended_at` is that clock's reading when an entry was written. The clock is a row of `usage`, which older
+releases ignore. They store Unix times in `ended_at`, so the clock starts at the latest of those.
+
 Rows go in and out in bulk, as JSON. Python's sqlite3 releases the GIL for every row, and getting it back from a busy
 event loop can take 5 ms each time.
 """
@@ -28,6 +32,7 @@ from shoal.node.journal.entry import (
     Search,
     clip,
 )
+from shoal.node.runtime.host import wall_time
 
 VERSION = 1
 PAGE_SIZE = 4_096
@@ -73,6 +78,19 @@ class Tables:
         """Store when this run stopped, or with None that it is running."""
         self._execute("INSERT OR REPLACE INTO run (rowid, stopped_at) VALUES (1, ?)", (stopped_at,))
 
+    def advance_clock(self, elapsed_s: float) -> None:
+        """Add running time to the retention clock."""
+        self._execute("UPDATE usage SET whole_since = ? WHERE name = 'clock'", (self._read_clock() + elapsed_s,))
+
+    def _read_clock(self) -> float:
+        """Return the time on the retention clock, starting it if the file has none."""
+        if row := self._execute("SELECT whole_since FROM usage WHERE name = 'clock'").fetchone():
+            return float(row[0])
+        times = " UNION ALL ".join(f"SELECT ended_at FROM {budget.table}" for budget in BUDGETS)
+        latest = f"coalesce(max(ended_at), :now) FROM ({times}) WHERE ended_at <= :now"
+        self._execute(f"INSERT INTO usage SELECT 'clock', 0, {latest}", {"now": wall_time()})
+        return self._read_clock()
+
     # --- writing --------------------------------------------------------------------------------
 
     def observe(self, observations: Sequence[Observation], retention: Retention) -> None:
@@ -117,27 +135,32 @@ class Tables:
     def add(self, entries: Sequence[Entry]) -> None:
         """Add entries as they are."""
         rows: dict[str, list[tuple[Any, ...]]] = {}
+        written_at = self._read_clock()
         for entry in entries:
             key = _time_key(entry.at) + next(self._serials) % (1 << SERIAL_BITS)
             names = _name_list(*entry.names, entry.token, entry.token_id)
             body = _encode(entry.fields())
-            row = (key, _row_size(names + body), entry.until or entry.at, names, body)
+            row = (key, _row_size(names + body), written_at, names, body)
             rows.setdefault(entry.budget.table, []).append(row)
         for table, added in rows.items():
             self._insert(table, added)
 
     def evict(self, retention: Retention, now: float) -> None:
         """Delete the entries that are too old, and the oldest of each budget that is exceeded."""
-        oldest = now - retention.age_s
+        expired = self._read_clock() - retention.age_s
         for table, _, share in BUDGETS:
-            self._delete(table, _time_key(oldest), oldest)
+            self._delete(table, _time_key(now - retention.age_s), expired)
+            # Entries with a date in the future were written while the wall clock was ahead.
+            self._execute(f"DELETE FROM {table} WHERE id > ? AND ended_at < ?", (_time_key(now), expired))
             if (excess := self._size(table) - retention.size * share) > 0:
                 totals = f"SELECT id, sum(size) OVER (ORDER BY id) AS total FROM {table}"
                 (last,) = self._execute(f"SELECT id FROM ({totals}) WHERE total >= ? LIMIT 1", (excess,)).fetchone()
                 self._delete(table, last, TIME_MAX_S)
 
     def _delete(self, table: str, last: int, ended_before: float) -> None:
-        if self._execute(f"DELETE FROM {table} WHERE id <= ? AND ended_at < ?", (last, ended_before)).rowcount:
+        selection = f"FROM {table} WHERE id <= ? AND ended_at < ?"
+        if last := self._execute(f"SELECT max(id) {selection}", (last, ended_before)).fetchone()[0]:
+            self._execute(f"DELETE {selection}", (last, ended_before))
             self._execute("UPDATE usage SET whole_since = max(whole_since, ?) WHERE name = ?", (_time_of(last), table))
 
     def _insert(self, table: str, rows: Sequence[tuple[Any, ...]]) -> None:

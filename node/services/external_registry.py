@@ -3,8 +3,8 @@
 An entry outlives the member that it was registered with: when all its holders have failed or left, the oldest live
 member takes it over. This node drops its own entry when another member publishes a newer one.
 
-A deregistration leaves a tombstone for thirty days, because a member that was away brings its entries back. A member
-that returns later than that revives what was deregistered.
+A deregistration leaves a tombstone for at least thirty days, because a member that was away brings its entries back. A
+member that returns later than that revives what was deregistered.
 
 Each service is published with a manifest of all its known checks, whichever member holds them
 (`protocol.catalog.manifest`), and is published again when they change.
@@ -16,6 +16,7 @@ from collections.abc import Callable, Mapping
 import trio
 
 from shoal.node.clock import unix_ms
+from shoal.node.runtime.host import current_host
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.external_entries import ExternalEntries
 from shoal.node.services.publisher import Publish, try_publish
@@ -71,6 +72,7 @@ class ExternalRegistry:
         self._live_ids = live_ids
         self._own_id = own_id
         self._unix_ms = unix_ms
+        self._started_ms, self._started_uptime_s = unix_ms(), current_host().uptime_s()
         self._own = store.load()
         self._manifests: dict[ExternalKey, Manifest] = {}
         """The last published manifest of each service that this node holds."""
@@ -177,9 +179,14 @@ class ExternalRegistry:
             except (InvalidRequest, StoreError) as error:
                 _log.warning("cannot take over external node entries: %s", error)
 
+    def _tombstone_cutoff_ms(self) -> float:
+        """Return the time before which tombstones have expired both by the wall clock and by this run's duration."""
+        run_ms = (current_host().uptime_s() - self._started_uptime_s) * 1_000
+        return 0 if run_ms < TOMBSTONE_MS else min(self._unix_ms(), self._started_ms + run_ms) - TOMBSTONE_MS
+
     def _outdated(self) -> dict[ExternalKey, None]:
         """Return this node's entries that another member has replaced, and deregistrations older than thirty days."""
-        oldest_ms = self._unix_ms() - TOMBSTONE_MS
+        oldest_ms = self._tombstone_cutoff_ms()
         found: dict[ExternalKey, None] = {}
         for key, entry in self._own.items():
             newest = self._entries.newest(key)
@@ -194,7 +201,7 @@ class ExternalRegistry:
         if not live or min(live) != self._own_id:
             return {}
         living = frozenset(live)
-        oldest_ms = self._unix_ms() - TOMBSTONE_MS
+        oldest_ms = self._tombstone_cutoff_ms()
         usage = _Usage(own)
         found: dict[ExternalKey, ExternalEntry] = {}
         for number, key in enumerate(self._entries.keys(), 1):

@@ -60,9 +60,12 @@ class ClockReading(msgspec.Struct, frozen=True):
         """Read the machine's clocks."""
         return cls(at, wall_time(), boot_id(), current_host().uptime_s())
 
+    def is_from_this_boot(self) -> bool:
+        """Return whether the machine's uptime can measure the age of the reading."""
+        return boot_id() == self.boot_id and current_host().uptime_s() >= self.uptime_s
+
     def age_s(self) -> float:
         """Return the time since the reading, which is never negative. It depends on the wall clock after a reboot."""
-        now = self.take(self.at)
-        if now.boot_id == self.boot_id and now.uptime_s >= self.uptime_s:
-            return now.uptime_s - self.uptime_s
-        return max(0.0, now.unix_time - self.unix_time)
+        if self.is_from_this_boot():
+            return current_host().uptime_s() - self.uptime_s
+        return max(0.0, wall_time() - self.unix_time)

@@ -113,13 +113,15 @@ class MemberList:
     def restore(self) -> None:
         """Remember the stored members, and start the `PeerTable` with their states. Damaged rows are discarded."""
         now, (clock, rows), settings = self._driver.now, self._state.pop_members(), self._context.settings
-        stopped_at = 0.0 if clock is None else clock.at
-        self._offset_s = stopped_at + (0.0 if clock is None else clock.age_s()) - now
+        stopped_at, down_s = (0.0, 0.0) if clock is None else (clock.at, clock.age_s())
+        self._offset_s = stopped_at + down_s - now
         intervals = 1 + settings.suspicion_alpha + ALONE_PACE * len(self._context.book)  # a probe, and a suspicion
         self._respond_by, self._expire_at = now + intervals * settings.probe_interval_s, now
         is_member, states = not (self._state.left or self._context.silent), {}
         for id, row in rows.items():
             entry = None if row is None else ListEntry.from_stored(row, self._offset_s, stopped_at, now)
+            if entry and clock and not clock.is_from_this_boot():
+                entry.member.gone_at += down_s  # the wall clock may be wrong, so this downtime must not reap anyone
             if row is None or entry is None or entry.member.id != id:
                 _log.warning("the stored history of member %s is damaged and was discarded", format_ulid(id))
             elif is_member and self._is_current(entry, row.state or GONE):

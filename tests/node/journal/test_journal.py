@@ -14,9 +14,11 @@ from shoal.node.journal import journal as module
 from shoal.node.journal.entry import ADMIN, BUDGETS, CHECK, MEMBER, ROUTINE, Entry, Observation, Retention, Search
 from shoal.node.journal.file import JournalFile
 from shoal.node.journal.journal import Journal
+from shoal.node.runtime.host import Host
 from tests.support.polling import until
 
 MIB = 1 << 20
+MONTH_S = 30 * 86_400
 
 
 @pytest.fixture
@@ -72,12 +74,60 @@ async def test_a_full_baseline_stays_bounded_and_reports_nothing_twice(path):
     assert path.stat().st_size < MIB / 2
 
 
-async def test_expired_entries_are_deleted(path):
+class Clock:
+    """The machine's clocks. `passed_s` moves both, and `ahead_s` only the wall clock."""
+
+    passed_s = ahead_s = 0
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    clock, real_time = Clock(), time.time
+    monkeypatch.setattr(time, "time", lambda: real_time() + clock.passed_s + clock.ahead_s)
+    monkeypatch.setattr(Host, "uptime_s", lambda _: clock.passed_s)
+    return clock
+
+
+@pytest.mark.parametrize("offsets", [(0, 0, 0), (MONTH_S, 0, 0), (0, MONTH_S, MONTH_S), (-MONTH_S, 0, 0)])
+async def test_expired_entries_are_deleted(path, clock, offsets):
+    for name, run_s, clock.ahead_s in zip(("old", "recent", "new"), (700, 2_000, 1_000), offsets, strict=True):
+        journal = start(path)
+        add(journal, MEMBER, name)
+        await journal.flush()
+        clock.passed_s += run_s
+        add(journal, CHECK, "last")
+        await journal.flush()
+    clock.ahead_s = 0
+    page = await start(path, age_s=2 * MONTH_S).search(Search(["member"], 9))
+    assert [entry["name"] for entry in page.entries] == ["new", "recent"]
+    assert page.whole_since < time.time() + max(offsets[0], 0) - 3_600
+
+
+@pytest.mark.parametrize("when", ["running", "starting", "upgrading"])
+async def test_a_wrong_clock_deletes_nothing(path, clock, when):
     journal = start(path)
-    add(journal, MEMBER, "old", 3_700)
-    add(journal, MEMBER, "recent", 3_000)
+    add(journal, MEMBER, "written")
     await journal.flush()
-    assert await read(start(path, age_s=9_000), "member") == ["recent"]
+    add(journal, MEMBER, "queued")
+    if when != "running":
+        await journal.flush()
+    if when == "upgrading":
+        with closing(sqlite3.connect(path, isolation_level=None)) as released:
+            released.execute("DELETE FROM usage WHERE name = 'clock'")
+    for clock.ahead_s in (MONTH_S, MONTH_S, 2 * MONTH_S, -MONTH_S, 0):
+        journal = journal if when == "running" else start(path)
+        clock.passed_s += 600
+        add(journal, CHECK, "meanwhile")
+        await journal.flush()
+    assert await read(journal, "member") == ["queued", "written"]
+
+
+async def test_entries_that_expired_during_downtime_are_not_shown(path, clock):
+    journal = start(path)
+    add(journal, MEMBER, "old")
+    await journal.flush()
+    clock.passed_s += 3_700
+    assert await read(start(path), "member") == []
 
 
 @pytest.mark.parametrize("name", ["a\0b", "a\nb", "\ud800", "Ü" * 400, "%", "'\"\\"], ids=range(6))

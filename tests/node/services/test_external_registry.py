@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from shoal.node.runtime.host import Host
 from shoal.node.services import external_registry
 from shoal.node.services.external_entries import ExternalEntries
 from shoal.node.services.external_registry import TOMBSTONE_MS, ExternalRegistry
@@ -127,8 +128,10 @@ async def test_younger_or_left_member_takes_nothing_over(harness: RegistryHarnes
         assert harness.own(NODE) is None
 
 
-async def test_deregistration_is_remembered_for_thirty_days(harness: RegistryHarness) -> None:
+async def test_deregistration_is_remembered_for_thirty_days(harness: RegistryHarness, monkeypatch) -> None:
     """A deregistration is kept for thirty days, as a member that was away meanwhile brings its entry back."""
+    monkeypatch.setattr(Host, "uptime_s", lambda _: (harness.now_ms - NOW_MS) / 1_000)
+    harness.start()
     await harness.registry.save({NODE: b"x"})
     await harness.registry.save({NODE: b""})
     harness.now_ms += TOMBSTONE_MS - 1
@@ -138,6 +141,17 @@ async def test_deregistration_is_remembered_for_thirty_days(harness: RegistryHar
     harness.now_ms += 10
     await harness.registry.reconcile()
     assert harness.own(NODE) is None
+
+
+async def test_deregistration_survives_a_clock_that_is_ahead(harness: RegistryHarness) -> None:
+    await harness.registry.save({NODE: b"x"})
+    await harness.registry.save({NODE: b""})
+    harness.now_ms += 2 * TOMBSTONE_MS
+    for _ in range(3):
+        await harness.registry.reconcile()
+        harness.start()
+    await harness.put_other(NODE, ExternalEntry(NOW_MS, b"x"))
+    assert harness.entries.body(NODE) == b""
 
 
 async def test_registry_is_bounded(harness: RegistryHarness, monkeypatch: pytest.MonkeyPatch) -> None:
