@@ -18,7 +18,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import IO, BinaryIO, cast
+from typing import IO, BinaryIO, NamedTuple, cast
 
 from shoal.node.process.regular_file import open_file
 from shoal.node.storage.data_files import KEY_FILE_NAME
@@ -30,9 +30,12 @@ from shoal.node.storage.lock import LOCK_FILE_NAME, DirectoryLock, prepare_direc
 from shoal.node.storage.new_files import NewFiles
 from shoal.node.storage.schema import BUSY_TIMEOUT_S, connect
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, read_secret, write_secret
+from shoal.node.storage.store import Store
+from shoal.node.storage.token_inventory import ListedToken, list_tokens
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.security.identity import Identity
 from shoal.protocol.swim.keys.key_file import KEY_FILE_SIZE_MAX, parse_key_file
+from shoal.protocol.ulid import MemberId
 
 BACKUP_SIZE_MAX = 1 << 30
 """Largest database accepted: about ten times that of a node at all its limits."""
@@ -45,6 +48,13 @@ EMPTY = frozenset({LOCK_FILE_NAME, "lost+found"})
 
 Secrets = Mapping[str, bytes]
 """The contents of the files other than the database, by name."""
+
+
+class Restored(NamedTuple):
+    """The node in a restored backup, and its tokens."""
+
+    id: MemberId
+    tokens: list[ListedToken]
 
 
 def write_backup(data_dir: Path, file: Path) -> Identity:
@@ -124,8 +134,8 @@ def _pack(secrets: Secrets, database: Path, file: Path) -> None:
             add(DATABASE_NAME, database.stat().st_size, content)
 
 
-def restore_backup(file: Path, data_dir: Path) -> Identity:
-    """Restore a backup into an empty or new data directory, and return the node's identity.
+def restore_backup(file: Path, data_dir: Path) -> Restored:
+    """Restore a backup into an empty or new data directory.
 
     Root writes the files as the directory's owner, so that the agent can read them. On failure nothing is left behind.
     """
@@ -140,13 +150,12 @@ def restore_backup(file: Path, data_dir: Path) -> Identity:
         try:
             secrets = _unpack(packed, file, draft_of(database))
             identity = _check(secrets, file, has_database=draft_of(database).exists())
-            _install(secrets, database, file)
+            return Restored(identity.id, _install(secrets, database, file, lock))
         except BaseException:
             new_files.remove()
             raise
         finally:
             lock.release()
-    return identity
 
 
 def _open_backup(file: Path) -> BinaryIO:
@@ -224,16 +233,21 @@ def _check(secrets: Secrets, origin: Path, *, has_database: bool) -> Identity:
         raise StoreError(f"{origin} contains a damaged key: {error}") from None
 
 
-def _install(secrets: Secrets, database: Path, origin: Path) -> None:
-    """Move the files into place, the database last: without it, a node still has its identity and cluster."""
-    try:
-        connect(draft_of(database)).close()
-    except StoreError as error:
-        raise StoreError(f"{origin} cannot be restored: {error}") from None
+def _install(secrets: Secrets, database: Path, origin: Path, lock: DirectoryLock) -> list[ListedToken]:
+    """Move the files into place, and return the tokens in them.
+
+    The database goes last: without it, a node still has its identity and cluster.
+    """
     for name, data in sorted(secrets.items()):
         write_secret(database.with_name(name), data, sync_directory=False)
+    try:
+        with closing(connect(draft_of(database))) as connection:
+            tokens = list(list_tokens(Store(draft_of(database), lock, connection, is_draft=False)))
+    except StoreError as error:
+        raise StoreError(f"{origin} cannot be restored: {error}") from None
     with store_errors(database):
         publish(draft_of(database), database)
+    return tokens
 
 
 @contextmanager

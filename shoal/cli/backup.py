@@ -1,18 +1,28 @@
 """Commands for a node's data directory: backup and restore."""
 
+import time
 from pathlib import Path
 
 import click
 
-from shoal.cli.output import print_text
+from shoal.cli.output import print_table, print_text
 from shoal.cli.parameter import PathParam
 from shoal.cli.root import Failure
 from shoal.client.token_file import find_in_data_dir
 from shoal.node.storage.backup import restore_backup, write_backup
 from shoal.node.storage.database import DATABASE_NAME
 from shoal.node.storage.error import StoreError
+from shoal.node.storage.token_inventory import ListedToken
 from shoal.protocol.escape import escape
+from shoal.protocol.license.utc_time import format_utc
 from shoal.protocol.ulid import format_ulid
+
+_REMEDIES = {
+    "admin": "delete admin.token from the data directory before you start the agent",
+    "local": "shoal token revoke ID",
+    "join": "shoal join-token revoke ID",
+    "cluster": "shoal token revoke ID",
+}
 
 
 @click.command()
@@ -48,17 +58,38 @@ def restore(file: Path, data_dir: Path) -> None:
     An agent started in that directory has the original node's identity. Stop the original first: other members reject
     the restored node while the original is running.
 
+    A restore undoes the revocations made since the backup, so the command lists the tokens that are valid afterward.
+
     \b
     Example:
       shoal restore /backup/n1.shoal --data-dir /var/lib/shoal
     """
     try:
-        identity = restore_backup(file, data_dir)
+        restored = restore_backup(file, data_dir)
     except StoreError as error:
         raise Failure(str(error)) from None
     print_text(
         escape(
-            f"restored node {format_ulid(identity.id)} into {data_dir}; make sure that the original node is stopped, "
+            f"restored node {format_ulid(restored.id)} into {data_dir}; make sure that the original node is stopped, "
             "or other members will reject this one"
         )
     )
+    _print_tokens(restored.tokens)
+    print_text(
+        "Until it syncs with a member, this node also lacks later key rotations, and later revocations of members and "
+        "of any cluster token. Once it runs, check `shoal keys list`, `shoal peers revoked` and `shoal token list`."
+    )
+
+
+def _print_tokens(tokens: list[ListedToken]) -> None:
+    valid = [token for token in tokens if token.expires_at is None or token.expires_at > time.time()]
+    rows = []
+    for kind, id, name, allows, expires_at in valid:
+        rows.append((kind, id, name, allows, "never" if expires_at is None else format_utc(int(expires_at) * 1000)))
+    print_text("These tokens are now valid, even if they were revoked or used up after the backup:")
+    print_table(("Kind", "ID", "Name", "Allows", "Expires"), rows)
+    if expired := len(tokens) - len(valid):
+        print_text(f"Not shown: {expired} that expired according to this machine's clock.")
+    print_text("To revoke one:")
+    for kind in dict.fromkeys(token.kind for token in valid):
+        print_text(f"  {kind}: {_REMEDIES[kind]}")

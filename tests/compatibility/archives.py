@@ -20,6 +20,7 @@ def unpack(release, source, agent, directory):
     if source == "backup":
         restored = run_shoal("restore", str(directory / "n1.backup"), "--data-dir", str(agent.data_dir))
         assert restored.returncode == 0, restored.stderr
+        assert "admin.token" in restored.stdout
     else:
         (directory / "n1").rename(agent.data_dir)
     return json.loads((directory / "expected.json").read_text())

@@ -1,11 +1,17 @@
 """`shoal backup` and `shoal restore`."""
 
+import os
+import time
 from pathlib import Path
 
 import pytest
 import trio
 
 from shoal.node.storage.state import open_state
+from shoal.node.storage.store import StoredJoinToken
+from shoal.node.storage.token_records import TokenRecordStore
+from shoal.protocol.license.cluster_token import TokenRecord, issue_token
+from shoal.protocol.license.signing_key import SigningKey
 from shoal.protocol.ulid import format_ulid
 from tests.shoal.cli.conftest import Run
 
@@ -25,6 +31,37 @@ def test_backup_and_restore_identify_the_node(run: Run, tmp_path: Path, inner: s
     restored = run("restore", str(tmp_path / "file"), "--data-dir", str(tmp_path / "new"))
     assert (restored.exit_code, id in restored.stdout) == (0, True)
     assert "original node is stopped" in restored.stdout
+
+
+async def _make_tokens(directory):
+    """Store valid and spent tokens of every kind. Return the valid IDs by kind, and what must not be printed."""
+    state, now = await open_state(directory), int(time.time())
+    await state.commit_start(0)
+    (admin,) = state.tokens.list()
+    secret, local = await state.tokens.create("deploy", ["service:write"], None)
+    _, expired = await state.tokens.create("expired", ["admin"], 0.001)
+    valid = {"admin": admin.id, "local": local.id, "join": "aaaaaaaa"}
+    hidden = [secret, expired.id, (directory / "admin.token").read_text().strip(), "bbbbbbbb", "cccccccc", "ssss"]
+    for digit, fields in {"a": {}, "b": {"is_revoked": True}, "c": {"used_by": {"id": "n2"}}}.items():
+        await state.store.save_join_token(StoredJoinToken(digit * 8, b"s" * 32, "", now, now + 600, 1, **fields))
+    cluster, times = state.keyring.cluster_id, {"created_ms": now * 1000, "expires_ms": (now + 600) * 1000}
+    key = SigningKey.generate(os.urandom)
+    for is_revoked in (True, False):
+        secret, grant = issue_token(key, cluster, "ci", ["admin"], entropy=os.urandom, **times)
+        await TokenRecordStore(state.store, cluster).save({grant.id: TokenRecord(grant, is_revoked)})
+        hidden.append(grant.id if is_revoked else secret)
+    await state.aclose()
+    return valid | {"cluster": grant.id}, hidden
+
+
+def test_restore_lists_the_valid_tokens_without_their_secrets(run, tmp_path):
+    valid, hidden = trio.run(_make_tokens, tmp_path / "former")
+    run("backup", str(tmp_path / "file"), "--data-dir", str(tmp_path / "former"))
+    output = run("restore", str(tmp_path / "file"), "--data-dir", str(tmp_path / "new")).stdout
+    rows = [line.split()[:2] for line in output.splitlines()]
+    assert [tuple(row) for row in rows if row[0] in valid] == list(valid.items())
+    assert [text for text in hidden if text in output] == []
+    assert all(f"shoal {command}" in output for command in ("token revoke", "join-token revoke", "keys list"))
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,35 @@
+"""Lists the tokens of every kind in a data directory whose node is not running."""
+
+from collections.abc import Iterator
+from typing import Literal, NamedTuple
+
+from shoal.node.storage.secret_file import read_admin_token
+from shoal.node.storage.state import find_cluster
+from shoal.node.storage.store import Store
+from shoal.node.storage.token_records import TokenRecordStore
+from shoal.node.storage.tokens import ADMIN_SCOPE, ADMIN_TOKEN_NAME, hash_secret, token_id
+
+
+class ListedToken(NamedTuple):
+    """A token without its secret."""
+
+    kind: Literal["admin", "local", "join", "cluster"]
+    id: str
+    name: str
+    allows: str
+    expires_at: float | None
+
+
+def list_tokens(store: Store) -> Iterator[ListedToken]:
+    """Yield the tokens that are neither revoked nor used up, including expired ones."""
+    if secret := read_admin_token(store.path.parent):  # at the next start, the file overrides the table
+        yield ListedToken("admin", token_id(hash_secret(secret)), ADMIN_TOKEN_NAME, ADMIN_SCOPE, None)
+    for local in store.load_tokens():
+        if local.name != ADMIN_TOKEN_NAME:
+            yield ListedToken("local", token_id(local.hash), local.name, ",".join(local.scopes), local.expires_at)
+    for join in store.load_join_tokens():
+        if not join.is_revoked and (unused := join.uses - len(join.used_by)) > 0:
+            yield ListedToken("join", join.id, "-", f"{unused} of {join.uses} uses", join.expires_at)
+    if cluster_id := find_cluster(store):
+        for grant in (record.grant for record in TokenRecordStore(store, cluster_id).load() if not record.is_revoked):
+            yield ListedToken("cluster", grant.id, grant.name, ",".join(grant.scopes), grant.expires_ms / 1000)
