@@ -10,7 +10,7 @@ import trio
 
 from shoal.node.clock import unix_ms
 from shoal.node.cluster.discovery import require_mdns
-from shoal.node.cluster.enrollment import enroll, has_join_token
+from shoal.node.cluster.enrollment import enroll, has_join_token, renew_keys_on_rejection
 from shoal.node.cluster.keyring import ClusterKeys
 from shoal.node.cluster.license import ClusterLicense, open_licensing, trusted_issuers
 from shoal.node.cluster.license_file import read_license_file
@@ -183,6 +183,7 @@ async def _make_node(
     driver = Driver(engine, cipher, verifier, keyring, datagrams)
     streams, cluster_keys = StreamServer(driver, identity), ClusterKeys(driver, state)
     node = node_type(config, state, driver, streams, cluster_keys, licensing, services=services)
+    renew_keys_on_rejection(config, state, driver, node.dialer)
     revocations = _open_revocations(state, verifier)
     await state.commit_start(incarnation)  # the last step that may fail: a refused start leaves no trace
     # A join token stands in for --join, which also brings back a node that has left.

@@ -1,6 +1,7 @@
-"""Obtains the cluster keys with a join token, while the data directory is being opened.
+"""Obtains the cluster keys with a join token.
 
-A member of the token's cluster ignores the token, so it can stay in the configuration.
+A new host redeems its token while the data directory is being opened (`enroll`). A member starts without the issuer,
+and redeems a token only if its keys are rejected (`renew_keys_on_rejection`), so one can stay in the configuration.
 """
 
 import logging
@@ -9,6 +10,8 @@ from contextlib import suppress
 
 import trio
 
+from shoal.node.cluster.attempt import Attempt
+from shoal.node.cluster.dialer import Dialer
 from shoal.node.config.config import Config
 from shoal.node.config.inherited import read_shared_settings
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
@@ -18,9 +21,10 @@ from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.file import sync_path
 from shoal.node.storage.secret_file import is_placeholder, read_secret
-from shoal.node.storage.state import Enrollment, find_cluster, may_switch_cluster
+from shoal.node.storage.state import Enrollment, State, find_cluster, may_switch_cluster
 from shoal.node.storage.store import Inheritance, Store
 from shoal.node.transport.connection import READ_SIZE
+from shoal.node.transport.driver import Driver
 from shoal.node.transport.resolver import Resolver
 from shoal.node.transport.tcp import connect
 from shoal.node.transport.udp import describe_error
@@ -50,6 +54,8 @@ ATTEMPT_S = 10.0
 RETRY_FOR_S = 30.0
 """Long enough for the issuer to restart, and shorter than the systemd unit's start timeout."""
 RETRY_EVERY_S = 1.0
+OPTIONAL_ATTEMPT_S = 1.0
+"""How long a start that can do without the issuer waits for it."""
 
 _ADVICE = "create another with `shoal join-token create`"
 _REJECTIONS = {
@@ -80,7 +86,8 @@ async def enroll(config: Config, store: Store, identity: Identity, given: Keyrin
     if config.join_token is None and config.join_token_file is None and (given is not None or config.key_file is None):
         return None
     cluster_id, inherited = find_cluster(store), store.load_inheritance()
-    is_settled = cluster_id is not None and (inherited is not None or not may_switch_cluster(store))
+    lacks_settings = store.load_keyring() is None and inherited is None and given is None
+    is_settled = cluster_id is not None and (inherited is not None or not (lacks_settings or may_switch_cluster(store)))
     try:
         token = read_join_token(config)
     except InvalidRequest as error:
@@ -95,20 +102,66 @@ async def enroll(config: Config, store: Store, identity: Identity, given: Keyrin
     if given is not None and given.cluster_id != token.cluster_id:
         raise InvalidRequest(f"{config.key_file} and the join token belong to different clusters: remove one of them")
     if cluster_id == token.cluster_id:
-        is_member = store.load_contacts() and not store.load_own().left and (inherited or given) is not None
+        is_member = store.load_contacts() and (inherited or (given is not None and not store.load_own().left))
         if is_member or token.issuer == identity.id or (inherited and inherited.token_id == token.id):
             return None
-        try:  # it never reached a member, has left, or has lost the shared settings with its database
-            return await _redeem(config, token, store, identity, 0.0)
-        except InvalidRequest as error:
-            _log.warning("ignoring the join token, because this node already has the cluster's keys: %s", error)
-            return None
-    if cluster_id is not None and not may_switch_cluster(store):
+        if not lacks_settings:  # it never reached a member, has left, or has never inherited any settings
+            try:
+                with trio.fail_after(OPTIONAL_ATTEMPT_S):
+                    return await _redeem(config, token, store, identity, 0.0)
+            except (InvalidRequest, trio.TooSlowError) as error:
+                reason = str(error) or "its issuer did not respond"
+                _log.warning("ignoring the join token, because this node already has the cluster's keys: %s", reason)
+                return None
+        _log.warning("this node lost its security settings with %s, and needs a valid join token", store.path)
+    elif cluster_id is not None and not may_switch_cluster(store):
         raise InvalidRequest(
             f"{store.path.parent} belongs to cluster {format_ulid(cluster_id)}, but the join token is for cluster "
             f"{format_ulid(token.cluster_id)}: remove the token, or use a different --data-dir"
         )
     return await _redeem(config, token, store, identity, RETRY_FOR_S)
+
+
+def renew_keys_on_rejection(config: Config, state: State, driver: Driver, dialer: Dialer) -> None:
+    """Make a join whose keys are rejected redeem an unused join token and try again. The settings stay as they are.
+
+    Anyone can forge that rejection, but only the token's issuer can supply keys.
+    """
+    try:
+        token = read_join_token(config)
+    except InvalidRequest:  # `enroll` has reported it
+        return
+    if token is None or token.issuer == state.identity.id or token.cluster_id != state.keyring.cluster_id:
+        return
+    is_spent = state.inheritance is not None and state.inheritance.token_id == token.id
+    if token.address not in state.seeds and not (is_spent and state.contacts):
+        state.seeds.append(token.address)  # the members that this node remembers may all be gone
+    join, lock = dialer.join, trio.Lock()
+
+    async def join_or_renew(address: Address) -> Attempt:
+        nonlocal is_spent
+        keys = driver.keyring.digest
+        if (attempt := await join(address)).refusal is not Refusal.UNKNOWN_KEY:
+            return attempt
+        async with lock:
+            is_spent = is_spent or await _renew_keys(config.name, token, state, driver)
+        return attempt if driver.keyring.digest == keys else await join(address)
+
+    dialer.join = join_or_renew
+
+
+async def _renew_keys(name: str, token: JoinToken, state: State, driver: Driver) -> bool:
+    """Merge the issuer's keys into those of a running node. Return False if it is worth trying again."""
+    try:
+        keyring = _read_keys(token, await _fetch_patiently(name, token, state.identity, 0.0))
+    except InvalidRequest as error:
+        _log.warning("cannot renew the cluster keys: %s", error)
+        return isinstance(error, TokenRejected)
+    driver.keyring.merge(keyring)
+    driver.keys.update_engine(driver.now)
+    state.put_keyring(driver.keyring)
+    _log.info("received the current cluster keys from %s", token.address)
+    return True
 
 
 def has_join_token(config: Config) -> bool:
@@ -149,11 +202,15 @@ async def _redeem(config: Config, token: JoinToken, store: Store, identity: Iden
     except TokenRejected as rejected:
         store.keep_identity(rejected.may_be_spent)
         raise
-    keyring, settings = parse_key_file(handover.key_file), read_shared_settings(handover.settings)
-    if keyring.cluster_id != token.cluster_id:
-        raise InvalidRequest(f"{token.address} handed over the keys of another cluster")
+    keyring, settings = _read_keys(token, handover), read_shared_settings(handover.settings)
     _log.info("received the cluster keys from %s, and these settings: %s", token.address, ", ".join(settings) or "none")
     return Enrollment(keyring, token.address, Inheritance(token.id, handover.settings, handover.license))
+
+
+def _read_keys(token: JoinToken, handover: Handover) -> Keyring:
+    if (keyring := parse_key_file(handover.key_file)).cluster_id != token.cluster_id:
+        raise InvalidRequest(f"{token.address} handed over the keys of another cluster")
+    return keyring
 
 
 async def _fetch_patiently(name: str, token: JoinToken, identity: Identity, retry_s: float) -> Handover:

@@ -1,8 +1,8 @@
 """Watches the secret files of a running node, and restores them if they are lost.
 
-`identity.key` and `cluster.key` are rewritten from memory. `admin.token` is not: the node knows only its hash, and
-deleting the file revokes the token at the next start. Nothing is written if `database` finds that the whole directory
-was replaced.
+`identity.key`, `cluster.key` and `inherited.json` are rewritten from memory. `admin.token` is not: the node knows only
+its hash, and deleting the file revokes the token at the next start. Nothing is written if `database` finds that the
+whole directory was replaced.
 """
 
 import logging
@@ -11,6 +11,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
+import msgspec
 import trio
 
 from shoal.node.process.periodic import sleep_until_due
@@ -20,12 +21,15 @@ from shoal.node.runtime.host import run_in_thread
 from shoal.node.storage.database import Database, file_number
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
+from shoal.node.storage.new_files import INHERITANCE_FILE_NAME
 from shoal.node.storage.new_files import KEY_FILE_NAME as KEY_FILE_NAME  # noqa: PLC0414
-from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, write_secret
+from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, read_secret, write_secret
+from shoal.node.storage.store import Inheritance
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.security.identity import Identity
 from shoal.protocol.swim.keys.key_file import KEY_FILE_SIZE_MAX, encode_key_file, parse_key_file
 from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.ulid import ClusterId
 
 CHECK_INTERVAL_S = 30.0
 """How soon an idle node reports a lost file in its log and at /readyz."""
@@ -36,7 +40,7 @@ _log = logging.getLogger("shoal.state")
 
 
 class DataFiles:
-    """Restores `identity.key` and `cluster.key`, and reports a lost `admin.token`."""
+    """Restores `identity.key`, `cluster.key` and `inherited.json`, and reports a lost `admin.token`."""
 
     def __init__(
         self,
@@ -44,12 +48,14 @@ class DataFiles:
         identity: Identity,
         find_keyring: Callable[[], Keyring],
         has_admin_token: Callable[[], bool],
+        inheritance: Inheritance | None,
     ) -> None:
         self._database = database
         self._directory = database.path.parent
         self._identity = identity
         self._find_keyring = find_keyring
         self._has_admin_token = has_admin_token
+        self._inheritance = inheritance
         self._misses_admin_token = False
         self._has_other_keys = False
         """Whether the key file has keys that this node does not use."""
@@ -93,6 +99,7 @@ class DataFiles:
                 )
             if self._renew_key_file(keyring, sync=True):
                 _log.warning("%s was missing or damaged and has been restored", self._directory / KEY_FILE_NAME)
+            self._renew_inheritance(keyring.cluster_id)
         except StoreError as error:
             return str(error)
         is_missed = self._has_admin_token() and file_number(admin_token) is None
@@ -105,6 +112,11 @@ class DataFiles:
             return f"{self._directory} is read-only for this user: keys cannot be changed, and the next start will fail"
         return ""
 
+    def _renew_inheritance(self, cluster_id: ClusterId) -> None:
+        path, wanted = self._directory / INHERITANCE_FILE_NAME, msgspec.json.encode((cluster_id, self._inheritance))
+        if self._inheritance is not None and _read_text(path) != wanted.decode():
+            write_secret(path, wanted)
+
     # --- the key file ---------------------------------------------------------------------------
 
     async def write_key_file(self, keyring: Keyring) -> None:
@@ -112,11 +124,13 @@ class DataFiles:
         data = encode_key_file(keyring).encode()
         await run_in_thread(write_secret, self._directory / KEY_FILE_NAME, data, limiter=self._threads)
 
-    async def renew_key_file(self, *, is_keyring_new: bool) -> None:
-        """Write the key file at startup if the keyring is new, or the file is missing, damaged or outdated.
+    async def renew(self, *, is_keyring_new: bool) -> None:
+        """Write the inherited settings and the key file at startup, if they are missing, damaged or outdated.
 
-        It is not synced: after a power cut, the next start writes it again.
+        The key file is not synced: after a power cut, the next start writes it again.
         """
+        if self._inheritance is not None:  # first, so that the directory never has the keys without the settings
+            await run_in_thread(self._renew_inheritance, self._find_keyring().cluster_id, limiter=self._threads)
         renew = partial(self._renew_key_file, self._find_keyring().copy(), sync=False, force=is_keyring_new)
         await run_in_thread(renew, limiter=self._threads)
 
@@ -137,6 +151,18 @@ class DataFiles:
             return False
         write_secret(path, wanted.encode(), sync=sync, sync_directory=sync)
         return True
+
+
+def read_inheritance_file(directory: Path) -> tuple[bytes, Inheritance] | None:
+    """Return the cluster ID and the settings in `inherited.json`, if it exists. Raise StoreError if it is damaged."""
+    raw = read_secret(path := directory / INHERITANCE_FILE_NAME, KEY_FILE_SIZE_MAX)
+    try:
+        return None if raw is None else msgspec.json.decode(raw, type=tuple[bytes, Inheritance])
+    except ValueError:
+        raise StoreError(
+            f"{path} is damaged, and the database lacks this node's security settings too: "
+            "restore a backup, or move the file aside and start with a new join token"
+        ) from None
 
 
 def _read_text(path: Path) -> str | None:

@@ -15,7 +15,7 @@ import trio
 
 from shoal.node.clock import unix_ms
 from shoal.node.runtime.host import random_bytes, wall_time
-from shoal.node.storage.data_files import KEY_FILE_NAME, RETRY_S, DataFiles
+from shoal.node.storage.data_files import KEY_FILE_NAME, RETRY_S, DataFiles, read_inheritance_file
 from shoal.node.storage.database import file_number
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.former_keyring import read_keyring
@@ -85,7 +85,7 @@ class State:
         self._joined_ms = store.load_joined_ms()
         self.seeds = store.load_seeds()
         self.inheritance = store.load_inheritance()
-        self.files = DataFiles(store, identity, lambda: self.keyring, self._has_admin_token)
+        self.files = DataFiles(store, identity, lambda: self.keyring, self._has_admin_token, self.inheritance)
         self._write_failure = ""
         """Why the last write of the queue failed; empty if it succeeded."""
         self._contacts: dict[MemberId, tuple[Contact, float] | None] = {}
@@ -256,7 +256,7 @@ class State:
         """Commit the startup transaction, reserving incarnations above `incarnation`. Send nothing before this."""
         await self.store.save_meta({"reserve": incarnation + RESERVE_STEP})
         await self.store.commit_start()
-        await self.files.renew_key_file(is_keyring_new=self._is_keyring_new)
+        await self.files.renew(is_keyring_new=self._is_keyring_new)
 
     def changed_tags(self, configured: Mapping[str, str], *, is_reload: bool = False) -> dict[str, str]:
         """Return the configured tags with the runtime changes of this and earlier runs applied."""
@@ -374,6 +374,7 @@ async def open_state(data_dir: Path, key_file: Path | None = None, enroll: Enrol
             await store.save_meta({"lone": True})
         identity = open_identity(data_dir, unix_ms(), random_bytes)
         tokens = await open_tokens(data_dir, store, random_bytes)
+        await _recover_inheritance(store, given)
         enrollment = None if enroll is None else await enroll(store, identity, given)
         keyring, changed = await _open_keyring(store, given if enrollment is None else enrollment.keyring, key_file)
         if enrollment is not None:
@@ -385,6 +386,14 @@ async def open_state(data_dir: Path, key_file: Path | None = None, enroll: Enrol
     except BaseException:
         store.close()
         raise
+
+
+async def _recover_inheritance(store: Store, given: Keyring | None) -> None:
+    """Put the inherited settings back into a database that has lost them, unless they are another cluster's."""
+    if store.load_inheritance() is None and (copy := read_inheritance_file(store.path.parent)) is not None:
+        cluster_id, inheritance = copy
+        if cluster_id == (find_cluster(store) if given is None else given.cluster_id):
+            await store.save_meta({"inheritance": msgspec.json.encode(inheritance)})
 
 
 def read_stored_keyring(store: Store) -> tuple[Keyring | None, bool]:
@@ -433,7 +442,7 @@ async def _open_keyring(store: Store, given: Keyring | None, key_file: Path | No
         _log.info("created a new cluster: nodes with a copy of %s can join it", store.path.parent / KEY_FILE_NAME)
         return keyring, True
     if stored is None:
-        return given, True
+        return _newer_keyring(given, store.path.parent / KEY_FILE_NAME), True
     check_cluster(store, stored, given, key_file)
     if stored.cluster_id != given.cluster_id:
         await _drop_cluster(store, stored, given, key_file)
@@ -443,6 +452,23 @@ async def _open_keyring(store: Store, given: Keyring | None, key_file: Path | No
         stale, own = given.primary.hex(), stored.primary.hex()
         _log.info("the key in use in %s (%s) is older than this node's (%s): ignored", key_file, stale, own)
     return stored, is_changed or is_older
+
+
+def _newer_keyring(given: Keyring, export: Path) -> Keyring:
+    """Return the keys for a node without a database. The given ones may predate a rotation that its export has seen."""
+    try:
+        own = read_key_file(export)
+    except InvalidRequest:
+        return given
+    if own.cluster_id != given.cluster_id or own.primary_stamp < given.primary_stamp:
+        return given
+    # A key file does not list retired keys, and every later start merges the given one again.
+    keys = own.all_keys()
+    retired = [key.key_id for key in given.listing() if key.key_id not in keys and key.stamp <= own.primary_stamp]
+    installed = [(key.stamp, keys[key.key_id]) for key in own.listing()]
+    keyring = Keyring.from_keys(own.cluster_id, installed, 0, own.primary_stamp, retired=retired)
+    keyring.merge(given)
+    return keyring
 
 
 async def _drop_cluster(store: Store, stored: Keyring, given: Keyring, given_file: Path | None) -> None:

@@ -16,6 +16,7 @@ from shoal.cli.output import json_option, print_json, print_table, print_text
 from shoal.cli.parameter import PathParam
 from shoal.cli.session import Session, agent_command
 from shoal.client.response import expect
+from shoal.client.token_file import candidate_directories
 from shoal.node.config.config import SETTINGS
 from shoal.node.config.display import definition_as_json, describe_definition, value_as_json
 from shoal.node.config.flags import config_flags
@@ -131,19 +132,39 @@ def import_serf(files: tuple[Path, ...]) -> None:
             print_text(f"shoal: warning: {escape(note)}", err=True)
 
 
+def _find_data_dir(loaded: Loaded) -> Path:
+    """Return the local agent's data directory, which may be the systemd unit's unless one is configured."""
+    from shoal.node.storage.database import DATABASE_NAME
+    from shoal.node.storage.new_files import KEY_FILE_NAME
+
+    configured = loaded.config.data_dir
+    for directory in candidate_directories(configured if "data_dir" in loaded.config.given else None):
+        if any(os.access(directory / name, os.F_OK) for name in (DATABASE_NAME, KEY_FILE_NAME)):
+            return directory
+        if (os.path.isdir(directory) or os.path.islink(directory)) and not os.access(directory, os.X_OK):  # noqa: PTH112, PTH114
+            warning = f"cannot read {directory}, so any settings from a join token are missing: run this as root"
+            print_text(f"shoal: warning: {escape(warning)}", err=True)
+    return configured
+
+
 def _inherit(loaded: Loaded) -> Loaded:
     """Add the settings that the node received for its join token, or check the token if it has yet to use it."""
     from shoal.node.cluster.enrollment import read_join_token
+    from shoal.node.storage.data_files import read_inheritance_file
+    from shoal.node.storage.new_files import INHERITANCE_FILE_NAME
     from shoal.node.storage.preview import preview_store
 
-    inheritance = None
+    directory, inheritance, has_database = _find_data_dir(loaded), None, False
+    if not directory.is_relative_to(loaded.config.data_dir):
+        loaded = replace(loaded, config=replace(loaded.config, data_dir=directory))
     with suppress(StoreError):  # `check` reports what is wrong with the data directory
-        if (store := preview_store(loaded.config.data_dir)) is None:
-            if not os.path.lexists(loaded.config.data_dir):
-                read_join_token(loaded.config)
-        else:
+        if (store := preview_store(directory)) is not None:
             with store:
-                inheritance = store.load_inheritance()
+                inheritance, has_database = store.load_inheritance(), store.load_keyring() is not None
+        elif not os.path.lexists(directory):
+            read_join_token(loaded.config)
+    if not has_database and os.access(directory / INHERITANCE_FILE_NAME, os.R_OK):
+        _, inheritance = read_inheritance_file(directory) or (None, None)
     if inheritance is None:
         return loaded
     config = inherit_settings(loaded.config, inheritance.settings)
@@ -161,7 +182,7 @@ def _load(flags: Mapping[str, Any], *, check_machine: bool = False) -> Loaded:
         dry_run.check_start(loaded.config)
         if check_machine:
             dry_run.check_on_this_machine(loaded.config)
-    except InvalidRequest as error:
+    except (InvalidRequest, StoreError) as error:
         raise BadSetting(str(error)) from None
     warnings = list(loaded.config.definitions.warnings)
     if check_machine:

@@ -189,10 +189,11 @@ async def test_host_that_left_rejoins_only_while_it_has_a_token(issuer, config, 
         assert node.is_waiting
 
 
-async def test_new_token_restores_the_settings_that_went_with_the_database(issuer, config, tmp_path):
+async def test_new_token_restores_the_settings_after_both_copies_were_lost(issuer, config, tmp_path):
     async with joined(config("new", join_token=(await issuer.join_tokens.create())[0])):
         pass
-    (tmp_path / "new" / "state.db").unlink()
+    for name in ("state.db", "inherited.json"):
+        (tmp_path / "new" / name).unlink()
     async with joined(config("new", join=[str(issuer.address)])) as node:
         assert not node.config.acl
     async with joined(config("new", join_token=(await issuer.join_tokens.create())[0])) as node:
