@@ -169,6 +169,7 @@ class Node:
             driver, self.caller, self.dialer, self.revoker, events, partial(state.flush, "the peer is in the cluster")
         )
         self.join_tokens = JoinTokens(driver, state.store, self._describe_cluster)
+        self.keyring.on_change = self.join_tokens.check_keys
         self._create_journal()
         streams.join_secrets, streams.redeem = self.join_tokens.secrets, self.join_tokens.redeem
         self.follow_log_level()
@@ -189,6 +190,7 @@ class Node:
         nursery.start_soon(self._recorder.run)
         nursery.start_soon(self.keyring.run)
         nursery.start_soon(self.revoker.run)
+        nursery.start_soon(self.join_tokens.run)
         nursery.start_soon(self.cluster_tokens.run)
         nursery.start_soon(self.address_watch.run)
         nursery.start_soon(self.licensing.run, lambda: self.membership.seats_taken)

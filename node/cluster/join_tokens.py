@@ -2,17 +2,24 @@
 
 A use belongs to the identity that made it, and is on disk before the keys are sent. A host whose join was interrupted
 can therefore present the token again until it expires, and a crash of the issuer never adds a use.
+
+An expelled host may still have a token, so a token never yields a key that follows a revocation newer than itself.
+Each token lists the revocations that preceded it and the keys that it may hand over. A new key is either added to that
+list or revokes the token. The evidence arrives with the key, so an issuer that was away or restored from a backup
+reaches the same result, whatever its clock says.
 """
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
+from math import inf
 
 import trio
 from msgspec.structs import replace
 
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.runtime.host import random_bytes, wall_time
-from shoal.node.storage.error import StoreError
+from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.store import Store, StoredJoinToken
 from shoal.node.transport.driver import Driver
 from shoal.protocol.address import format_host_port, split_host_port
@@ -27,10 +34,12 @@ from shoal.protocol.security.join_token import (
     encode_handover,
     encode_join_token,
 )
+from shoal.protocol.swim.effects import KeyChangeReceived
 from shoal.protocol.swim.keys.key_file import encode_key_file
 from shoal.protocol.swim.settings import DAY_S
 from shoal.protocol.ulid import format_ulid
-from shoal.protocol.wire.key_change import derive_key_id
+from shoal.protocol.wire.key_change import KeyStep, derive_key_id
+from shoal.protocol.wire.statement import Revocation, statement_digest
 
 JOIN_TOKENS_MAX = 256
 """Spent tokens are kept so that their holders get a precise error, until their slots are needed."""
@@ -48,7 +57,7 @@ def find_rejection(token: StoredJoinToken, now: float, member: str = "") -> Reje
         return Rejection.REVOKED
     if len(token.used_by) >= token.uses and member not in token.used_by:
         return Rejection.USED
-    return Rejection.EXPIRED if now >= token.expires_at else None
+    return Rejection.EXPIRED if token.is_expired or now >= token.expires_at else None
 
 
 class JoinTokens:
@@ -63,9 +72,31 @@ class JoinTokens:
         self._describe_cluster = describe_cluster
         self._tokens = {token.id: token for token in store.load_join_tokens()}
         self._lock = trio.Lock()
+        self._deadlines: dict[str, float] = {}
+        """When tokens expire on the monotonic clock, so that setting the wall clock back does not extend them."""
+        self._unsaved: set[str] = set()
+        self._changed = trio.Event()
+        driver.subscribe(lambda _: self.check_keys(), KeyChangeReceived)
+        for token in self._tokens.values():
+            if (remaining_s := token.expires_at - wall_time()) > 0:
+                self._deadlines[token.id] = driver.now + remaining_s
+
+    async def run(self) -> None:
+        """Store the changes that time and new keys make to tokens. Runs until canceled."""
+        self.check_keys()
+        while True:
+            with trio.move_on_at(min(self._deadlines.values(), default=inf)):
+                await self._changed.wait()
+            self._expire()
+            self._changed = trio.Event()
+            async with self._lock:
+                while self._unsaved:
+                    with suppress(StoreError):  # the store retries a token's end, and a start derives the rest again
+                        await self._save(self._tokens[self._unsaved.pop()])
 
     def list(self) -> tuple[StoredJoinToken, ...]:
         """Return all tokens, spent ones too, oldest first."""
+        self._expire(wall_time())
         return tuple(sorted(self._tokens.values(), key=lambda token: token.created_at))
 
     def secrets(self) -> dict[bytes, bytes]:
@@ -100,45 +131,107 @@ class JoinTokens:
             while derive_key_id(secret) in self.secrets() | keyring.all_keys():
                 secret = random_bytes(KEY_SIZE)
             token = JoinToken(keyring.cluster_id, engine.membership.own_id, address, secret)
-            stored = StoredJoinToken(token.id, secret, address, now, now + expires_in_s, uses)
+            stored = self._with_history(StoredJoinToken(token.id, secret, address, now, now + expires_in_s, uses))
             await self._save(stored)
+            self._tokens[token.id], self._deadlines[token.id] = stored, self._driver.now + expires_in_s
+            self._changed.set()
         _log.info("join token %s was created: uses=%d", token.id, uses)
         self.record_action("join-token-create", token.id, f"was created as a join token (uses: {uses})")
         return encode_join_token(token), stored
 
     async def revoke(self, id: str) -> bool:
-        """Revoke a token durably; False if there is none. Hosts that have used it stay members."""
+        """Revoke a token durably; False if there is none. Hosts that have used it stay members.
+
+        Raises:
+            StoreError: the revocation is not saved yet. It still takes effect.
+        """
         async with self._lock:
-            if (token := self._tokens.get(id)) is None:
+            if id not in self._tokens:
                 return False
-            await self._save(replace(token, is_revoked=True))
-        _log.info("join token %s was revoked", id)
-        self.record_action("join-token-revoke", id, "was revoked as a join token")
+            self._revoke(self._tokens[id], "on request")
+            self._unsaved.discard(id)
+            with already_in_effect("the join token is revoked"):
+                await self._save(self._tokens[id])
         return True
 
     async def redeem(self, peer: PeerHello) -> bytes:
         """Count the use by a peer that has authenticated with a token, and return the handover or a rejection."""
         id, member = peer.key_id.hex(), format_ulid(peer.id)
         async with self._lock:
-            token = self._tokens.get(id)
-            if token is None:  # evicted during the handshake
-                rejection: Rejection | None = Rejection.EXPIRED
-            elif self._driver.engine.membership.revocations.is_revoked(peer.id):
-                rejection = Rejection.NODE_REVOKED
-            else:
-                rejection = Rejection.ISSUER_LEFT if self._is_away else find_rejection(token, wall_time(), member)
-            if token is not None and rejection is None and member not in token.used_by:
+            rejection = self._check_use(peer)
+            if rejection is None and member not in self._tokens[id].used_by:
+                used_by = self._tokens[id].used_by | {member: peer.name}
                 try:
-                    await self._save(replace(token, used_by=token.used_by | {member: peer.name}))
+                    await self._save(replace(self._tokens[id], used_by=used_by))
                 except StoreError:
                     rejection = Rejection.NOT_STORED
                 else:
+                    self._tokens[id] = replace(self._tokens[id], used_by=used_by)
                     self.record_action("join-token-use", peer.name, f"used join token {id} from {peer.address.host}")
+        rejection = rejection or self._check_use(peer)  # a key may have arrived during the write
         if rejection is not None:
             _log.warning("rejected join token %s from %s (%s): %s", id, peer.name, peer.address.host, rejection.value)
             return encode_handover(rejection)
         _log.info("handed the cluster keys to %s (%s, %s) for join token %s", peer.name, member, peer.address.host, id)
         return encode_handover(Handover(encode_key_file(self._driver.keyring), *self._describe_cluster()))
+
+    def _check_use(self, peer: PeerHello) -> Rejection | None:
+        self._expire(now := wall_time())
+        self.check_keys()
+        if (token := self._tokens.get(peer.key_id.hex())) is None:  # evicted during the handshake
+            return Rejection.EXPIRED
+        if self._driver.engine.membership.revocations.is_revoked(peer.id):
+            return Rejection.NODE_REVOKED
+        return Rejection.ISSUER_LEFT if self._is_away else find_rejection(token, now, format_ulid(peer.id))
+
+    def check_keys(self) -> None:
+        """Extend each token to the keys that are new to it, or revoke it if they may follow an expulsion."""
+        keyring = self._driver.keyring
+        adds = {change.key_id: change for change in keyring.changes if change.step is KeyStep.ADD}
+        for token in self._tokens.values():
+            if token.is_revoked or token.is_expired:
+                continue
+            if not token.key_ids:  # an earlier release stored it, so only its date says what preceded it
+                self._update(token := self._with_history(token, until_ms=token.created_at * 1_000))
+            if not (new_ids := set(keyring.key_ids).difference(token.key_ids)):
+                continue
+            revoked = self._revocations()
+            if not new_ids <= adds.keys():
+                self._revoke(token, "this node started with a new key, and may have missed an expulsion")
+            elif set(map(statement_digest, revoked)).difference(token.revocations) or any(
+                adds[id].shuts_out_more_than(one.subject for one in revoked) for id in new_ids
+            ):  # a rotation's key names the revoked members, and can arrive before their revocations
+                self._revoke(token, "a member was revoked and the cluster key changed")
+            else:
+                self._update(replace(token, key_ids=keyring.key_ids))
+
+    def _revocations(self) -> tuple[Revocation, ...]:
+        return tuple(one for one in self._driver.engine.membership.revocations.listing() if one.revoked)
+
+    def _with_history(self, token: StoredJoinToken, until_ms: float = inf) -> StoredJoinToken:
+        """Return a token that lists the keys and revocations that precede it."""
+        key_ids = tuple(key.key_id for key in self._driver.keyring.listing() if key.stamp <= until_ms)
+        revocations = tuple(statement_digest(one) for one in self._revocations() if one.version <= until_ms)
+        return replace(token, key_ids=key_ids, revocations=revocations)
+
+    def _revoke(self, token: StoredJoinToken, reason: str) -> None:
+        self._update(replace(token, is_revoked=True, revocations=()))
+        _log.info("join token %s was revoked (%s)", token.id, reason)
+        self.record_action("join-token-revoke", token.id, f"was revoked as a join token ({reason})")
+
+    def _expire(self, unix_time: float = -inf) -> None:
+        """Mark the tokens that are past their deadline, or that are about to be reported as expired at a Unix time."""
+        now = self._driver.now
+        for id, token in self._tokens.items():
+            if not token.is_expired and (unix_time >= token.expires_at or now >= self._deadlines.get(id, inf)):
+                self._update(replace(token, is_expired=True, revocations=()))
+        self._deadlines = {id: deadline for id, deadline in self._deadlines.items() if deadline > now}
+
+    def _update(self, token: StoredJoinToken) -> None:
+        """Change a token at once, and leave the write to `run`."""
+        self._tokens[token.id] = token
+        self._unsaved.add(token.id)
+        self._changed.set()
 
     @property
     def _is_away(self) -> bool:
@@ -148,7 +241,6 @@ class JoinTokens:
     async def _save(self, token: StoredJoinToken) -> None:
         with trio.CancelScope(shield=True):  # keep memory and disk consistent
             await self._store.save_join_token(token)
-        self._tokens[token.id] = token
 
     async def _evict_spent(self) -> None:
         if len(self._tokens) < JOIN_TOKENS_MAX:
@@ -160,6 +252,8 @@ class JoinTokens:
         with trio.CancelScope(shield=True):
             await self._store.delete_join_token(oldest.id)
         del self._tokens[oldest.id]
+        self._deadlines.pop(oldest.id, None)
+        self._unsaved.discard(oldest.id)
 
 
 def _check_address(text: str) -> str:

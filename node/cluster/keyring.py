@@ -3,7 +3,7 @@
 This module adds the disk and the clock to `protocol.swim.keys`, which has the rules.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import count
 from typing import cast
 
@@ -12,7 +12,7 @@ import trio
 from shoal.node.clock import unix_ms
 from shoal.node.cluster.operator_key import OperatorKeyRequired
 from shoal.node.runtime.host import random_bytes
-from shoal.node.storage.error import StoreError
+from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
@@ -26,6 +26,8 @@ ASK_ROUNDS_MAX = 600
 USE_LONGEST_S = 3.0
 """How long `use` and `retire` wait for all members to confirm a key."""
 
+_RESULTS = {KeyStep.ADD: "installed", KeyStep.USE: "in use", KeyStep.RETIRE: "retired"}
+
 
 class ClusterKeys:
     """Signs key changes, and stores the resulting keyring before applying them."""
@@ -37,6 +39,8 @@ class ClusterKeys:
         self._lock = trio.Lock()
         self._rotation_lock = trio.Lock()
         """Serializes rotations."""
+        self.on_change: Callable[[], None] = lambda: None
+        """Called when a change that was requested on this node takes effect."""
 
     @property
     def keyring(self) -> Keyring:
@@ -78,7 +82,7 @@ class ClusterKeys:
         Raises:
             InvalidRequest: as Keyring.plan_add, or eight keys are held.
             OperatorKeyRequired: only the operator's key changes keys here. Likewise in `use` and `retire`.
-            StoreError: the disk is full or failing; nothing changed. Likewise in `use` and `retire`.
+            StoreError: the disk is full or failing; nothing changed. Likewise in `use`.
         """
         change = self._sign(KeyStep.ADD, random_bytes(CLUSTER_KEY_SIZE) if key is None else key)
         await self.apply(change)
@@ -103,6 +107,7 @@ class ClusterKeys:
         Raises:
             InvalidRequest: the key is primary or not installed, or `force` is off and a live member has not confirmed
                 the primary key.
+            StoreError: the retirement is not saved yet. It still takes effect.
         """
         if not force and key_id != self.keyring.primary:
             await self._check_shown(self.keyring.primary)
@@ -115,7 +120,7 @@ class ClusterKeys:
 
         Raises:
             InvalidRequest: the change would have no effect.
-            StoreError: the disk is full or failing; nothing changed.
+            StoreError: the disk is full or failing. A retirement still takes effect, and is saved later.
         """
         driver = self._driver
         async with self._lock:
@@ -123,12 +128,15 @@ class ClusterKeys:
             try:
                 await self._state.save_keyring(wanted)
             except StoreError:
-                self._state.put_keyring(self.keyring)  # undoes what may have been written of it
-                raise
+                if change.step is not KeyStep.RETIRE:
+                    self._state.put_keyring(self.keyring)  # undoes what may have been written of it
+                    raise
             follows = driver.keys.apply(driver.now, change)
             self._state.put_keyring(self.keyring)
             driver.perform(follows or [])
-            await self._state.flush()
+            self.on_change()
+            with already_in_effect(f"key {change.key_id.hex()} is {_RESULTS[change.step]}"):
+                await self._state.flush()
         if change.step is KeyStep.ADD:
             self._added.set()
 

@@ -1,4 +1,7 @@
-"""Revoking and reinstating members. A revocation is signed, then stored, and only then gossiped."""
+"""Revoking and reinstating members. A statement is signed, then stored, and only then gossiped.
+
+If the write fails, a reinstatement changes nothing, but a revocation takes effect and is saved later.
+"""
 
 import logging
 from collections import Counter
@@ -9,7 +12,7 @@ import trio
 
 from shoal.node.clock import unix_ms
 from shoal.node.cluster.operator_key import OperatorKeyRequired
-from shoal.node.storage.error import StoreError
+from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
@@ -123,13 +126,7 @@ class Revoker:
                 return
             revocation = self._sign(id, revoked=True)
             self._driver.perform(self._driver.engine.merge_revocation(self._driver.now, revocation))
-            try:
-                await self._state.flush()
-            except StoreError as error:
-                raise StoreError(
-                    f"the new revocation of {format_ulid(id)} was broadcast but not saved, so this node's database "
-                    f"still lists it as reinstated: {error}"
-                ) from None
+            await self._confirm(revocation)
 
     def _is_revoked(self, id: MemberId) -> bool:
         return self._membership.revocations.is_revoked(id)
@@ -142,7 +139,7 @@ class Revoker:
             OperatorKeyRequired: only the operator's key may sign it.
             NotKept: the cluster holds too many others.
             InvalidRequest: the id is this node's.
-            StoreError: the disk is full or failing; nothing changed.
+            StoreError: the disk is full or failing. Only a revocation still takes effect.
         """
         self._check_may_revoke()
         async with self._lock:
@@ -182,7 +179,7 @@ class Revoker:
             NotKept: the cluster holds too many others.
             InvalidRequest: not a revocation, falsely signed, by a key without the right to it, dated over a century
                 ahead, or of this node.
-            StoreError: the disk is full or failing; nothing changed.
+            StoreError: the disk is full or failing. Only a revocation still takes effect.
         """
         async with self._lock:
             self.check_active()
@@ -221,9 +218,13 @@ class Revoker:
 
     async def _store_and_spread(self, revocation: Revocation) -> Revocation:
         with trio.CancelScope(shield=True):
-            await self._state.store.save_revocations([RevocationMerged(revocation)])
+            try:
+                await self._state.store.save_revocations([RevocationMerged(revocation)])
+            except StoreError:
+                if not revocation.revoked:
+                    raise
             self._driver.perform(self._driver.engine.merge_revocation(self._driver.now, revocation))
-            await self._state.flush()  # a newer revocation may have arrived in the meantime
+            await self._confirm(revocation)  # a newer revocation may have arrived in the meantime
         stored = self._stored(revocation.subject)
         if stored is None:
             raise NotKept(
@@ -234,6 +235,7 @@ class Revoker:
 
     async def _confirm(self, stored: Revocation) -> Revocation:
         """Return a revocation once it is on disk. It may have only just arrived by gossip."""
-        with trio.CancelScope(shield=True):
+        change = f"{format_ulid(stored.subject)} is {'revoked' if stored.revoked else 'reinstated'}"
+        with trio.CancelScope(shield=True), already_in_effect(change):
             await self._state.flush()
         return stored

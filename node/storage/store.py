@@ -83,6 +83,12 @@ class StoredJoinToken(msgspec.Struct, frozen=True):
     used_by: dict[str, str] = {}
     """The names of the hosts that used it, by member ID."""
     is_revoked: bool = False
+    is_expired: bool = False
+    """Once set, it overrides the clock."""
+    key_ids: tuple[bytes, ...] = ()
+    """The cluster keys that it may hand over. Earlier releases store none."""
+    revocations: tuple[bytes, ...] = ()
+    """Digests of the member revocations that preceded it."""
 
 
 class Inheritance(msgspec.Struct, frozen=True):
@@ -330,10 +336,10 @@ class Store(Database):
             raise self._damaged_meta() from None
 
     async def save_join_token(self, token: StoredJoinToken) -> None:
-        """Store a join token, replacing any with the same ID. A failed write of a revoked one is retried."""
+        """Store a join token, replacing any with the same ID. A failed write of a revoked or expired one is retried."""
         key = f"join_token:{token.id}"
         statement = ("INSERT OR REPLACE INTO meta VALUES (?, ?)", (key, msgspec.json.encode(token)))
-        await (self._save_or_retry({key: statement}) if token.is_revoked else self._save(statement))
+        await (self._save_or_retry({key: statement}) if token.is_revoked or token.is_expired else self._save(statement))
 
     async def delete_join_token(self, id: str) -> None:
         """Delete a join token; an unknown ID is no error."""

@@ -21,9 +21,18 @@ def sign_as_operator(
 
 
 def sign_key_change(
-    signing_key: SigningKey, cluster_id: ClusterId, step: KeyStep, version: int, key: bytes, *, rotates: bool = False
+    signing_key: SigningKey,
+    cluster_id: ClusterId,
+    step: KeyStep,
+    version: int,
+    key: bytes,
+    *,
+    rotates: bool = False,
+    shut_out: tuple[MemberId, ...] = (),
 ) -> bytes:
     """Return a signed key change. `key` is the key itself for ADD, and its id for the other steps."""
     public_key = signing_key.public_key
-    body = encode_key_change(operator_id(public_key), public_key, step, version, key, rotates=rotates)
+    body = encode_key_change(
+        operator_id(public_key), public_key, step, version, key, rotates=rotates, shut_out=shut_out
+    )
     return signing_key.sign(statement_text(cluster_id, body)) + body

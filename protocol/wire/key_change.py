@@ -73,6 +73,10 @@ class KeyChange:
         """Return whether a member is excluded from receiving the key."""
         return id[-_TAIL_SIZE:] in self.shut_out
 
+    def shuts_out_more_than(self, ids: Iterable[MemberId]) -> bool:
+        """Return whether any member other than these is excluded."""
+        return not {id[-_TAIL_SIZE:] for id in ids}.issuperset(self.shut_out)
+
 
 def derive_key_id(key: bytes) -> bytes:
     """Return a cluster key's ID: the first 4 bytes of its BLAKE2b hash, personalized with "shoal-key-id"."""

@@ -108,7 +108,7 @@ def rotate(session: Session, operator_key: Path | None) -> None:
     """Create a key, distribute it, switch the cluster to it, and retire all other keys.
 
     This takes up to a minute if a member is slow to respond. Members that are down receive the key when they return,
-    and revoked nodes never do.
+    and revoked nodes never do. Join tokens that were created before a node was revoked stop working.
 
     \b
     Example:
@@ -119,6 +119,7 @@ def rotate(session: Session, operator_key: Path | None) -> None:
         print_json(done)
     else:
         print_rotation(done)
+        print_text("join tokens stay valid, except those that were created before a node was revoked")
 
 
 def rotate_key(session: Session, operator_key: Path | None) -> dict[str, Any]:

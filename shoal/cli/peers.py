@@ -8,7 +8,7 @@ import click
 from shoal.cli.completion import complete_peer_ids, complete_peers, complete_revoked
 from shoal.cli.keys import print_rotation, rotate_key
 from shoal.cli.lazy_group import CommandGroup
-from shoal.cli.output import print_json, print_pairs
+from shoal.cli.output import print_json, print_pairs, print_text
 from shoal.cli.parameter import AddressParam, operator_option
 from shoal.cli.peer_lookup import PEERS_PATH, check_joined_since, confirm_id, find_id, is_id
 from shoal.cli.root import Failure
@@ -25,6 +25,7 @@ VERSION_LIMIT = 1 << 48
 """Larger than any realistic Unix time in milliseconds."""
 
 ALREADY_EXISTS = "ALREADY_EXISTS"
+NOT_STORED = "NOT_STORED"
 
 
 def _check_id(_context: click.Context, _parameter: click.Parameter, text: str) -> str:
@@ -154,8 +155,8 @@ def delete(
     belonged to another node within the last day.
 
     The peer's owner still has the cluster key and could join under a new identity. --rotate prevents that by sending a
-    new key to all other members. It first lists the members that joined after the peer, because they could belong to
-    the same owner.
+    new key to all other members, which also ends their earlier join tokens. It first lists the members that joined
+    after the peer, because they could belong to the same owner.
 
     \b
     Examples:
@@ -167,22 +168,36 @@ def delete(
     id = confirm_id(session, peer, answer)
     if rotate:
         check_joined_since(session, id, without, may_prompt=answer is None)
+    unsaved = []
     for one in (id, *without):
-        if one == id and operator_key is None:
-            _revoke(session, id, may_be_revoked=rotate)
-        else:
-            _set_revoked(session, one, operator_key, revoked=True)
+        try:
+            if one == id and operator_key is None:
+                _revoke(session, id, may_be_revoked=rotate)
+            else:
+                _set_revoked(session, one, operator_key, revoked=True)
+        except RefusedError as error:
+            if error.code != NOT_STORED or not rotate:
+                raise
+            unsaved.append(str(error))  # a full disk must not spare the others
+    if unsaved:
+        raise Failure(f"{'; '.join(unsaved)}; the cluster key was not replaced: run this command on another member")
     done = _rotate(session, id, operator_key) if rotate else {}
     session.report({"deleted": True, **done}, f"{', '.join((id, *without))} {'are' if without else 'is'} revoked")
     if rotate and not session.as_json:
         print_rotation(done)
+        print_text(
+            "join tokens from before the revocation are revoked on every member that gets this key; "
+            "on members that run an older release, use `shoal join-token revoke`"
+        )
 
 
 def _revoke(session: Session, id: str, *, may_be_revoked: bool) -> None:
     """Revoke a peer. With `may_be_revoked`, an already revoked one is accepted, so that a rotation can be retried."""
     try:
         session.client.send("DELETE", f"{PEERS_PATH}/{segment(id)}")
-    except ClientError:
+    except ClientError as error:
+        if isinstance(error, RefusedError) and error.code == NOT_STORED:
+            raise
         if not may_be_revoked or not any(
             row.get("id") == id.upper() and row.get("revoked") for row in _fetch_revocations(session)
         ):

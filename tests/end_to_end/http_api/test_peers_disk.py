@@ -38,7 +38,7 @@ def _code(answer: Response) -> tuple[int, str]:
     return answer.status, answer.json()["code"]
 
 
-def test_full_disk_refuses_changes_and_changes_nothing(full: tuple[Cluster, SmallDisk]) -> None:
+def test_full_disk_refuses_all_changes_but_revocations(full: tuple[Cluster, SmallDisk]) -> None:
     cluster, disk = full
     first, second = cluster.agents
     before = first.get(PEERS)
@@ -46,8 +46,7 @@ def test_full_disk_refuses_changes_and_changes_nothing(full: tuple[Cluster, Smal
     changes: tuple[tuple[str, str, object], ...] = (
         ("PUT", f"{PEERS}/{second.id}", {"name": "Other"}),
         ("PUT", f"{PEERS}/{first.id}", {"name": "Own"}),
-        ("DELETE", f"{PEERS}/{second.id}", None),
-        ("POST", REVOCATIONS, {"id": SOME_ID, "revoked": True}),
+        ("POST", REVOCATIONS, {"id": SOME_ID, "revoked": False}),
         ("POST", "/v1/cluster/keys/rotate", None),
     )
     for method, path, body in changes:
@@ -60,7 +59,11 @@ def test_full_disk_refuses_changes_and_changes_nothing(full: tuple[Cluster, Smal
     for method, path, body in changes[:2]:
         assert first.ask(method, path, body=body).status == 200
     wait_until("n2 sees the name", lambda: second.get(f"{PEERS}/{first.id}")["name"] == "Own")
-    assert first.ask("DELETE", f"{PEERS}/{second.id}").status == 200
+    disk.fill()
+    assert "not saved yet" in first.ask("DELETE", f"{PEERS}/{second.id}").json()["error"]
+    assert [peer["id"] for peer in first.get(PEERS)] == [first.id]
+    disk.free()
+    assert first.ask("POST", REVOCATIONS, body={"id": second.id, "revoked": True}).status == 200
     first.kill()
     first.start()
     assert [(peer["id"], peer["name"]) for peer in first.get(PEERS)] == [(first.id, "Own")]

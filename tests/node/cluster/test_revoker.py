@@ -213,7 +213,7 @@ async def test_full_disk_in_an_invitation_leaves_the_peer_revoked(node: Node, mo
         await save(store, taken, dropped)
 
     monkeypatch.setattr(Store, "save_revocations", save_unless_revoked)
-    with pytest.raises(StoreError, match=f"{format_ulid(SOMEBODY)} .*still lists it as reinstated.*disk is full"):
+    with pytest.raises(StoreError, match=f"{format_ulid(SOMEBODY)} is revoked.*not saved yet.*disk is full"):
         await node.inviter.invite("127.0.0.1:1")
     assert _is_revoked(node)
     monkeypatch.setattr(Store, "save_revocations", save)
@@ -316,19 +316,6 @@ async def test_revocation_beyond_the_maximum_is_rejected(node: Node, monkeypatch
         await node.revoker.revoke(SOMEBODY, revoked=True)
     assert not _is_revoked(node)
     assert node._state.store.load_revocations() == []
-
-
-async def test_revocation_with_a_full_disk_has_no_effect(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def refuse(*arguments: object) -> None:
-        raise StoreError("state.db cannot be written: the disk is full")
-
-    with monkeypatch.context() as full:
-        full.setattr(Store, "save_revocations", refuse)
-        with pytest.raises(StoreError):
-            await node.revoker.revoke(SOMEBODY, revoked=True)
-        assert not _is_revoked(node)
-    await node.revoker.revoke(SOMEBODY, revoked=True)
-    assert _is_revoked(node)
 
 
 async def test_node_does_not_revoke_itself(node: Node) -> None:

@@ -235,13 +235,24 @@ def test_peers_delete_rotates_the_key_afterwards(agent: FakeAgent, run: Run) -> 
     agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
     agent.answer(f"POST {ROTATE}", done | {"left_out": ["n9"]})
     plain = run("peers", "delete", ID_2, "--rotate")
-    first, second, *others = plain.stdout.splitlines()
+    first, second, *others, last = plain.stdout.splitlines()
+    assert last.startswith("join tokens from before the revocation are revoked")
     assert first == f"{ID_2} is revoked"
     assert second == "the cluster key is now 0a0b0c0d; new nodes need a join token or a member's `cluster.key`"
     assert [line.rpartition(": ")[2] for line in others] == ["n6", "n7, n8", "n9"]
     assert [asked.method for asked in agent.asked] == ["GET", "DELETE", "POST"]
     as_json = run("peers", "delete", ID_2, "--rotate", "--json")
     assert json.loads(as_json.stdout) == {"deleted": True, **done, "left_out": ["n9"]}
+
+
+def test_peers_delete_revokes_every_peer_on_a_full_disk(agent: FakeAgent, run: Run) -> None:
+    agent.answer(f"GET {MEMBERS}", {"index": 1, "members": []})
+    for route in (f"DELETE {PEERS}/{ID_2}", f"POST {REVOCATIONS}"):
+        agent.answer(route, {"code": "NOT_STORED", "error": "not saved yet"}, status=500)
+    result = run("peers", "delete", ID_2, "--rotate", "--without", ID_3)
+    assert result.exit_code == 1
+    assert result.stderr.count("not saved yet") == 2
+    assert "key was not replaced" in result.stderr
 
 
 def came(id: str, member: str, first_seen: float, created_at: int = 5, **changes: Any) -> dict[str, Any]:
