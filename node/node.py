@@ -168,8 +168,7 @@ class Node:
         self.inviter = Inviter(
             driver, self.caller, self.dialer, self.revoker, events, partial(state.flush, "the peer is in the cluster")
         )
-        self.join_tokens = JoinTokens(driver, state.store, self._describe_cluster)
-        self.keyring.on_change = self.join_tokens.check_keys
+        self.join_tokens = JoinTokens(driver, state.store, self.keyring, self._describe_cluster)
         self._create_journal()
         streams.join_secrets, streams.redeem = self.join_tokens.secrets, self.join_tokens.redeem
         self.follow_log_level()

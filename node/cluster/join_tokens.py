@@ -17,6 +17,7 @@ from math import inf
 import trio
 from msgspec.structs import replace
 
+from shoal.node.cluster.keyring import ClusterKeys
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.runtime.host import random_bytes, wall_time
 from shoal.node.storage.error import StoreError, already_in_effect
@@ -63,7 +64,9 @@ def find_rejection(token: StoredJoinToken, now: float, member: str = "") -> Reje
 class JoinTokens:
     """Creates, revokes and redeems join tokens."""
 
-    def __init__(self, driver: Driver, store: Store, describe_cluster: Callable[[], tuple[str, str]]) -> None:
+    def __init__(
+        self, driver: Driver, store: Store, keys: ClusterKeys, describe_cluster: Callable[[], tuple[str, str]]
+    ) -> None:
         """`describe_cluster` returns the license and the settings for a `Handover`."""
         self._driver = driver
         self._store = store
@@ -76,14 +79,15 @@ class JoinTokens:
         """When tokens expire on the monotonic clock, so that setting the wall clock back does not extend them."""
         self._unsaved: set[str] = set()
         self._changed = trio.Event()
-        driver.subscribe(lambda _: self.check_keys(), KeyChangeReceived)
+        keys.on_change = self._check_keys
+        driver.subscribe(lambda _: self._check_keys(), KeyChangeReceived)
         for token in self._tokens.values():
             if (remaining_s := token.expires_at - wall_time()) > 0:
                 self._deadlines[token.id] = driver.now + remaining_s
 
     async def run(self) -> None:
         """Store the changes that time and new keys make to tokens. Runs until canceled."""
-        self.check_keys()
+        self._check_keys()
         while True:
             with trio.move_on_at(min(self._deadlines.values(), default=inf)):
                 await self._changed.wait()
@@ -177,14 +181,14 @@ class JoinTokens:
 
     def _check_use(self, peer: PeerHello) -> Rejection | None:
         self._expire(now := wall_time())
-        self.check_keys()
+        self._check_keys()
         if (token := self._tokens.get(peer.key_id.hex())) is None:  # evicted during the handshake
             return Rejection.EXPIRED
         if self._driver.engine.membership.revocations.is_revoked(peer.id):
             return Rejection.NODE_REVOKED
         return Rejection.ISSUER_LEFT if self._is_away else find_rejection(token, now, format_ulid(peer.id))
 
-    def check_keys(self) -> None:
+    def _check_keys(self) -> None:
         """Extend each token to the keys that are new to it, or revoke it if they may follow an expulsion."""
         keyring = self._driver.keyring
         adds = {change.key_id: change for change in keyring.changes if change.step is KeyStep.ADD}

@@ -20,6 +20,8 @@ from shoal.simulations.operations.network import SUBNET, Interface, Network
 WILDCARD = "0.0.0.0"
 QUEUED_MAX = 4_096
 """Datagrams that a paused process finds when it resumes."""
+SOURCE_PORT = 49_152
+"""Connections are not looked up by port, so they can share one."""
 SYN_RETRY_S = 1.0
 RETRANSMIT_S = 0.2
 RETRANSMIT_MAX_S = 120.0
@@ -147,7 +149,7 @@ class TcpSocket(VirtualSocket, trio.socket.SocketType):
         self._has_fin = self._is_reset = False
 
     def fileno(self) -> int:
-        return -1
+        return UNUSED_DESCRIPTOR if self.is_open else -1
 
     def listen(self, backlog: int = 0) -> None:
         """Do nothing: a bound socket accepts connections."""
@@ -166,7 +168,7 @@ class TcpSocket(VirtualSocket, trio.socket.SocketType):
             retry_s *= 2
         if (listener := target.bound.get(("tcp", address[1]))) is None:
             raise _error(errno.ECONNREFUSED)
-        self._address = (_source_address(self._interface, address[0]), 0)
+        self._address = (_source_address(self._interface, address[0]), SOURCE_PORT)
         self._peer = accepted = TcpSocket(network, target, listener._opened)
         accepted._peer, accepted._address = self, address
         listener._backlog.append(accepted)
