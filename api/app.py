@@ -6,6 +6,7 @@ from functools import partial
 from shoal.api.facade import Facade
 from shoal.api.http.auth import (
     CONSUL_WORDING,
+    CONSUL_WORDING_WITHOUT_ACL,
     NATIVE_WORDING,
     NOMAD_WORDING,
     Access,
@@ -72,9 +73,8 @@ def build_consul_app(
     settings = settings or HttpSettings()
     app = HttpApp(counter)
     app.url_map.converters.update(CONVERTERS)
-    app.register_blueprint(
-        consul_blueprint(facade, Access(facade, consul_token, settings.acl, CONSUL_WORDING), counter)
-    )
+    wording = CONSUL_WORDING if settings.acl else CONSUL_WORDING_WITHOUT_ACL
+    app.register_blueprint(consul_blueprint(facade, Access(facade, consul_token, settings.acl, wording), counter))
     native_access = Access(facade, consul_header_token, settings.acl, NATIVE_WORDING)
     app.register_blueprint(native_blueprint(facade, native_access, counter))
     app.register_blueprint(probes_blueprint(facade, native_access, counter))

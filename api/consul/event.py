@@ -38,7 +38,6 @@ class EventRoutes(Handlers):
     @operation(Scope.EVENT_WRITE, *EVENT_FILTERS, DC, PRETTY, body=str, is_body_optional=True, answer=ConsulEvent)
     async def fire(self, request: Request, name: str) -> Response:
         """Fire a user event in one datacenter. The body is its payload: any bytes, up to 8 KiB."""
-        self._access.require(Scope.EVENT_WRITE, request)
         name, query = path_parameter(name, request, "Missing name"), request.query()
         tags = {"dc": _pattern_in_any_case(read_datacenter(self._facade.catalog, query))}
         node, service, tag = (query.first(key) or None for key in ("node", "service", "tag"))
@@ -54,12 +53,12 @@ class EventRoutes(Handlers):
             raise failed(_explain_filters(node=node, service=service, tag=tag) or str(error)) from None
         return json_response(request, _serialize(event) | {"LTime": 0})  # Consul responds before it stamps the event
 
-    @operation(Scope.EVENT_READ, EVENT_NAME, *BLOCKING, answer=list[ConsulEvent])
+    @operation(Scope.EVENT_READ, EVENT_NAME, *BLOCKING, answer=list[ConsulEvent], is_filtered=True)
     def list(self, request: Request) -> Steps[Response]:
         """List the last 256 user events, oldest first. The request blocks only while `index` equals the list's."""
         options = read_block_options(self._facade.catalog, request.query())
         name, bus = options.query.first("name"), self._facade.events
-        recent = self._facade.messaging.recent(LISTED_MAX) if self._access.shows(Scope.EVENT_READ, request) else ()
+        recent = self._facade.messaging.recent(LISTED_MAX) if self._access.shows(request) else ()
         events = [
             event
             for event in (entry.change for entry in recent)

@@ -117,7 +117,7 @@ def consul_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         ("/v1/status/peers", GET, status.peers),
         *Stubs(facade, access).routes(),
     )
-    blueprint = make_blueprint("consul", routes)
+    blueprint = make_blueprint("consul", routes, access)
 
     @blueprint.before_app_request
     async def check_options() -> None:

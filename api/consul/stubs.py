@@ -140,7 +140,7 @@ class Stubs(Handlers):
             catalog, given = self._facade.catalog, request.query()
             options = read_options(catalog, schema, given) if schema else read_block_options(catalog, given)
             result: Any = lookup(path_parameter(name, request), given) or []
-            return Listing(None, (), (), lambda _: result, result), options
+            return Listing((), (), lambda _: result, result), options
 
         plan.__doc__ = summary
         return Lister(self._facade, self._access).handler(plan)
@@ -152,12 +152,12 @@ class Stubs(Handlers):
         def plan(request: Request, name: str) -> Plan:
             options = read_options(self._facade.catalog, schema, request.query())
             watches = service_watches(path_parameter(name, request, SERVICE_NAME_MISSING))
-            return Listing(Scope.SERVICE_READ, watches, (), lambda _: [], [], may_be_cached=bool(schema)), options
+            return Listing(watches, (), lambda _: [], [], may_be_cached=bool(schema)), options
 
         plan.__doc__ = summary
         return Lister(self._facade, self._access).handler(plan)
 
-    @operation(status=401)
+    @operation(None, status=401)
     def acl(self, _request: Request, _rest: str) -> NoReturn:
         """Not supported: Shoal does not implement Consul's ACL API. Use /v1/cluster/tokens instead."""
         if self._access.enforces:
@@ -203,7 +203,7 @@ class Stubs(Handlers):
 
 
 def _reject(message: str, status: int = 400, summary: str = "") -> Handler:
-    @operation(status=status)
+    @operation(None, status=status)
     def reject(_request: Request, *_parameters: str) -> NoReturn:
         raise Problem(status, "UNSUPPORTED", message)
 

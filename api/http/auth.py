@@ -1,17 +1,21 @@
 """Read a request's token and word a rejection, each as the dialect does. The facade decides whether access is granted.
 
-Without `--acl` only the scopes in `ALWAYS_ENFORCED` need a token, which is why HTTP then stays on loopback. Handlers
-check access first, so a client that may not read an object does not learn whether it exists. No token is logged.
+Without `--acl` only the scopes in `ALWAYS_ENFORCED` need a token, which is why HTTP then stays on loopback. The check
+precedes the handler, so a client that may not read an object does not learn whether it exists. No token is logged.
 """
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from functools import wraps
 from http import HTTPStatus
-from typing import Final, NamedTuple
+from inspect import iscoroutinefunction
+from typing import Any, Final, NamedTuple
 
 from shoal.api.facade import Facade
 from shoal.api.facade.errors import AccessDenied, MissingToken, UnknownToken
 from shoal.api.facade.tokens import ALWAYS_ENFORCED, Scope
+from shoal.api.http.operation import Operation, operation_of
+from shoal.api.http.pipeline import Handler
 from shoal.api.http.request import Headers, Query, Request, TokenReader
 from shoal.api.http.responses import Problem
 
@@ -46,10 +50,10 @@ def consul_header_token(headers: Headers, query: bytes = b"") -> str:
     return headers.get("X-Consul-Token", "").strip() or bearer_token(headers, query)
 
 
-def describe_caller(request: Request, token_id: str) -> str:
+def describe_caller(request: Request) -> str:
     """Describe who sent a request, for the log."""
     client = request.scope.get("client")
-    return f"requested over HTTP with token {token_id}" + (f" from {client[0]}" if client else "")
+    return f"requested over HTTP with token {request.token_id}" + (f" from {client[0]}" if client else "")
 
 
 class Rejection(NamedTuple):
@@ -100,6 +104,11 @@ CONSUL_WORDING: Final = Wording(
     Rejection(403, "Permission denied"),
     {Scope.SERVICE_WRITE: ": Missing service:write"},
 )
+_LEAVE_HINT: Final = (
+    ": stopping the agent requires an admin token, even without ACLs; "
+    "set CONSUL_HTTP_TOKEN to the contents of admin.token in the agent's data directory"
+)
+CONSUL_WORDING_WITHOUT_ACL: Final = replace(CONSUL_WORDING, suffixes={Scope.ADMIN: _LEAVE_HINT})
 
 
 class Access:
@@ -116,34 +125,60 @@ class Access:
         self._read_token = read_token
         self._wording = wording
 
-    def require(self, scope: Scope, request: Request) -> str:
-        """Return the ID of the authorizing token, or an empty string if none is needed. Raises `Problem` otherwise."""
-        try:
-            return self._authorize(scope, request)
-        except AccessDenied as denied:
-            raise self._wording.problem(denied, scope) from None
+    def guard(self, handler: Handler) -> Handler:
+        """Return the handler behind the check that its `@operation` declares.
 
-    def shows(self, scope: Scope, request: Request) -> bool:
-        """Return whether a list is visible. As in Consul, only an unknown token is an error."""
+        The check runs with every call, and so also for a replayed read and for a blocking query that has waited.
+        """
+        declared = operation_of(handler)
+
+        async def write(request: Request, *parameters: str) -> Any:
+            self._admit(declared, request, parameters)
+            return await handler(request, *parameters)
+
+        def read(request: Request, *parameters: str) -> Any:
+            request.denial, request.is_hidden = None, False
+            try:
+                self._admit(declared, request, parameters)
+            except Problem as denial:
+                if not declared.is_filtered:
+                    raise
+                request.denial = denial
+            response = handler(request, *parameters)
+            if request.denial is not None and not request.is_hidden:
+                raise request.denial
+            return response
+
+        return wraps(handler)(write if iscoroutinefunction(handler) else read)
+
+    def _admit(self, declared: Operation, request: Request, parameters: tuple[str, ...]) -> None:
+        if declared.validate is not None:
+            declared.validate(request, *parameters)
+        for scope in (declared.scopes and declared.scopes(request)) or filter(None, (declared.scope,)):
+            self.require(scope, request)
+
+    def require(self, scope: Scope, request: Request) -> None:
+        """Set `request.token_id`, or raise `Problem`. A handler calls this only for a scope beyond its declared one."""
         try:
-            self._authorize(scope, request)
-        except UnknownToken as denied:
-            raise self._wording.problem(denied, scope) from None
+            request.token_id = self._authorize(scope, request)
+        except AccessDenied as denied:
+            raise self._wording.problem(denied, scope) from denied
+
+    def shows(self, request: Request) -> bool:
+        """Return whether a filtered list may have entries. As in Consul, only an unknown token is an error."""
+        if request.denial is not None and isinstance(request.denial.__cause__, UnknownToken):
+            raise request.denial
+        request.is_hidden = request.denial is not None
+        return not request.is_hidden
+
+    def allows(self, request: Request, *scopes: Scope) -> bool:
+        """Return whether the token has these scopes now. A stream checks this before each write."""
+        try:
+            for scope in scopes:
+                self._authorize(scope, request)
         except AccessDenied:
             return False
         return True
-
-    def follow(self, scope: Scope, request: Request) -> Callable[[], bool]:
-        """Return a function with which a stream checks that its token is still valid."""
-
-        def is_allowed() -> bool:
-            try:
-                self._authorize(scope, request)
-            except AccessDenied:
-                return False
-            return True
-
-        return is_allowed
 
     def attribute(self, request: Request) -> None:
         """Let the journal name a request's token without requiring one."""

@@ -1,6 +1,7 @@
 """The node's log as a streaming response, for /v1/cluster/logs and the monitor routes of Consul and Nomad."""
 
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from math import inf
 from typing import Final
 
@@ -38,7 +39,7 @@ class LogStreams:
         Raises:
             Problem: 429 if `LOG_STREAMS_MAX` streams are open.
         """
-        closing, is_allowed = request.closing, self._access.follow(Scope.AGENT_READ, request)
+        closing, is_allowed = request.closing, partial(self._access.allows, request, Scope.AGENT_READ)
 
         async def chunks() -> AsyncIterator[bytes]:
             yield first

@@ -1,8 +1,7 @@
-"""The `operation` decorator, with which a handler declares its inputs, its response and whether it changes state."""
+"""The `operation` decorator, with which a handler declares its scope, inputs, response and side effects."""
 
-from collections.abc import Callable
-from dataclasses import dataclass, replace
-from functools import partial, update_wrapper
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
 from shoal.api.facade.tokens import Scope
@@ -31,7 +30,7 @@ class Operation:
     """One method of a route."""
 
     scope: Scope | None = None
-    """The required scope, if any."""
+    """The scope that `Access.guard` requires; None if the route is open."""
     query: tuple[Parameter, ...] = ()
     body: Any = None
     """The request body's type; None if the body is ignored."""
@@ -45,6 +44,12 @@ class Operation:
     content_type: str = JSON_TYPE
     is_write: bool | Callable[[Request], bool] = False
     """Whether even a GET has a side effect although its scope is not a write scope. A function decides per request."""
+    scopes: Callable[[Request], Sequence[Scope]] | None = None
+    """Returns the scopes that a request needs instead of `scope`, if its query selects other data."""
+    validate: Callable[..., object] | None = None
+    """Takes the handler's arguments, and raises the errors that the dialect reports before it checks the token."""
+    is_filtered: bool = False
+    """Whether a token without the scope gets an empty list, as in Consul. See `Access.shows`."""
 
     def changes_state(self, request: Request) -> bool:
         """Return whether a request counts as a write even if its method is GET or HEAD."""
@@ -53,19 +58,9 @@ class Operation:
         return self.is_write(request) if callable(self.is_write) else self.is_write
 
 
-def operation(
-    scope: Scope | None = None,
-    *query: Parameter,
-    body: Any = None,
-    is_body_optional: bool = False,
-    answer: Any = None,
-    status: int = 200,
-    also: tuple[int, ...] = (),
-    content_type: str = JSON_TYPE,
-    is_write: bool = False,
-) -> Callable[[Handler], Handler]:
-    """Return a decorator that documents a handler. A test compares the declaration with what the handler does."""
-    declared = Operation(scope, query, body, is_body_optional, answer, status, also, content_type, is_write)
+def operation(scope: Scope | None, *query: Parameter, **fields: Any) -> Callable[[Handler], Handler]:
+    """Return a decorator that declares an `Operation`. The app enforces the scope, and a test verifies the rest."""
+    declared = Operation(scope, query, **fields)
 
     def document(handler: Handler) -> Handler:
         setattr(handler, ATTRIBUTE, declared)
@@ -74,8 +69,9 @@ def operation(
     return document
 
 
-def write_if(condition: Callable[[Request], bool], handler: Callable[..., Any]) -> Callable[..., Any]:
-    """Return a documented handler, declared to have a side effect for the requests that meet a condition."""
-    declared = update_wrapper(partial(handler), handler)
-    setattr(declared, ATTRIBUTE, replace(getattr(handler, ATTRIBUTE), is_write=condition))
+def operation_of(handler: Callable[..., Any]) -> Operation:
+    """Return a handler's declaration. Raises `LookupError` if it has none."""
+    declared = getattr(handler, ATTRIBUTE, None)
+    if not isinstance(declared, Operation):
+        raise LookupError(f"{handler!r} has no @operation: declare its scope, or None if it needs no token")
     return declared

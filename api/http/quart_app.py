@@ -23,7 +23,8 @@ from werkzeug.exceptions import HTTPException, MethodNotAllowed
 from werkzeug.routing import MapAdapter, PathConverter, RequestRedirect
 
 from shoal.api.http.asgi import HttpExchange, QuartRequest
-from shoal.api.http.operation import ATTRIBUTE, Operation
+from shoal.api.http.auth import Access
+from shoal.api.http.operation import ATTRIBUTE, Operation, operation_of
 from shoal.api.http.pipeline import REPLAY, Handler, HandlerRunner, RequestCounter, Route, error_response
 from shoal.api.http.request import Request
 from shoal.api.http.responses import TEXT_TYPE, Response, StreamingResponse
@@ -49,13 +50,16 @@ def current_request() -> QuartRequest:
     return cast(QuartRequest, request_ctx.request)
 
 
-def make_blueprint(name: str, routes: Iterable[Route]) -> Blueprint:
-    """Return a blueprint with a view for each route."""
+def make_blueprint(name: str, routes: Iterable[Route], access: Access | None = None) -> Blueprint:
+    """Return a blueprint with a view for each route. Each needs an `@operation`, whose scope `access` enforces."""
     blueprint = Blueprint(name, __name__)
     for rule, methods, handler in routes:
+        if access is None and operation_of(handler).scope is not None:
+            raise TypeError(f"{rule} declares a scope: pass `access` to enforce it")
+        view = _as_view(handler if access is None else access.guard(handler))
         endpoint = f"{','.join(methods)} {rule}".replace(".", "_")  # a dot would separate blueprint names
         blueprint.add_url_rule(
-            rule, endpoint, _as_view(handler), methods=methods, provide_automatic_options=False, implies_head=False
+            rule, endpoint, view, methods=methods, provide_automatic_options=False, implies_head=False
         )
     return blueprint
 

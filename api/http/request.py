@@ -215,11 +215,14 @@ class Request:
         "_parsed",
         "body",
         "called_at",
+        "denial",
         "has_backed_off",
+        "is_hidden",
         "parameters",
         "remote_slots",
         "rule",
         "scope",
+        "token_id",
         "waited_s",
     )
 
@@ -238,6 +241,11 @@ class Request:
         self.has_backed_off = False
         self.called_at = 0.0
         """The `perf_counter` when the handler was called."""
+        self.token_id = ""
+        """The token that authorized the request; empty if none was needed."""
+        self.denial: Problem | None = None
+        """The error that a filtered list responds with, unless its handler hides the entries."""
+        self.is_hidden = False
         self._parsed: dict[object, Any] = {}
 
     def repeat(self) -> "Request":

@@ -86,7 +86,6 @@ class ClusterRoutes(Handlers):
     @operation(Scope.NODE_READ, STATUS, NAME, MEMBER_TAG, PRETTY, answer=MembersAnswer)
     def members(self, request: Request) -> Steps[Response]:
         """List the members. To follow later changes, start an event stream at the returned `index`."""
-        self._access.require(Scope.NODE_READ, request)
         facade, query = self._facade, request.query()
         is_wanted = read_filter(query)
         fields: dict[str, object] = {
@@ -111,13 +110,11 @@ class ClusterRoutes(Handlers):
     @operation(Scope.NODE_READ, PRETTY, answer=TagsAnswer)
     def own_tags(self, request: Request) -> Response:
         """Show this node's tags, both those from its configuration and those set at run time."""
-        self._access.require(Scope.NODE_READ, request)
         return json_response(request, {"tags": dict(self._facade.members.local().tags)})
 
     @operation(Scope.NODE_READ, PRETTY, answer=ExplanationAnswer)
     def explain(self, request: Request, node: str) -> Response:
         """Explain the status of a member, given its name, name.region or ID."""
-        self._access.require(Scope.NODE_READ, request)
         found = self._find(node)
         answer = log_answer(found)
         if namesakes := self._facade.members.namesakes(found.member_id):
@@ -134,7 +131,6 @@ class ClusterRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, body=EvictionRequest, answer=EvictionAnswer)
     async def force_leave(self, request: Request) -> Response:
         """Mark a failed member as left. The request is rejected if the member is alive."""
-        self._access.require(Scope.ADMIN, request)
         body = read_body(request, EvictionRequest)
         if self._facade.members.is_awaited(body.node):
             with trio.CancelScope(shield=True):
@@ -151,17 +147,15 @@ class ClusterRoutes(Handlers):
     @operation(Scope.NODE_READ, PRETTY, answer=MaintenanceAnswer)
     def maintenance(self, request: Request) -> Response:
         """Show whether this node is in maintenance."""
-        self._access.require(Scope.NODE_READ, request)
         return json_response(request, self._maintenance())
 
     @operation(Scope.ADMIN, PRETTY, body=MaintenanceChange, answer=MaintenanceAnswer)
     async def set_maintenance(self, request: Request) -> Response:
         """Turn maintenance mode on or off. While it is on, this node's services are critical."""
-        token_id = self._access.require(Scope.ADMIN, request)
         change = read_body(request, MaintenanceChange)
         with trio.CancelScope(shield=True):
             await self._facade.services.set_maintenance(
-                None, enabled=change.enabled, reason=change.reason, token_id=token_id
+                None, enabled=change.enabled, reason=change.reason, token_id=request.token_id
             )
         return json_response(request, self._maintenance())
 
@@ -173,7 +167,7 @@ class ClusterRoutes(Handlers):
     @operation(Scope.ADMIN, STAY, PRETTY, answer=LeaveAnswer)
     async def leave(self, request: Request) -> Response:
         """Leave the cluster and exit. With `stay`, the agent keeps running and can rejoin."""
-        by = describe_caller(request, self._access.require(Scope.ADMIN, request))
+        by = describe_caller(request)
         stay = request.query().flag("stay")
         with request.waiting_for_nodes():
             await self._facade.cluster.leave(stay, by)
@@ -182,7 +176,6 @@ class ClusterRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, answer=ReloadAnswer)
     async def reload(self, request: Request) -> Response:
         """Reload the configuration, like SIGHUP. If it has an error, none of it is applied."""
-        self._access.require(Scope.ADMIN, request)
         try:
             with trio.CancelScope(shield=True):
                 report = await self._facade.reload()
@@ -193,7 +186,6 @@ class ClusterRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, body=TagChange, answer=TagsAnswer)
     async def tags(self, request: Request) -> Response:
         """Change the node's own tags."""
-        self._access.require(Scope.ADMIN, request)
         change = read_body(request, TagChange)
         if both := sorted(change.set.keys() & set(change.delete)):
             raise InvalidRequest(f"cannot both set and delete the tag {quote_input(both[0])}")

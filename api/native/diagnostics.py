@@ -54,7 +54,6 @@ class DiagnosticRoutes(Handlers):
     @operation(Scope.AGENT_READ, LEVEL, LINES, FOLLOW, answer=LogAnswer, content_type=EVENTS_TYPE)
     async def logs(self, request: Request) -> Response:
         """Stream this node's log as server-sent events. Nothing below the node's own log level is available."""
-        self._access.require(Scope.AGENT_READ, request)
         query = request.query()
         level, count = _read_level(query.first("level") or "debug"), _read_count(query.first("lines") or "0")
         follows = query.first("follow") is None or query.flag("follow")
@@ -72,7 +71,6 @@ class DiagnosticRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, answer=DebugAnswer)
     def debug(self, request: Request) -> Steps[Response]:
         """Return a support bundle. It has no keys, tokens, handler commands or URLs, check output or payloads."""
-        self._access.require(Scope.ADMIN, request)
         facade = self._facade
         members = yield from gather(facade.members.all())
         troubled = [member.id for member in members if member.status in (Status.SUSPECT, Status.FAILED)]

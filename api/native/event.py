@@ -75,6 +75,19 @@ SCOPES: Final = {
 END_TEXT: Final = b'event: end\ndata: {"reason": "the token no longer grants access to this stream"}\n\n'
 
 
+def _kinds(request: Request) -> Kinds:
+    return parse_kinds(request.query().every("kind") or MEMBERS)
+
+
+def _scopes(request: Request) -> list[Scope]:
+    return [SCOPES[kind] for kind in sorted(_kinds(request))]
+
+
+def _is_new_subscriber(request: Request) -> bool:
+    """After a restart, only the first subscriber to user events gets those that the node has caught up on."""
+    return _kinds(request) == USER and not request.query().first("index")
+
+
 class EventRoutes(Handlers):
     """The handlers for /v1/cluster/events and /v1/cluster/history."""
 
@@ -84,15 +97,20 @@ class EventRoutes(Handlers):
         self._streams = OpenStreams("event")
 
     @operation(
-        Scope.NODE_READ, EVENTS_INDEX, EVENT_KIND, EVENT_NAME, REPLAY, answer=EventAnswer, content_type=EVENTS_TYPE
+        Scope.NODE_READ,
+        EVENTS_INDEX,
+        EVENT_KIND,
+        EVENT_NAME,
+        REPLAY,
+        answer=EventAnswer,
+        content_type=EVENTS_TYPE,
+        scopes=_scopes,
+        is_write=_is_new_subscriber,
     )
     async def stream(self, request: Request) -> Response:
         """Stream changes to members, services and checks, and user events, as server-sent events."""
         query, bus, messaging = request.query(), self._facade.events, self._facade.messaging
-        kinds = parse_kinds(query.every("kind") or MEMBERS)
-        scopes = [SCOPES[kind] for kind in sorted(kinds)]
-        for scope in scopes:
-            self._access.require(scope, request)
+        kinds, scopes = _kinds(request), _scopes(request)
         name, replay = query.first("name") or None, query.flag("replay")
         if replay and kinds != USER:
             raise InvalidRequest("replay requires kind=user and no other kind: use index=0 to replay other kinds")
@@ -106,9 +124,14 @@ class EventRoutes(Handlers):
         earlier = messaging.earlier(name) if replay and index is None else ()
         if index is None:
             index = messaging.start_index(name, replay=replay) if kinds == USER else bus.last_index(kinds)
-        checks = [self._access.follow(scope, request) for scope in scopes]
         body = follow(
-            bus, index, request.closing, lambda: all(check() for check in checks), kinds, name=name, earlier=earlier
+            bus,
+            index,
+            request.closing,
+            lambda: self._access.allows(request, *scopes),
+            kinds,
+            name=name,
+            earlier=earlier,
         )
         response = self._streams.respond(body, EVENTS_TYPE, STREAMS_MAX, self._end)
         self._counter.streams += 1
@@ -120,7 +143,6 @@ class EventRoutes(Handlers):
     @operation(Scope.NODE_READ, SINCE, PRETTY, answer=HistoryAnswer)
     def history(self, request: Request) -> Steps[Response]:
         """List recent membership changes, by default for the last hour. The node retains about 4,000."""
-        self._access.require(Scope.NODE_READ, request)
         query, bus = request.query(), self._facade.events
         events = JsonList(Raw(_event_json(event)) for event in bus.after(read_moment(query.first("since") or "1h")))
         fields = {"whole_since": format_moment(bus.whole_since()), "index": bus.index, "events": events}

@@ -58,13 +58,11 @@ class JoinTokenRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, answer=JoinTokensAnswer)
     def list(self, request: Request) -> Response:
         """List the join tokens that this node has issued, including spent ones, oldest first."""
-        self._access.require(Scope.ADMIN, request)
         return json_response(request, {"join_tokens": [_answer(token) for token in self._facade.join_tokens.list()]})
 
     @operation(Scope.ADMIN, PRETTY, body=JoinTokenRequest, is_body_optional=True, answer=NewJoinTokenAnswer, status=201)
     async def create(self, request: Request) -> Response:
         """Create a token with which new hosts obtain the cluster keys from this node."""
-        self._access.require(Scope.ADMIN, request)
         body = read_body(request, JoinTokenRequest, JoinTokenRequest())
         try:
             expires_in_s = LIFETIME_S if body.expires_in is None else parse_duration(body.expires_in) / SECOND
@@ -77,7 +75,6 @@ class JoinTokenRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, answer=RevokedTokenAnswer)
     async def revoke(self, request: Request, token_id: str) -> Response:
         """Revoke a join token. Hosts that have used it stay members."""
-        self._access.require(Scope.ADMIN, request)
         with trio.CancelScope(shield=True):
             is_revoked = await self._facade.join_tokens.revoke(token_id)
         if not is_revoked:  # the ID is not quoted: by mistake it may be a secret

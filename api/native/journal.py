@@ -36,6 +36,14 @@ PARAMETERS: Final = (
 )
 
 
+def _wanted_kinds(request: Request) -> list[str]:
+    return [kind.strip() for text in request.query().every("kind") if text for kind in text.split(",")]
+
+
+def _scopes(request: Request) -> list[Scope]:
+    return list(dict.fromkeys(SCOPES.get(kind, Scope.NODE_READ) for kind in _wanted_kinds(request)))
+
+
 class JournalRoutes(Handlers):
     """The handler for /v1/cluster/journal."""
 
@@ -43,7 +51,7 @@ class JournalRoutes(Handlers):
         super().__init__(facade, access)
         self._searches = trio.Semaphore(SEARCHES_MAX)
 
-    @operation(Scope.NODE_READ, *PARAMETERS, PRETTY, answer=JournalAnswer)
+    @operation(Scope.NODE_READ, *PARAMETERS, PRETTY, answer=JournalAnswer, scopes=_scopes)
     async def search(self, request: Request) -> Response:
         """List what this node has recorded on disk, newest first: changes, administrative actions and downtime."""
         query, journal = request.query(), self._facade.journal
@@ -63,13 +71,11 @@ class JournalRoutes(Handlers):
             return await run_job(lambda body: write_response(body, query.is_pretty), JsonObject(fields.items()))
 
     def _allowed_kinds(self, request: Request) -> list[str]:
-        wanted = [kind.strip() for text in request.query().every("kind") if text for kind in text.split(",")]
+        wanted = _wanted_kinds(request)
         if wanted in ([], ["all"]):
-            self._access.require(Scope.NODE_READ, request)
             kinds = [kind for kind in SCOPES if wanted or kind != "admin"]
-            return [kind for kind in kinds if self._access.follow(SCOPES[kind], request)()]
-        for kind in dict.fromkeys(wanted):
-            self._access.require(SCOPES.get(kind, Scope.NODE_READ), request)
+            return [kind for kind in kinds if self._access.allows(request, SCOPES[kind])]
+        for kind in wanted:
             if kind not in SCOPES:
                 raise InvalidRequest(f"unknown kind {quote_input(kind)}: choose from {', '.join(SCOPES)}")
         return [kind for kind in SCOPES if kind in wanted]

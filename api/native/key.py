@@ -35,7 +35,6 @@ class KeyRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, answer=KeysAnswer)
     def list(self, request: Request) -> Response:
         """List the cluster keys, and how many members have confirmed each."""
-        self._access.require(Scope.ADMIN, request)
         keys = self._facade.keys.list()
         return json_response(request, {"keys": [key_answer(key) for key in keys]})
 
@@ -45,7 +44,6 @@ class KeyRoutes(Handlers):
     )  # fmt: skip
     async def add(self, request: Request) -> Response:
         """Add a cluster key and distribute it to all members."""
-        self._access.require(Scope.ADMIN, request)
         body = read_body(request, NewKey, NewKey())
         if body.statement is not None:
             return await self._apply_statement(request, body)
@@ -68,7 +66,6 @@ class KeyRoutes(Handlers):
     @operation(Scope.ADMIN, FORCE, PRETTY, answer=KeyAnswer)
     async def use(self, request: Request, key_id: str) -> Response:
         """Switch the cluster to a key. Without `force`, all live members must have confirmed it."""
-        self._access.require(Scope.ADMIN, request)
         force = request.query().flag("force")
         with trio.CancelScope(shield=True):
             key = await self._facade.keys.use(key_id, force)
@@ -79,7 +76,6 @@ class KeyRoutes(Handlers):
     @operation(Scope.ADMIN, FORCE, PRETTY, answer=RetiredKeyAnswer)
     async def retire(self, request: Request, key_id: str) -> Response:
         """Remove a key from the cluster. Without `force`, all live members must have confirmed the active key."""
-        self._access.require(Scope.ADMIN, request)
         force = request.query().flag("force")
         with trio.CancelScope(shield=True):
             is_retired = await self._facade.keys.retire(key_id, force)

@@ -22,13 +22,11 @@ class LicenseRoutes(Handlers):
     @operation(Scope.NODE_READ, PRETTY, answer=LicenseAnswer)
     def show(self, request: Request) -> Response:
         """Show the current license, or null if the cluster has none."""
-        self._access.require(Scope.NODE_READ, request)
         return self._answer(self._facade.licensing.current(), request)
 
     @operation(Scope.ADMIN, PRETTY, body=str, answer=LicenseAnswer)
     async def apply(self, request: Request) -> Response:
         """Renew the license. The body is the license file; the renewal completes even if the client disconnects."""
-        self._access.require(Scope.ADMIN, request)
         text = read_text_body(request)
         if not text.strip():
             raise InvalidRequest("the body is empty: send the contents of a license file")

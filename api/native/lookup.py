@@ -34,7 +34,6 @@ class LookupRoutes(Handlers):
     @operation(Scope.NODE_READ, TO, FROM, PRETTY, answer=RoundTripAnswer)
     def rtt(self, request: Request) -> Response:
         """Estimate the round-trip time between two live members."""
-        self._access.require(Scope.NODE_READ, request)
         query = request.query()
         if not (to := query.first("to")):
             raise InvalidRequest("the parameter `to` is required: pass a member's name or ID")
@@ -62,7 +61,6 @@ class LookupRoutes(Handlers):
     @operation(Scope.NODE_READ, KEY, RING_TAG, WEIGHT_TAG, PRETTY, answer=OwnerAnswer)
     def owner(self, request: Request) -> Steps[Response]:
         """Return the live member that owns a key. The result is the same as that of `shoal.ring`."""
-        self._access.require(Scope.NODE_READ, request)
         query = request.query()
         if (key := query.first("key")) is None:
             raise InvalidRequest("the parameter `key` is required")

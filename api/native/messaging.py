@@ -120,7 +120,6 @@ class MessagingRoutes(Handlers):
         If this node exceeds the rate limit for user events, the request waits for a few seconds and then fails with
         429 and `Retry-After`. The event has not been fired in that case.
         """
-        self._access.require(Scope.EVENT_WRITE, request)
         body = read_body(request, FireRequest)
         options = {"nodes": body.nodes, "tags": body.tags, "service": body.service, "coalesce": body.coalesce}
         event = await fire_with_bounded_wait(self._facade, request, body.name, body.content(), **options)
@@ -136,7 +135,6 @@ class MessagingRoutes(Handlers):
     @operation(Scope.EVENT_READ, EVENT_NAME, EVENT_LIMIT, PRETTY, answer=answers.UserEventsAnswer)
     def recent(self, request: Request) -> Steps[Response]:
         """List the latest user events that this node has delivered, oldest first."""
-        self._access.require(Scope.EVENT_READ, request)
         query = request.query()
         try:
             limit = parse_index(query.first("limit") or "0") or LISTED_DEFAULT
@@ -153,7 +151,6 @@ class MessagingRoutes(Handlers):
         The last event is `done`, which comes as soon as every addressed member has finished, or at the timeout.
         Disconnecting cancels the query.
         """
-        self._access.require(Scope.EVENT_WRITE, request)
         body = read_body(request, QueryRequest)
         timeout_s = None if body.timeout is None else _read_timeout_s(body.timeout)
         self._streams.require_capacity(STREAMS_MAX)
@@ -167,7 +164,6 @@ class MessagingRoutes(Handlers):
 
         Respond to each query or decline it, and keep the stream open meanwhile: closing it declines the open queries.
         """
-        self._access.require(Scope.EVENT_WRITE, request)
         name = request.query().first("name") or None
         if request.method == "HEAD":
             return Response(b"", 200, EVENTS_TYPE)
@@ -178,7 +174,6 @@ class MessagingRoutes(Handlers):
     @operation(Scope.EVENT_WRITE, PRETTY, body=PayloadRequest, is_body_optional=True, answer=answers.AcceptedAnswer)
     async def respond(self, request: Request, query_id: str) -> Response:
         """Respond to a query, with a payload of up to 64 KiB."""
-        self._access.require(Scope.EVENT_WRITE, request)
         payload = read_body(request, PayloadRequest, PayloadRequest()).content()
         self._find_query(query_id).respond(payload)
         return json_response(request, answers.AcceptedAnswer(ok=True))
@@ -186,14 +181,12 @@ class MessagingRoutes(Handlers):
     @operation(Scope.EVENT_WRITE, PRETTY, answer=answers.AcceptedAnswer)
     async def decline(self, request: Request, query_id: str) -> Response:
         """Decline a query, so that its sender need not wait for the timeout."""
-        self._access.require(Scope.EVENT_WRITE, request)
         self._find_query(query_id).decline()
         return json_response(request, answers.AcceptedAnswer(ok=True))
 
     @operation(Scope.EVENT_WRITE, PRETTY, body=MessageRequest, answer=answers.AcceptedAnswer)
     async def send(self, request: Request) -> Response:
         """Send a direct message to one member, and wait until its node has acknowledged it."""
-        self._access.require(Scope.EVENT_WRITE, request)
         body = read_body(request, MessageRequest)
         with request.waiting_for_nodes():
             await self._facade.messaging.send(body.to, body.content(), timeout=_read_timeout_s(body.timeout))
@@ -206,7 +199,6 @@ class MessagingRoutes(Handlers):
         With `peek`, each message has an `id` and stays in the inbox until it is acknowledged, so a reader that
         disconnects loses nothing. Otherwise a message is removed once it has been written to the connection.
         """
-        self._access.require(Scope.EVENT_READ, request)
         inbox = self._facade.messaging.messages()
         write = _as_event(_peeked_answer) if request.query().flag("peek") else _hand_over(request, inbox)
         if request.method == "HEAD":
@@ -219,7 +211,6 @@ class MessagingRoutes(Handlers):
 
         If several readers acknowledge the same message, one succeeds and the others get 404.
         """
-        self._access.require(Scope.EVENT_READ, request)
         if not self._facade.messaging.messages().acknowledge(_read_message_id(message_id)):
             raise Problem(404, "NOT_FOUND", "no message in the inbox has this ID: another reader may have taken it")
         return json_response(request, answers.AcceptedAnswer(ok=True))
@@ -227,7 +218,6 @@ class MessagingRoutes(Handlers):
     @operation(Scope.EVENT_READ, PRETTY, answer=answers.AcceptedAnswer)
     async def requeue(self, request: Request, message_id: str) -> Response:
         """Return one of the last 64 acknowledged messages to the front of the inbox, with a new ID."""
-        self._access.require(Scope.EVENT_READ, request)
         if not self._facade.messaging.messages().requeue(_read_message_id(message_id)):
             raise Problem(404, "NOT_FOUND", "no recently acknowledged message has this ID")
         return json_response(request, answers.AcceptedAnswer(ok=True))
@@ -253,7 +243,7 @@ class MessagingRoutes(Handlers):
             self._counter.streams -= 1
             close()
 
-        body = _relay(source, write, request.closing, self._access.follow(scope, request))
+        body = _relay(source, write, request.closing, lambda: self._access.allows(request, scope))
         response = self._streams.respond(body, EVENTS_TYPE, STREAMS_MAX, end)
         self._counter.streams += 1
         return response

@@ -42,12 +42,10 @@ def probes_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
     @operation(Scope.NODE_READ, answer=str, content_type=TEXT_TYPE)
     def metrics(request: Request) -> Response:
         """Return all metrics in Prometheus text format, or in OpenMetrics format if the client prefers it."""
-        access.require(Scope.NODE_READ, request)
         return (openmetrics if wants_openmetrics(request) else plain).response()
 
-    return make_blueprint(
-        "probes", (("/livez", GET_HEAD, livez), ("/readyz", GET_HEAD, readyz), ("/metrics", GET_HEAD, metrics))
-    )
+    routes = (("/livez", GET_HEAD, livez), ("/readyz", GET_HEAD, readyz), ("/metrics", GET_HEAD, metrics))
+    return make_blueprint("probes", routes, access)
 
 
 def _health_answer(health: Health, code: str, request: Request) -> Response:

@@ -55,7 +55,6 @@ class RegistrationRoutes(Handlers):
     @operation(Scope.SERVICE_READ, PRETTY, answer=RegistrationsAnswer)
     def list(self, request: Request) -> Steps[Response]:
         """List the services that are registered on this node, sorted by ID."""
-        self._access.require(Scope.SERVICE_READ, request)
         checks, services = self._checks(), sorted(self._facade.services.services().items())
         listed = JsonList(_answer(service, checks) for _, service in services)
         return write_response(JsonObject([("registrations", listed)]), request.query().is_pretty)
@@ -66,12 +65,13 @@ class RegistrationRoutes(Handlers):
 
         A check that runs a program requires an admin token, even without `--acl`.
         """
-        token_id = self._access.require(Scope.SERVICE_WRITE, request)
         service, checks, warnings = read_definition(msgspec.to_builtins(read_body(request, ServiceRegistration)))
         if any(check.runs_programs for check in checks):
-            token_id = self._access.require(Scope.ADMIN, request)
+            self._access.require(Scope.ADMIN, request)
         with trio.CancelScope(shield=True):
-            await self._facade.services.register_service(service, checks, replace_checks=True, token_id=token_id)
+            await self._facade.services.register_service(
+                service, checks, replace_checks=True, token_id=request.token_id
+            )
         answer = _answer(service, self._checks())
         if not service.has_dns_name:
             name = quote_input(service.name)
@@ -83,7 +83,6 @@ class RegistrationRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, PRETTY, answer=DeregistrationAnswer)
     async def deregister(self, request: Request, service_id: str) -> Response:
         """Remove a service and its checks from this node."""
-        self._access.require(Scope.SERVICE_WRITE, request)
         with trio.CancelScope(shield=True):
             if not await self._facade.services.deregister_service(service_id):
                 raise _not_found(service_id)
@@ -92,12 +91,11 @@ class RegistrationRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, PRETTY, body=MaintenanceChange, answer=RegistrationAnswer)
     async def set_maintenance(self, request: Request, service_id: str) -> Response:
         """Turn maintenance mode on or off for one of this node's services."""
-        token_id = self._access.require(Scope.SERVICE_WRITE, request)
         change, service = read_body(request, MaintenanceChange), self._find(service_id)
         try:
             with trio.CancelScope(shield=True):
                 await self._facade.services.set_maintenance(
-                    service_id, enabled=change.enabled, reason=change.reason, token_id=token_id
+                    service_id, enabled=change.enabled, reason=change.reason, token_id=request.token_id
                 )
         except NoSuchService:
             raise _not_found(service_id) from None
@@ -106,7 +104,6 @@ class RegistrationRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, PRETTY, body=Heartbeat, answer=RegistrationAnswer)
     async def heartbeat(self, request: Request, service_id: str) -> Response:
         """Set the status of a service's TTL checks, and restart their timers."""
-        self._access.require(Scope.SERVICE_WRITE, request)
         report, service = read_body(request, Heartbeat, Heartbeat()), self._find(service_id)
         ids = [one.check.id for one in self._checks().of_service(service) if one.check.kind is CheckKind.TTL]
         no_ttl = Problem(409, "NO_TTL_CHECK", f"the service {quote_input(service_id)} has no TTL check")

@@ -51,14 +51,12 @@ class RevocationRoutes(Handlers):
     @operation(Scope.NODE_READ, PRETTY, answer=RevocationsAnswer)
     def list(self, request: Request) -> Response:
         """List revocations and reinstatements, sorted by ID."""
-        self._access.require(Scope.NODE_READ, request)
         revocations = [revocation_answer(one) for one in self._facade.peers.revocations()]
         return json_response(request, {"revocations": revocations})
 
     @operation(Scope.ADMIN, PRETTY, body=SignedRevocation, answer=RevocationAnswer)
     async def add(self, request: Request) -> Response:
         """Revoke or reinstate an ID, and return its resulting revocation record."""
-        self._access.require(Scope.ADMIN, request)
         body = read_body(request, SignedRevocation)
         peers = self._facade.peers
         with trio.CancelScope(shield=True):
@@ -73,7 +71,6 @@ class RevocationRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, body=RotationRequest, is_body_optional=True, answer=RotationAnswer)
     async def rotate(self, request: Request) -> Response:
         """Rotate the cluster key. The new key is sent to all members, but never to a revoked node."""
-        self._access.require(Scope.ADMIN, request)
         body = read_body(request, RotationRequest, RotationRequest())
         if len(body.statements) > STATEMENTS_MAX:
             raise InvalidRequest(f"too many statements: {len(body.statements)} (the limit is {STATEMENTS_MAX})")

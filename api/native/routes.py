@@ -3,12 +3,9 @@
 from quart import Blueprint
 
 from shoal.api.facade import Facade
-from shoal.api.facade.events import MEMBERS, USER, parse_kinds
 from shoal.api.http.auth import Access
-from shoal.api.http.operation import write_if
 from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT, RequestCounter
 from shoal.api.http.quart_app import make_blueprint
-from shoal.api.http.request import Request
 from shoal.api.native.cluster import ClusterRoutes
 from shoal.api.native.diagnostics import DiagnosticRoutes
 from shoal.api.native.event import EventRoutes
@@ -60,7 +57,7 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         ("/v1/cluster/leave", POST, cluster.leave),
         ("/v1/cluster/reload", POST, cluster.reload),
         ("/v1/cluster/tags", PUT, cluster.tags),
-        ("/v1/cluster/events", GET_HEAD, write_if(_is_new_subscriber, events.stream)),
+        ("/v1/cluster/events", GET_HEAD, events.stream),
         ("/v1/cluster/history", GET_HEAD, events.history),
         ("/v1/cluster/journal", GET_HEAD, JournalRoutes(facade, access).search),
         ("/v1/cluster/user-events", GET_HEAD, messaging.recent),
@@ -102,10 +99,4 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         ("/v1/cluster/maintenance/<path:service_id>", PUT, registrations.set_maintenance),
         ("/v1/cluster/heartbeats/<path:service_id>", PUT, registrations.heartbeat),
     )
-    return make_blueprint("native", routes)
-
-
-def _is_new_subscriber(request: Request) -> bool:
-    """After a restart, only the first subscriber to user events gets those that the node has caught up on."""
-    query = request.query()
-    return parse_kinds(query.every("kind") or MEMBERS) == USER and not query.first("index")
+    return make_blueprint("native", routes, access)

@@ -75,7 +75,6 @@ class ServiceListRoutes(Handlers):
     @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=ServicesAnswer)
     def list(self, request: Request) -> Steps[Response]:
         """List the cluster's services, sorted by name."""
-        self._access.require(Scope.SERVICE_READ, request)
         index, is_pretty = self._index_when_due(request, LIST_WATCHES), request.query().is_pretty
         if is_pretty not in self._lists or self._lists[is_pretty][0] != index:
             response = yield from self._build(request, LIST_WATCHES, index, list_services(self._facade.catalog))
@@ -88,7 +87,6 @@ class ServiceListRoutes(Handlers):
 
         If no service has exactly this name, those that differ in case are listed.
         """
-        self._access.require(Scope.SERVICE_READ, request)
         query = request.query()
         # given without a value it is true, as in Consul's dialect
         is_passing = query.first("passing") == "" or query.flag("passing")
@@ -100,7 +98,6 @@ class ServiceListRoutes(Handlers):
     @operation(Scope.SERVICE_READ, DETAIL, INDEX, WAIT, PRETTY, answer=NodesAnswer)
     def nodes(self, request: Request) -> Steps[Response]:
         """Summarize the services and checks of each node, sorted by name."""
-        self._access.require(Scope.SERVICE_READ, request)
         is_detailed = request.query().flag("detail")
         index = self._index_when_due(request, NODE_WATCHES)
         return self._build(request, NODE_WATCHES, index, list_nodes(self._facade.catalog, is_detailed))
@@ -108,7 +105,6 @@ class ServiceListRoutes(Handlers):
     @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=NodeAnswer)
     def node(self, request: Request, node: str) -> Steps[Response]:
         """Show the services and checks of a node, given its name, name.region or ID."""
-        self._access.require(Scope.SERVICE_READ, request)
         catalog = self._facade.catalog
         require_sync(request, catalog)
         found = catalog.node(node)

@@ -47,7 +47,6 @@ class SignInRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, answer=CodeAnswer, status=201)
     async def create_code(self, request: Request) -> Response:
         """Create a single-use sign-in code for the dashboard. It expires after a minute."""
-        self._access.require(Scope.ADMIN, request)
         code = secrets.token_urlsafe(16)
         while len(self._codes) >= CODES_MAX:
             del self._codes[next(iter(self._codes))]

@@ -25,10 +25,9 @@ class StatusRoutes(Handlers):
         The members' reports are cached for at least five seconds. Services are included if the token also has
         `service:read`.
         """
-        self._access.require(Scope.NODE_READ, request)
         facade, is_pretty = self._facade, request.query().is_pretty
         if facade.status.survey.is_stale and not request.waited_s:
             raise MustWait(facade.status.survey.refresh, inf)  # the survey has its own timeout
-        with_services = self._access.shows(Scope.SERVICE_READ, request)
+        with_services = self._access.allows(request, Scope.SERVICE_READ)
         answer = yield from status_answer(facade, with_services=with_services, has_acl=self._access.enforces)
         return (yield from write_response(JsonObject(answer.items()), is_pretty))

@@ -42,6 +42,10 @@ _NOT_IN_LABEL_NAME: Final = re.compile(r"[^a-zA-Z0-9_]")
 _log = logging.getLogger("shoal.http")
 
 
+def _scopes(request: Request) -> list[Scope]:
+    return [Scope.SERVICE_READ] if request.query().every("service") else []
+
+
 class TargetRoutes(Handlers):
     """The handler for /v1/cluster/targets."""
 
@@ -50,7 +54,7 @@ class TargetRoutes(Handlers):
         self._reported: set[str] = set()
         """The omitted members of the latest warning."""
 
-    @operation(Scope.NODE_READ, SERVICE, SERVICE_TAG, PRETTY, answer=list[TargetGroupAnswer])
+    @operation(Scope.NODE_READ, SERVICE, SERVICE_TAG, PRETTY, answer=list[TargetGroupAnswer], scopes=_scopes)
     def targets(self, request: Request) -> Steps[Response]:
         """List scrape targets for Prometheus's `http_sd_configs`, including those on failed members.
 
@@ -59,7 +63,6 @@ class TargetRoutes(Handlers):
         """
         query = request.query()
         names, tags = query.every("service"), frozenset(query.every("tag"))
-        self._access.require(Scope.SERVICE_READ if names else Scope.NODE_READ, request)
         if "" in names:
             raise InvalidRequest("the parameter `service` is empty: pass a service's name, or omit it to list agents")
         if len(names) > FILTERS_MAX:

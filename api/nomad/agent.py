@@ -44,6 +44,10 @@ ADDRESS_COUNT_MAX: Final = 64
 """Addresses per request. All are dialed at the same time."""
 
 
+def _server_addresses(request: Request) -> Sequence[str]:
+    return _addresses(request, "missing server address")
+
+
 class AgentRoutes:
     """/v1/agent, /v1/status, /v1/regions and /v1/metrics."""
 
@@ -58,7 +62,6 @@ class AgentRoutes:
     @operation(Scope.AGENT_READ, *NOMAD_READ, answer=NomadSelf)
     def self(self, request: Request) -> Response:
         """Show the node's configuration, member record and statistics."""
-        self._access.require(Scope.AGENT_READ, request)
         query = self._read_query(request)
         return self._self[query.is_pretty].response()
 
@@ -78,7 +81,6 @@ class AgentRoutes:
     @operation(Scope.NODE_READ, *NOMAD_READ, answer=NomadMembers)
     def members(self, request: Request) -> Response | Steps[Response]:
         """List the members. The encoded response is cached, because clients poll this route."""
-        self._access.require(Scope.NODE_READ, request)
         query = request.query()
         query.check_options()
         check_region(self._facade, query)
@@ -88,15 +90,13 @@ class AgentRoutes:
     @operation(Scope.AGENT_READ, *NOMAD_READ, answer=Texts)
     def servers(self, request: Request) -> Response:
         """List the addresses that this node uses to join the cluster and to recover from partitions."""
-        self._access.require(Scope.AGENT_READ, request)
         query = self._read_query(request)
         return Response(encode_json(sorted(self._facade.cluster.servers()), query.is_pretty))
 
-    @operation(Scope.AGENT_WRITE, ADDRESS, REGION)
+    @operation(Scope.AGENT_WRITE, ADDRESS, REGION, validate=_server_addresses)
     async def replace_servers(self, request: Request) -> Response:
         """Replace the list of addresses that this node joins through."""
-        addresses = _addresses(request, "missing server address")
-        self._access.require(Scope.AGENT_WRITE, request)
+        addresses = _server_addresses(request)
         check_region(self._facade, request.query())
         with request.waiting_for_nodes():
             await self._facade.cluster.replace_servers(addresses, JOIN_S)
@@ -127,7 +127,6 @@ class AgentRoutes:
     @operation(Scope.AGENT_WRITE, NODE, PRUNE, REGION)
     async def force_leave(self, request: Request) -> Response:
         """Mark a member as left. Returns 200 even if the member is unknown, or is alive and refutes this."""
-        self._access.require(Scope.AGENT_WRITE, request)
         query = request.query()
         node = query.first("node")
         if not node:
@@ -186,7 +185,6 @@ class AgentRoutes:
     @operation(Scope.AGENT_READ, FORMAT, *NOMAD_READ, answer=GoMetrics)
     def metrics(self, request: Request) -> Response:
         """Return all metrics, as JSON or in Prometheus text format."""
-        self._access.require(Scope.AGENT_READ, request)
         query = self._read_query(request)
         return self._telemetry.response(query.first("format"), query.is_pretty)
 

@@ -94,6 +94,10 @@ def _parse_topic(text: str) -> tuple[str, str]:
     return topic, key if colon else ANY
 
 
+def _scopes(request: Request) -> Sequence[Scope]:
+    return Subscription.read(request.query()).scopes
+
+
 class NomadEventStreams:
     """The event streams of one app."""
 
@@ -104,13 +108,11 @@ class NomadEventStreams:
         self._buffer = EventBuffer(facade)
         self._streams = OpenStreams("event")
 
-    @operation(Scope.SERVICE_READ, TOPIC, START_INDEX, ONE_NAMESPACE, OF_REGION, answer=NomadEvents)
+    @operation(Scope.SERVICE_READ, TOPIC, START_INDEX, ONE_NAMESPACE, OF_REGION, answer=NomadEvents, scopes=_scopes)
     async def open(self, request: Request) -> Response:
         """Stream the changes of services and nodes, one JSON object per line."""
         query = request.query()
         subscription = Subscription.read(query)
-        for scope in subscription.scopes:
-            self._access.require(scope, request)
         try:
             index = parse_index(query.first("index") or "0")
         except ValueError as error:
@@ -118,10 +120,11 @@ class NomadEventStreams:
         query.check_options()
         require_sync(request, self._facade.catalog)
         check_region(self._facade, query)
-        closing, checks = request.closing, [self._access.follow(scope, request) for scope in subscription.scopes]
+        closing, scopes = request.closing, subscription.scopes
 
         def may_continue() -> bool:
-            return not (closing.is_set() or self._facade.catalog.sync.unreadable_reason) and all(c() for c in checks)
+            has_ended = closing.is_set() or self._facade.catalog.sync.unreadable_reason
+            return not has_ended and self._access.allows(request, *scopes)
 
         body = self._follow(subscription, index, closing, may_continue)
         response = self._streams.respond(body, JSON_TYPE, STREAMS_MAX, self._end)

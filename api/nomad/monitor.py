@@ -55,7 +55,6 @@ class NomadMonitor:
     @operation(Scope.AGENT_READ, *PARAMETERS, REGION, answer=NomadLogFrame)
     async def open(self, request: Request) -> Response:
         """Stream the agent's log until the connection is closed."""
-        self._access.require(Scope.AGENT_READ, request)
         query = request.query()
         wanted = query.first("log_level") or "info"
         level = LEVELS.get(wanted.strip().lower())

@@ -37,4 +37,4 @@ def nomad_blueprint(facade: Facade, access: Access, counter: RequestCounter) -> 
         ("/v1/service/", GET, services.reject_unnamed),
         ("/v1/event/stream", GET, NomadEventStreams(facade, access, counter).open),
     )
-    return make_blueprint("nomad", routes)
+    return make_blueprint("nomad", routes, access)

@@ -125,7 +125,6 @@ class ServiceRoutes:
         return frozenset((yield from gather(ids, bool)))
 
     def _begin(self, request: Request) -> Query:
-        self._access.require(Scope.SERVICE_READ, request)
         query = request.query()
         query.check_options()
         require_sync(request, self._facade.catalog)

@@ -43,7 +43,7 @@ class Documentation:
         """Describe all routes of this listener, as OpenAPI 3.1."""
         return Response(prettify(self._json) if request.query().is_pretty else self._json)
 
-    @operation(answer=str, content_type=HTML_TYPE)
+    @operation(None, answer=str, content_type=HTML_TYPE)
     def show_page(self, request: Request) -> Response:
         """Show this listener's API reference as a web page."""
         del request

@@ -29,7 +29,7 @@ from shoal.protocol.error import InvalidRequest
 
 def peers_blueprint(facade: Facade, access: Access) -> Blueprint:
     """Return the routes of the Peers API. `access` accepts only a bearer token."""
-    peers = PeerRoutes(facade, access)
+    peers = PeerRoutes(facade)
     routes = (
         ("/v1/peers", GET_HEAD, peers.list),
         ("/v1/peers", POST, peers.add),
@@ -38,7 +38,7 @@ def peers_blueprint(facade: Facade, access: Access) -> Blueprint:
         ("/v1/peers/<path:peer_id>", PUT, peers.rename),
         ("/v1/peers/<path:peer_id>", DELETE, peers.delete),
     )
-    return make_blueprint("peers", routes)
+    return make_blueprint("peers", routes, access)
 
 
 class PeerAnswer(TypedDict):
@@ -88,9 +88,8 @@ class PeerChange(msgspec.Struct, frozen=True):
 class PeerRoutes:
     """The handlers for /v1/peers."""
 
-    def __init__(self, facade: Facade, access: Access) -> None:
+    def __init__(self, facade: Facade) -> None:
         self._facade = facade
-        self._access = access
         self._all = self._listing(None)
         self._local = self._listing(lambda peer: peer["is_local"])
         self._remote = self._listing(lambda peer: not peer["is_local"])
@@ -102,7 +101,6 @@ class PeerRoutes:
     @operation(Scope.PEERS_READ, IS_LOCAL, PRETTY, answer=PeerListAnswer)
     def list(self, request: Request) -> Response | Steps[Response]:
         """List the peers, sorted by ID. Use `is_local` to select only this node or only the others."""
-        self._access.require(Scope.PEERS_READ, request)
         query = request.query()
         wanted = query.first("is_local")
         listing = self._all
@@ -116,7 +114,6 @@ class PeerRoutes:
     @operation(Scope.PEERS_READ, PRETTY, answer=PeerAnswer)
     def get(self, request: Request, peer_id: str) -> Response:
         """Show one peer."""
-        self._access.require(Scope.PEERS_READ, request)
         peer = self._facade.peers.get(peer_id)
         if peer is None:
             raise _not_found(peer_id)
@@ -125,7 +122,6 @@ class PeerRoutes:
     @operation(Scope.PEERS_WRITE, PRETTY, body=PeerRequest, answer=PeerAnswer, status=201)
     async def add(self, request: Request) -> Response:
         """Invite the node at an address into the cluster."""
-        self._access.require(Scope.PEERS_WRITE, request)
         body = read_body(request, PeerRequest)
         with request.waiting_for_nodes():
             peer = await self._facade.peers.add(body.address)
@@ -134,7 +130,6 @@ class PeerRoutes:
     @operation(Scope.PEERS_WRITE, PRETTY, body=PeerChange, is_body_optional=True, answer=PeerAnswer)
     async def rename(self, request: Request, peer_id: str) -> Response:
         """Set a peer's display name. A name set for a remote peer is visible only on this node."""
-        self._access.require(Scope.PEERS_WRITE, request)
         peers = self._facade.peers
         if peers.get(peer_id) is None:
             raise _not_found(peer_id)
@@ -151,7 +146,6 @@ class PeerRoutes:
     @operation(Scope.PEERS_WRITE, PRETTY, answer=DeletedAnswer)
     async def delete(self, request: Request, peer_id: str) -> Response:
         """Revoke a peer throughout the cluster. It cannot rejoin until it is reinstated."""
-        self._access.require(Scope.PEERS_WRITE, request)
         with trio.CancelScope(shield=True):
             is_deleted = await self._facade.peers.delete(peer_id)
         if not is_deleted:
@@ -161,7 +155,7 @@ class PeerRoutes:
     @operation(Scope.ADMIN, PRETTY, answer=DepartureAnswer)
     async def leave(self, request: Request) -> Response:
         """Leave the cluster but keep running. A join or POST /v1/peers brings the node back."""
-        by = describe_caller(request, self._access.require(Scope.ADMIN, request))
+        by = describe_caller(request)
         with request.waiting_for_nodes():
             await self._facade.cluster.leave(True, by)
         local = self._facade.members.local()

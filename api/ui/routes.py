@@ -35,20 +35,20 @@ def ui_blueprint() -> Blueprint:
     )
 
 
-@operation(status=302)
+@operation(None, status=302)
 def lead_to_page(request: Request) -> Response:
     """Redirect to the dashboard."""
     del request
     return TO_PAGE
 
 
-@operation(answer=str, content_type=HTML_TYPE)
+@operation(None, answer=str, content_type=HTML_TYPE)
 def show_page(request: Request) -> Response:
     """Serve the dashboard's HTML. Browsers must refetch it, because it links to the current assets."""
     return _answer(request, load_bundle().files[PAGE], "no-cache")
 
 
-@operation(answer=bytes, content_type="text/javascript; charset=utf-8")
+@operation(None, answer=bytes, content_type="text/javascript; charset=utf-8")
 def show_file(request: Request, name: str) -> Response:
     """Serve a dashboard asset. Its path includes a hash of all assets, so it can be cached."""
     version, _, name = name.partition("/")

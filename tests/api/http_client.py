@@ -5,7 +5,7 @@ import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, ClassVar
 from urllib.parse import unquote
 
@@ -16,6 +16,7 @@ from werkzeug.routing import Map
 import shoal.api.app
 from shoal.api.app import HttpSettings, build_consul_app, build_http_app
 from shoal.api.facade import Facade
+from shoal.api.http.operation import ATTRIBUTE, operation
 from shoal.api.http.quart_app import HttpApp, make_blueprint
 from shoal.api.http.server import CONNECTIONS_MAX, ListenConfig, serve
 from shoal.protocol.address import Address
@@ -99,7 +100,8 @@ def make_app(view: Facade, allowed_hosts: frozenset[str] = frozenset(), acl: boo
 
 
 def add_routes(app, routes):
-    """Register a route table as a new blueprint."""
+    """Register a route table as a new blueprint. A handler without a declaration is declared open."""
+    routes = [(*route, one if hasattr(one, ATTRIBUTE) else operation(None)(partial(one))) for *route, one in routes]
     app.register_blueprint(make_blueprint(f"test{len(app.blueprints)}", routes))
 
 

@@ -19,7 +19,7 @@ from shoal.api.facade.facade import OWN_VERSION_KEY
 from shoal.api.facade.log import LOG_LEVELS, LogFollower, stream_record
 from shoal.api.facade.tokens import Scope
 from shoal.api.filter.filter import keep_all
-from shoal.api.http.auth import CONSUL_WORDING, Access, describe_caller
+from shoal.api.http.auth import Access, describe_caller
 from shoal.api.http.cache import CachedListing, RecentResponse
 from shoal.api.http.encoding import JsonList, encode_json
 from shoal.api.http.join import join
@@ -46,10 +46,6 @@ SELF_CACHE_MAX: Final = 64
 
 ROOT: Final = Response(b"Consul Agent", 200, TEXT_TYPE)
 
-LEAVE_DENIED: Final = (
-    "Permission denied: stopping the agent requires an admin token, even without ACLs; "
-    "set CONSUL_HTTP_TOKEN to the contents of admin.token in the agent's data directory"
-)
 PROMETHEUS_TYPES: Final = ("application/openmetrics-text", "text/plain;version=0.4.0")
 """Media types that select Prometheus' format in Consul, which spells the version this way."""
 SEGMENT_ALL: Final = "_all"
@@ -77,7 +73,6 @@ class AgentRoutes(Handlers):
     @operation(Scope.AGENT_READ, PRETTY, answer=ConsulSelf)
     def self(self, request: Request) -> Response:
         """Show the node's configuration, network coordinate, member record and statistics."""
-        self._access.require(Scope.AGENT_READ, request)
         key = (_own_address(request), is_pretty(request.query()))
         recent = self._self_cache.get(key)
         if recent is None:
@@ -109,7 +104,7 @@ class AgentRoutes(Handlers):
 
         return RecentResponse(version, build)
 
-    @operation(Scope.NODE_READ, WAN, SEGMENT, EXPRESSION, PRETTY, answer=Members)
+    @operation(Scope.NODE_READ, WAN, SEGMENT, EXPRESSION, PRETTY, answer=Members, is_filtered=True)
     def members(self, request: Request) -> Response | Steps[Response]:
         """List the members, including those that have left. The result is empty if the token lacks the scope."""
         query = request.query()
@@ -117,7 +112,7 @@ class AgentRoutes(Handlers):
             raise failed("Shoal has no network segments: omit segment, or set it to _all")
         keep = read_filter(query.first("filter") or "", MEMBER)
         is_wan = bool(query.first("wan"))
-        if not self._access.shows(Scope.NODE_READ, request):
+        if not self._access.shows(request):
             return json_response(request, [])
         if keep is keep_all:
             listing = (self._wan if is_wan else self._lan).response(is_pretty(query))
@@ -129,7 +124,6 @@ class AgentRoutes(Handlers):
     @operation(Scope.AGENT_WRITE)
     async def join(self, request: Request, address: str) -> Response:
         """Join through an address, or return 500 with the reasons. `wan` is ignored, as there is one gossip pool."""
-        self._access.require(Scope.AGENT_WRITE, request)
         path_parameter(address, request)
         report = await join(request, self._facade, [address])
         if report.answered:
@@ -140,7 +134,6 @@ class AgentRoutes(Handlers):
     @operation(Scope.AGENT_WRITE, PRUNE, WAN)
     async def force_leave(self, request: Request, node: str) -> Response:
         """Mark a member as left. Returns 200 even if the member is unknown, or is alive and refutes this."""
-        self._access.require(Scope.AGENT_WRITE, request)
         query = request.query()
         name = path_parameter(node, request)
         if query.first("wan") is not None or self._facade.members.named(node) is None:
@@ -153,13 +146,7 @@ class AgentRoutes(Handlers):
     @operation(Scope.ADMIN)
     async def leave(self, request: Request) -> Response:
         """Leave the cluster and exit after responding. Like the native route, this always needs an admin token."""
-        try:
-            token_id = self._access.require(Scope.ADMIN, request)
-        except Problem as error:
-            if self._access.enforces or str(error) != CONSUL_WORDING.missing.message:
-                raise
-            raise Problem(error.status, error.code, LEAVE_DENIED) from None
-        by = describe_caller(request, token_id)
+        by = describe_caller(request)
         with request.waiting_for_nodes():
             await self._facade.cluster.leave(False, by)
         return empty_response()
@@ -167,7 +154,6 @@ class AgentRoutes(Handlers):
     @operation(Scope.AGENT_READ, FORMAT, PRETTY, answer=GoMetrics)
     def metrics(self, request: Request) -> Response:
         """Return all metrics, as JSON or in Prometheus text format."""
-        self._access.require(Scope.AGENT_READ, request)
         query = request.query()
         wanted = query.first("format")
         return self._telemetry.response(PROMETHEUS if _accepts_prometheus(request) else wanted, is_pretty(query))
@@ -175,7 +161,6 @@ class AgentRoutes(Handlers):
     @operation(Scope.AGENT_READ, LOG_LEVEL, LOG_JSON, answer=str, content_type=TEXT_TYPE)
     async def monitor(self, request: Request) -> Response:
         """Stream the agent's log until the connection is closed."""
-        self._access.require(Scope.AGENT_READ, request)
         query = request.query()
         wanted = query.first("loglevel") or "info"
         level = (LOG_LEVELS | {"err": logging.ERROR}).get(wanted.lower())
@@ -188,7 +173,6 @@ class AgentRoutes(Handlers):
     @operation(Scope.AGENT_WRITE)
     async def reload(self, request: Request) -> Response:
         """Reload the configuration."""
-        self._access.require(Scope.AGENT_WRITE, request)
         try:
             with trio.CancelScope(shield=True):
                 await self._facade.reload()
@@ -201,7 +185,6 @@ class AgentRoutes(Handlers):
         """Not supported: Shoal agents do not call servers, so they need no token of their own."""
         if not self._access.enforces:
             raise Problem(401, "UNAUTHORIZED", "ACL support disabled")
-        self._access.require(Scope.AGENT_WRITE, request)
         raise Problem(404, "NOT_FOUND", f"Token {quote(path_parameter(kind, request))} is unknown{NO_OWN_TOKEN}")
 
 

@@ -27,24 +27,23 @@ from shoal.protocol.escape import escape
 class CheckRoutes(Handlers):
     """/v1/agent/checks and /v1/agent/check."""
 
-    @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalChecks)
+    @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalChecks, is_filtered=True)
     def list(self, request: Request) -> Steps[Response]:
         """List this node's checks by ID. The result is empty if the token lacks the scope."""
         query = request.query()
         keep = read_filter(query.first("filter") or "", CHECK, is_lazy=True)
-        checks = self._facade.catalog.local_checks() if self._access.shows(Scope.SERVICE_READ, request) else {}
+        checks = self._facade.catalog.local_checks() if self._access.shows(request) else {}
         shapes = ((id, check_shape(check)) for id, check in tuple(checks.items()))
         return write_response(JsonObject(shapes, keep), is_pretty(query))
 
     @operation(Scope.SERVICE_WRITE, body=ConsulCheckBody)
     async def register(self, request: Request) -> Response:
         """Register a check, or replace it."""
-        token_id = self._access.require(Scope.SERVICE_WRITE, request)
         with body_fields(request) as fields:
             check = read_check(fields)
         with trio.CancelScope(shield=True):
             try:
-                await self._facade.services.register_check(check, token_id=token_id)
+                await self._facade.services.register_check(check, token_id=request.token_id)
             except NoSuchService:
                 raise failed(f"ServiceID {quote(check.service_id)} does not exist") from None
         return empty_response()
@@ -52,7 +51,6 @@ class CheckRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE)
     async def deregister(self, request: Request, check_id: str) -> Response:
         """Deregister a check. Returns 200 even if it does not exist."""
-        self._access.require(Scope.SERVICE_WRITE, request)
         if not path_parameter(check_id, request):
             raise failed("CheckID missing")
         with trio.CancelScope(shield=True):
@@ -77,7 +75,6 @@ class CheckRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, body=ConsulReportBody)
     async def update(self, request: Request, check_id: str) -> Response:
         """Set a TTL check to the status in the body."""
-        self._access.require(Scope.SERVICE_WRITE, request)
         with body_fields(request) as fields:
             reject_unsupported(fields, TENANCY)
             wanted, output = fields.text("status"), fields.text("output")
@@ -87,7 +84,6 @@ class CheckRoutes(Handlers):
         return await self._set(request, check_id, status, output)
 
     async def _set_by_note(self, request: Request, check_id: str, status: CheckStatus) -> Response:
-        self._access.require(Scope.SERVICE_WRITE, request)
         return await self._set(request, check_id, status, request.query().text("note"))
 
     async def _set(self, request: Request, check_id: str, status: CheckStatus, output: str) -> Response:

@@ -72,7 +72,6 @@ class HostRoutes(Handlers):
     @operation(Scope.AGENT_READ, PRETTY, answer=ConsulHost)
     async def show(self, request: Request) -> Response:
         """Show information about the host."""
-        self._access.require(Scope.AGENT_READ, request)
         return json_response(request, await trio.to_thread.run_sync(read_host))
 
 

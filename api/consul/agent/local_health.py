@@ -77,7 +77,6 @@ class LocalHealthRoutes(Handlers):
     @operation(Scope.SERVICE_READ, HEALTH_FORMAT, PRETTY, answer=ConsulLocalHealth, also=(404, 429, 503))
     def by_id(self, request: Request, service_id: str) -> Steps[Response]:
         """Show a local service and its health. Returns 404 if no service has this exact ID."""
-        self._access.require(Scope.SERVICE_READ, request)
         if not path_parameter(service_id, request):
             raise failed(SERVICE_ID_MISSING)
         service = self._facade.services.service(service_id)
@@ -95,7 +94,6 @@ class LocalHealthRoutes(Handlers):
     @operation(Scope.SERVICE_READ, HEALTH_FORMAT, PRETTY, answer=LocalHealthList, also=(404, 429, 503))
     def by_name(self, request: Request, name: str) -> Steps[Response]:
         """List the local services with this name and their health. The HTTP status reflects the least healthy one."""
-        self._access.require(Scope.SERVICE_READ, request)
         if not path_parameter(name, request):
             raise failed(SERVICE_NAME_MISSING)
         services = self._facade.services.services()

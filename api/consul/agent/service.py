@@ -1,6 +1,5 @@
 """List, show, register and deregister this node's services."""
 
-from functools import partial
 from typing import Final
 
 import trio
@@ -30,6 +29,11 @@ from shoal.protocol.escape import escape
 PREFIX: Final = "/v1/agent/service/"
 
 
+def _validate_show(request: Request, service_id: str) -> None:
+    path_parameter(service_id, request)
+    read_wait_s(request.query())
+
+
 class ServiceRoutes(Handlers):
     """/v1/agent/services and /v1/agent/service, except for maintenance."""
 
@@ -42,26 +46,24 @@ class ServiceRoutes(Handlers):
         if request.method != "GET" or service_id.partition("/")[0] not in ("register", "deregister", "maintenance"):
             return None
         if request.scope["raw_path"].count(b"/") == PREFIX.count("/") and self._facade.services.service(service_id):
-            return partial(self.show, service_id=service_id)
+            return lambda request: self._access.guard(self.show)(request, service_id)
         return None
 
-    @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalServices)
+    @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalServices, is_filtered=True)
     def list(self, request: Request) -> Steps[Response]:
         """List this node's services by ID. The result is empty if the token lacks the scope."""
         query = request.query()
         keep = read_filter(query.first("filter") or "", NODE_SERVICE)
-        is_shown = self._access.shows(Scope.SERVICE_READ, request)
+        is_shown = self._access.shows(request)
         services = self._facade.services.services() if is_shown else {}
         shapes = ((id, service_shape(service)) for id, service in tuple(services.items()))
         return write_response(JsonObject(shapes, keep), is_pretty(query))
 
-    @operation(Scope.SERVICE_READ, HASH, WAIT, PRETTY, answer=ConsulHashedService)
+    @operation(Scope.SERVICE_READ, HASH, WAIT, PRETTY, answer=ConsulHashedService, validate=_validate_show)
     def show(self, request: Request, service_id: str) -> Response:
         """Show a local service. With the `hash` of an earlier response, block until it changes or `wait` elapses."""
-        path_parameter(service_id, request)
         query = request.query()
         known, wait_s = query.first("hash") or "", read_wait_s(query)
-        self._access.require(Scope.SERVICE_READ, request)
         service = self._facade.services.service(service_id)
         if service is None:
             raise self._unknown(service_id)
@@ -81,7 +83,6 @@ class ServiceRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, REPLACE_CHECKS, body=ConsulServiceBody)
     async def register(self, request: Request) -> Response:
         """Register a service with its checks, or replace it."""
-        token_id = self._access.require(Scope.SERVICE_WRITE, request)
         with body_fields(request) as fields:
             service, checks = read_service(fields, single_first=True)
         replaces = request.query().first("replace-existing-checks")
@@ -91,14 +92,13 @@ class ServiceRoutes(Handlers):
             raise InvalidRequest(f"replace-existing-checks: {error}") from None
         with trio.CancelScope(shield=True):
             await self._facade.services.register_service(
-                service, checks, replace_checks=replace_checks, token_id=token_id
+                service, checks, replace_checks=replace_checks, token_id=request.token_id
             )
         return empty_response()
 
     @operation(Scope.SERVICE_WRITE)
     async def deregister(self, request: Request, service_id: str) -> Response:
         """Deregister a service and its checks. Returns 200 even if it does not exist."""
-        self._access.require(Scope.SERVICE_WRITE, request)
         if not path_parameter(service_id, request):
             raise failed("ServiceID missing")
         if service_id == OWN_SERVICE:

@@ -52,7 +52,7 @@ class CatalogRoutes(Handlers):
         def build(directory: Directory) -> Steps[JsonList]:
             return JsonList(map(node_shape, (yield from directory.nodes())), options.keep)
 
-        return Listing(Scope.NODE_READ, (TopicWatch("nodes"),), ("nodes",), build, []), options
+        return Listing((TopicWatch("nodes"),), ("nodes",), build, []), options
 
     @operation(Scope.SERVICE_READ, CACHED, *LISTING, answer=ServiceTags)
     def services(self, request: Request) -> Plan:
@@ -67,7 +67,7 @@ class CatalogRoutes(Handlers):
             tags = yield from directory.services(keep if options.filter_text else None)
             return JsonObject((name, JsonList(held)) for name, held in (yield from tags.in_order()))
 
-        return Listing(Scope.SERVICE_READ, watches, ("services",), build, {}, may_be_cached=True), options
+        return Listing(watches, ("services",), build, {}, may_be_cached=True), options
 
     @operation(Scope.SERVICE_READ, SERVICE_TAG, CACHED, *LISTING, answer=Instances)
     def service(self, request: Request, name: str) -> Plan:
@@ -80,7 +80,7 @@ class CatalogRoutes(Handlers):
             return JsonList((instance_shape(one.node, one.service) for one in instances), options.keep)
 
         key = ("service", name.lower(), tuple(options.query.every("tag")))
-        return Listing(Scope.SERVICE_READ, service_watches(name), key, build, [], may_be_cached=True), options
+        return Listing(service_watches(name), key, build, [], may_be_cached=True), options
 
     @operation(Scope.NODE_READ, *LISTING, answer=NodeServices)
     def node(self, request: Request, name: str) -> Plan:
@@ -95,7 +95,7 @@ class CatalogRoutes(Handlers):
             shapes = ((service.value.id, indexed_service_shape(service)) for service in directory.services_of(node))
             return JsonObject.of(ConsulNodeServices, Node=node_shape(node), Services=JsonObject(shapes, options.keep))
 
-        return Listing(Scope.NODE_READ, node_watches(self._facade.catalog, name), ("node", name), build, None), options
+        return Listing(node_watches(self._facade.catalog, name), ("node", name), build, None), options
 
     @operation(Scope.NODE_READ, *LISTING, answer=ConsulNodeServiceList)
     def node_services(self, request: Request, name: str) -> Plan:
@@ -111,4 +111,4 @@ class CatalogRoutes(Handlers):
             return JsonObject.of(ConsulNodeServiceList, Node=node_shape(node), Services=JsonList(shapes, options.keep))
 
         watches = node_watches(self._facade.catalog, name)
-        return Listing(Scope.NODE_READ, watches, ("node services", name), build, NO_NODE), options
+        return Listing(watches, ("node services", name), build, NO_NODE), options

@@ -30,10 +30,12 @@ AREA: Final = "wan"
 class CoordinateRoutes(Handlers):
     """The reads under /v1/coordinate."""
 
-    @operation(Scope.NODE_READ, PRETTY, answer=DatacenterCoordinates)
+    @operation(Scope.NODE_READ, PRETTY, answer=DatacenterCoordinates, is_filtered=True)
     def datacenters(self, request: Request) -> Steps[Response]:
         """List the datacenters and their nodes' coordinates, starting with this node's datacenter."""
-        is_shown = self._access.shows(Scope.NODE_READ, request)
+        return self._datacenters(request, self._access.shows(request))
+
+    def _datacenters(self, request: Request, is_shown: bool) -> Steps[Response]:
         catalog = self._facade.catalog
         require_sync(request, catalog)
         nodes: dict[str, list[CatalogNode]] = {name: [] for name in catalog.datacenters()} if is_shown else {}
@@ -58,7 +60,7 @@ class CoordinateRoutes(Handlers):
             return _coordinates((yield from gather(nodes, lambda node: node.coordinate)))
 
         watches, key = (COORDINATES, TopicWatch("nodes")), ("coordinates", is_other_segment)
-        return Listing(Scope.NODE_READ, watches, key, build, [], shows_coordinates=True), options
+        return Listing(watches, key, build, [], shows_coordinates=True), options
 
     @operation(Scope.NODE_READ, SEGMENT, *BLOCKING, answer=Coordinates)
     def node(self, request: Request, name: str) -> Plan:
@@ -76,7 +78,7 @@ class CoordinateRoutes(Handlers):
             )
 
         watches, key = (COORDINATES, *node_watches(self._facade.catalog, name)), ("coordinate", name, is_other_segment)
-        return Listing(Scope.NODE_READ, watches, key, build, NotFound(), shows_coordinates=True), options
+        return Listing(watches, key, build, NotFound(), shows_coordinates=True), options
 
 
 def _coordinates(nodes: Iterable[CatalogNode]) -> JsonList:

@@ -66,7 +66,6 @@ class ExternalRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, DC, PRETTY, body=ConsulRegistrationBody, answer=bool)
     async def register(self, request: Request) -> Response:
         """Register an external node, with a service and checks if they are given."""
-        self._access.require(Scope.SERVICE_WRITE, request)
         with body_fields(request) as fields:
             reject_unsupported(fields, TENANCY)
             datacenter = self._read_datacenter(request, fields)
@@ -91,7 +90,6 @@ class ExternalRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, DC, PRETTY, body=ConsulDeregistrationBody, answer=bool)
     async def deregister(self, request: Request) -> Response:
         """Deregister an external node, or one of its services or checks. A failed member is marked as left."""
-        self._access.require(Scope.SERVICE_WRITE, request)
         with body_fields(request) as fields:
             reject_unsupported(fields, TENANCY)
             node, datacenter = _read_node(fields), self._read_datacenter(request, fields)
@@ -114,7 +112,6 @@ class ExternalRoutes(Handlers):
 
         The request has no effect on an unknown node, or on a member, which computes its own coordinate.
         """
-        self._access.require(Scope.SERVICE_WRITE, request)
         with body_fields(request) as fields:
             reject_unsupported(fields, OF_COORDINATE)
             datacenter, node = self._read_datacenter(request, fields), _read_node(fields)

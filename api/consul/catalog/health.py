@@ -38,7 +38,7 @@ class HealthRoutes(Handlers):
             return JsonList(map(check_shape, () if node is None else directory.checks_of(node)), options.keep)
 
         watches = node_watches(self._facade.catalog, name)
-        return Listing(Scope.SERVICE_READ, watches, ("health node", name), build, [], shows_checks=True), options
+        return Listing(watches, ("health node", name), build, [], shows_checks=True), options
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)
     def checks(self, request: Request, name: str) -> Plan:
@@ -50,9 +50,7 @@ class HealthRoutes(Handlers):
             return JsonList(map(check_shape, (yield from directory.service_checks(name))), options.keep)
 
         watches = (TopicWatch("checks", name), *selection_watches(options))
-        return Listing(
-            Scope.SERVICE_READ, watches, ("health checks", name.lower()), build, [], shows_checks=True
-        ), options
+        return Listing(watches, ("health checks", name.lower()), build, [], shows_checks=True), options
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)
     def state(self, request: Request, state: str) -> Plan:
@@ -65,7 +63,7 @@ class HealthRoutes(Handlers):
             return JsonList(map(check_shape, found), options.keep)
 
         watches = (TopicWatch("checks"), *selection_watches(options))
-        return Listing(Scope.SERVICE_READ, watches, ("health state", state), build, [], shows_checks=True), options
+        return Listing(watches, ("health state", state), build, [], shows_checks=True), options
 
     @operation(Scope.SERVICE_READ, PASSING, SERVICE_TAG, PEER, CACHED, *LISTING, answer=HealthEntries)
     def service(self, request: Request, name: str) -> Plan:
@@ -85,7 +83,7 @@ class HealthRoutes(Handlers):
         key = ("health service", name.lower(), tuple(options.query.every("tag")), is_passing, is_peered)
         # every node offers `consul`, so it depends on every node's checks
         watches = (*service_watches(name), *((TopicWatch("checks"),) if name.lower() == OWN_SERVICE else ()))
-        return Listing(Scope.SERVICE_READ, watches, key, build, [], may_be_cached=True, shows_checks=True), options
+        return Listing(watches, key, build, [], may_be_cached=True, shows_checks=True), options
 
 
 def _read_passing(query: Query) -> bool:

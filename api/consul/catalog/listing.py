@@ -10,7 +10,7 @@ therefore share the previous body for a while, or wait, instead of each causing 
 
 import re
 from collections.abc import Callable, Generator, Hashable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import wraps
 from math import inf
 from typing import Any, Final
@@ -22,7 +22,6 @@ from shoal.api.consul.handlers import Handlers
 from shoal.api.consul.query_options import Options
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
-from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import (
     build_with_backoff,
@@ -34,6 +33,7 @@ from shoal.api.http.blocking import (
 )
 from shoal.api.http.cache import RECENT_S, ResponseCache
 from shoal.api.http.encoding import write_json
+from shoal.api.http.operation import ATTRIBUTE, operation_of
 from shoal.api.http.pipeline import Read
 from shoal.api.http.request import Request
 from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, Problem, Response
@@ -64,8 +64,6 @@ class NotFound:
 class Listing:
     """Describes the result of one request."""
 
-    scope: Scope | None
-    """The scope needed to see it, if any."""
     watches: tuple[TopicWatch, ...]
     """What it depends on. Without any, it never changes."""
     key: tuple[Hashable, ...]
@@ -147,11 +145,12 @@ class Lister(Handlers):
             except Problem:  # a datacenter is not unknown until the node has synced
                 require_sync(request, self._facade.catalog)
                 raise
-            is_shown = listing.scope is None or self._access.shows(listing.scope, request)
+            is_shown = self._access.shows(request)
             require_sync(request, self._facade.catalog)
             require_change(request, self._facade.catalog, listing.watches, options.index, options.wait_s)
             return self._respond(request, listing, options, is_shown)
 
+        setattr(respond, ATTRIBUTE, replace(operation_of(plan), is_filtered=True))
         return respond
 
     def _respond(self, request: Request, listing: Listing, options: Options, is_shown: bool) -> Steps[Response]:

@@ -108,7 +108,7 @@ async def test_browser_can_follow_events_over_plain_http(query: str) -> None:
 async def test_new_route_is_guarded_by_its_declaration() -> None:
     """The validator has no list of paths."""
     app = make_app(MemoryNode())
-    add_routes(app, [("/new", ("GET",), operation(is_write=True)(lambda _: Response(b"")))])
+    add_routes(app, [("/new", ("GET",), operation(None, is_write=True)(lambda _: Response(b"")))])
     assert (await fetch_app(app, "GET", "/new", {"User-Agent": BROWSER})).status == 403
     assert (await fetch_app(app, "GET", "/new")).status == 200
 
