@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, Self, TypedDict, Unpa
 
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, DEFAULT_HTTP_PORT, Kind, Setting, show_value
+from shoal.node.config.secret_text import guard_path
 from shoal.node.config.seed_source import mask_seed
 from shoal.node.config.suggestion import describe_unknown
 from shoal.node.config.text import unquote
@@ -524,7 +525,7 @@ def _parse_argument(key: str, value: object) -> Any:
     """Parse a string that the constructor gets in place of a typed value, as `Config.lan` would."""
     if isinstance(value, str) and value and key in BY_KEY and BY_KEY[key].kind not in _TEXT_KINDS:
         return read_value(BY_KEY[key], value, f"Config: {key}")
-    return value
+    return guard_path(value, holds_secret=key.endswith("_file")) if isinstance(value, Path) else value
 
 
 def _add_aliases() -> None:

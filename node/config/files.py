@@ -16,6 +16,7 @@ from shoal.node.config.config import ALIASES, BY_KEY, SETTINGS, SkippedFile, mer
 from shoal.node.config.definitions import CONSUL_SUFFIXES, KEYS, DefinitionReader, read_consul_file
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import MANY, Kind
+from shoal.node.config.secret_text import exposure_warnings
 from shoal.node.config.suggestion import describe_unknown, find_typo
 from shoal.node.config.toml import read_toml
 from shoal.node.process.regular_file import open_file
@@ -78,6 +79,8 @@ class ConfigFiles:
     def read(self, file: Path) -> None:
         """Read a file, overriding earlier ones. Raises ConfigError if it is unreadable or invalid."""
         text = read_config_text(file)
+        for warning in exposure_warnings(file):
+            self.definitions.warn(warning)
         self._check_for_serf(text, file)
         try:
             self._read_content(text, file)

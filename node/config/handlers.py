@@ -105,7 +105,7 @@ def _read_table(table: Mapping[str, Any]) -> HandlerSpec:
         tuple(sorted((tags | table.get("tags", {})).items())),
         script=read_script(table["script"]) if "script" in table else "",
         url=read_url(table["url"]) if "url" in table else "",
-        secret_file=read_path(table["secret_file"]) if "secret_file" in table else None,
+        secret_file=read_path(table["secret_file"], holds_secret=True) if "secret_file" in table else None,
         format=format,
         timeout_s=timeout_s,
         queue_size=queue_size,

@@ -4,6 +4,7 @@ Flags and variables provide text, which is first converted to the typed value th
 Error messages say what was found and what is allowed.
 """
 
+import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -25,6 +26,7 @@ from shoal.node.config.schema import (
     Setting,
     show_value,
 )
+from shoal.node.config.secret_text import resembles_secret
 from shoal.node.config.seed_source import DNS_PORT, parse_source, split_seeds
 from shoal.node.config.text import (
     FOUND_LENGTH_MAX,
@@ -123,7 +125,7 @@ def read_value(setting: Setting, value: Any, where: str) -> Any:
     """Validate a typed value from TOML or a program. Raises a ConfigError whose message starts with `where`."""
     has_shape, read = _READERS[setting.kind]
     if isinstance(value, Path | Address):
-        value = str(value)
+        value = os.fspath(value) if isinstance(value, Path) else str(value)
     elif isinstance(value, tuple):
         value = list(value)
     elif isinstance(value, Mapping):
@@ -193,7 +195,7 @@ def _explain_shape(setting: Setting, value: Any) -> str:
 
 def _quote_double(text: str) -> str:
     shown = text if len(text) <= FOUND_LENGTH_MAX else text[:FOUND_LENGTH_MAX] + "..."
-    return f'"{shown}"'
+    return '"..."' if resembles_secret(text) else f'"{shown}"'
 
 
 # --- one parser for each kind; they raise ValueError or MalformedMessage ---------------------------
@@ -429,7 +431,7 @@ _READERS: dict[Kind, tuple[Callable[[object], bool], Callable[[Setting, Any], An
     Kind.HOSTS: (_is_texts, lambda _, texts: _read_many(texts, _read_host, "host names", HOSTS_MAX)),
     Kind.KEY: (_is_text, lambda _, text: _read_key(text)),
     Kind.KEYS: (_is_texts, lambda _, texts: _read_many(texts, _read_key, "public keys", ISSUERS_MAX)),
-    Kind.PATH: (_is_text, lambda _, text: read_path(text)),
+    Kind.PATH: (_is_text, lambda setting, text: read_path(text, holds_secret=setting.key.endswith("_file"))),
     Kind.PROFILE: (_is_text, _read_matching),
     Kind.HTTP_SERVER: (_is_text, _read_matching),
     Kind.TLS_VERSION: (_is_text, _read_matching),

@@ -8,6 +8,7 @@ from shoal.node.config.definitions import CONSUL_SUFFIXES, KEYS, DefinitionReade
 from shoal.node.config.duplicate_keys import occurrences
 from shoal.node.config.files import read_config_text
 from shoal.node.config.parse import ConfigError
+from shoal.node.config.secret_text import exposure_warnings
 from shoal.node.config.toml import read_toml
 
 
@@ -42,7 +43,7 @@ def read_service_file(file: Path) -> tuple[list[dict[str, Any]], tuple[str, ...]
         services[check["service_id"]]["checks"].append(check)
     for service in services.values():
         service.pop("namespace", None)  # only the default passes validation
-    return list(services.values()), warnings
+    return list(services.values()), (*exposure_warnings(file), *warnings)
 
 
 def _find_parts(values: dict[str, Any], what: str) -> list[dict[str, Any]]:

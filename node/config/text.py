@@ -11,6 +11,8 @@ import string
 from datetime import date, time
 from pathlib import Path
 
+from shoal.node.config.secret_text import guard_path, resembles_secret
+
 PATH_LENGTH_MAX = 4096
 FILE_NAME_LENGTH_MAX = 255
 FOUND_LENGTH_MAX = 60
@@ -29,13 +31,15 @@ _CONTROL = re.compile(r"[\x00-\x1f]")
 
 
 def quote_value(value: object) -> str:
-    """Return a value for an error message, shortened if it is long."""
+    """Return a value for an error message, shortened if it is long, and hidden if it may be a secret."""
     if isinstance(value, date | time):
         return str(value)  # as written in TOML
     try:
         shown = repr(value)
     except ValueError:  # Python does not print integers of more than 4,300 digits
         return "a huge number"
+    if resembles_secret(shown.lstrip("[b'\"")):
+        return "a value that looks like a secret"
     return shown if len(shown) <= FOUND_LENGTH_MAX else shown[:FOUND_LENGTH_MAX] + "..."
 
 
@@ -107,8 +111,8 @@ def doubt_tag(key: str, value: str) -> str:
     return f"{quote_value(f'{key}={value}')} is read as one tag with the key {quote_value(key)}"
 
 
-def read_path(text: str) -> Path:
-    """Return a path with a leading `~` or `~user` expanded."""
+def read_path(text: str, *, holds_secret: bool = False) -> Path:
+    """Return a path with a leading `~` or `~user` expanded. See `guard_path` for `holds_secret`."""
     if not text or len(text) > PATH_LENGTH_MAX:
         raise ValueError(f"{quote_value(text)} is not a path of 1 to {PATH_LENGTH_MAX} characters")
     if any(len(name) > FILE_NAME_LENGTH_MAX for name in text.split("/")):
@@ -119,7 +123,7 @@ def read_path(text: str) -> Path:
         raise ValueError(f"{quote_value(text)} is not a path: it contains a control character")
     try:
         os.fsencode(text)
-        return Path(text).expanduser()
+        return guard_path(Path(text).expanduser() if text.startswith("~") else text, holds_secret=holds_secret)
     except UnicodeError:
         raise ValueError(f"{quote_value(text)} is not a path: the file system cannot encode it") from None
     except RuntimeError:

@@ -9,6 +9,8 @@ from shoal.node.process.shell import quote_path
 CREDENTIALS_VARIABLE = "CREDENTIALS_DIRECTORY"
 """The directory for systemd's LoadCredential=, whose files the service reads through a group or an ACL."""
 ADMIN_TOKEN_FILE_NAME = "admin.token"
+LOCK_FILE_NAME = "lock"
+PID_LENGTH_MAX = 20
 SECRET_SIZE_MAX = 4096
 """An identity has 56 bytes and a token 64, so anything larger is the wrong file."""
 INNER_NAME = "shoal"

@@ -78,14 +78,17 @@ def read_certificate(data_dir: Path, *, trusts_owner: bool = False) -> tuple[str
     return (url, certificate) if url == read_url(data_dir, trusts_owner=trusts_owner) else None
 
 
-def read_url(data_dir: Path, *, trusts_owner: bool = False) -> str | None:
+def read_url(data_dir: Path, *, trusts_owner: bool = False, holder: int | None = None) -> str | None:
     """Return the URL of the agent that is running in a directory, or None.
 
     A directory that other users can write to is ignored, because the admin token will be sent to this URL. With
-    `trusts_owner`, it may belong to another user, provided that only that user can write to it.
+    `trusts_owner`, it may belong to another user, provided that only that user can write to it. `holder` is the
+    process ID in the lock file, if the caller knows that the lock is held; it may be from another container.
     """
     try:
         url, pid = _read(data_dir / HTTP_URL_FILE_NAME, SIZE_MAX, trusts_owner).split()
+        if holder is not None:
+            return url if int(pid) == holder else None
         _check_running(pid)
     except (OSError, ValueError, OverflowError):
         return None

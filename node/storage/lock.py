@@ -10,11 +10,18 @@ from stat import S_ISDIR, S_ISREG
 from shoal.node.process.inherited import close_in_children
 from shoal.node.process.shell import quote_path
 from shoal.node.storage.error import StoreError, describe_os_error
-from shoal.node.storage.file_access import INNER_NAME, ROOT, can_others_write, explain_owner, own_name
+from shoal.node.storage.file_access import (
+    INNER_NAME,
+    LOCK_FILE_NAME,
+    PID_LENGTH_MAX,
+    ROOT,
+    can_others_write,
+    explain_owner,
+    own_name,
+)
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME
 
-LOCK_FILE_NAME = "lock"
-PID_LENGTH_MAX = 20
+__all__ = ["LOCK_FILE_NAME", "PID_LENGTH_MAX", "DirectoryLock", "check_volume", "prepare_directory"]
 
 _log = logging.getLogger("shoal.state")
 

@@ -81,7 +81,7 @@ class PathParam(click.ParamType[Path | None]):
     def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> Path | None:
         try:
             if text := unquote_path(str(value)):
-                return read_path(text)
+                return read_path(text, holds_secret=param is not None and param.name == "token_file")
         except ValueError as error:
             self.fail(str(error), param, ctx)
         if param is not None and param.required:

@@ -4,8 +4,8 @@
 
 Reading order: `http` (`Client`, with a typed method for each route), `typed` (validation), `async_client`, `exchange`
 (one request and its limits), `deadline`, `response` and `error`, `server_event`, `event_feed` and `stream` (streaming),
-`token_file`, `cluster_token` and `tls` (credentials), `local_agent`, `waiting`, `service_watch`, `arguments`,
-`members` (the fields that tables show).
+`token_file`, `directory_token`, `cluster_token` and `tls` (credentials), `local_agent`, `waiting`, `service_watch`,
+`arguments`, `members` (the fields that tables show).
 """
 
 from importlib import import_module

@@ -11,6 +11,7 @@ from urllib.parse import quote, urlencode, urlsplit
 import msgspec
 
 from shoal.client.deadline import Deadline, DeadlineResponse
+from shoal.client.directory_token import DirectoryToken
 from shoal.client.error import ClientError, StreamBrokenError, UnreachableError
 from shoal.client.response import Response, rejection_error
 from shoal.client.server_event import ServerEvent, read_events
@@ -49,6 +50,7 @@ class HttpClient:
         self.timeout_s = timeout_s or REQUEST_TIMEOUT_S
         self.find_certificate: Callable[[], str | None] | None = None
         """Returns the certificate of a local agent at this URL. Without a CA file, only that one is accepted."""
+        self._is_token_withheld = False
         self._ca_file = ca_file
         self._client_cert = client_cert
         self._client_key = client_key
@@ -121,7 +123,7 @@ class HttpClient:
 
     def refuse(self, answer: Response) -> NoReturn:
         """Raise the RefusedError that describes an error response."""
-        raise rejection_error(self.url, answer, self.token_origin if self.token else "")
+        raise rejection_error(self.url, answer, self.token_origin if self.token else "", self._is_token_withheld)
 
     def _connection(self, deadline: Deadline) -> http.client.HTTPConnection:
         if self._tls:
@@ -181,8 +183,6 @@ class HttpClient:
     ) -> http.client.HTTPResponse:
         query = urlencode(params)
         headers = {"Accept": accept, "Connection": "close"}
-        if self.token:
-            headers["Authorization"] = f"Bearer {self.token}"
         encoded = None
         if body is not None:
             try:
@@ -190,8 +190,20 @@ class HttpClient:
             except TypeError as error:
                 raise ClientError(f"an argument cannot be sent as JSON: {error}") from None
             headers["Content-Type"] = "application/json"
+        if token := self._choose_token(connection):
+            headers["Authorization"] = f"Bearer {token}"
         connection.request(method, f"{path}?{query}" if query else path, encoded, headers)
         return connection.getresponse()
+
+    def _choose_token(self, connection: http.client.HTTPConnection) -> str:
+        """Return the token, unless it came from a data directory and the server is not that directory's agent."""
+        if (token := self.token) and isinstance(token, DirectoryToken):
+            if connection.sock is None:
+                connection.connect()
+            if not token.belongs_to(connection.sock):
+                token = ""
+        self._is_token_withheld = token != self.token
+        return token
 
     @contextlib.contextmanager
     def _translate_errors(self, deadline: Deadline, kind: type[UnreachableError] = UnreachableError) -> Iterator[None]:

@@ -42,6 +42,7 @@ from shoal.client.typed import (
 )
 from shoal.client.waiting import WaitResult, wait_until_ready
 from shoal.node.arguments import Addresses
+from shoal.node.config.secret_text import guard_path
 from shoal.node.config.text import read_path, unquote, unquote_path
 
 JOIN_TIMEOUT_S = 30.0
@@ -97,7 +98,7 @@ class Client(HttpClient):
     ) -> None:
         if not 0 <= (limit_s := choose_timeout(timeout, timeout_s)) < float("inf"):
             raise ClientError(f"timeout must be a positive, finite number of seconds, not {limit_s:g}")
-        files = (Path(file) if file else None for file in (ca_file, client_cert, client_key))
+        files = (guard_path(file) if file else None for file in (ca_file, client_cert, client_key))
         super().__init__(as_text("url", url), token, limit_s, *files)
 
     @classmethod
@@ -115,7 +116,7 @@ class Client(HttpClient):
         def path(variable: str) -> Path | None:
             try:
                 text = unquote_path(environ.get(variable, ""))
-                return read_path(text) if text else None
+                return read_path(text, holds_secret=variable == "SHOAL_TOKEN_FILE") if text else None
             except ValueError as error:
                 raise ClientError(f"{variable}: {error}") from None
 
@@ -631,7 +632,7 @@ class Client(HttpClient):
         from shoal.client.cluster_token import create_cluster_token
 
         return create_cluster_token(
-            self, Path(operator_key), name, as_texts("scopes", scopes), as_seconds("expires_in_s", expires_in_s)
+            self, guard_path(operator_key), name, as_texts("scopes", scopes), as_seconds("expires_in_s", expires_in_s)
         )
 
     def revoke_token(self, token_id: str) -> answers.RevokedTokenAnswer:

@@ -45,13 +45,18 @@ def expect(value: object, kind: type[T], what: str, key: str = "") -> T:
         raise ClientError(f"the response is not {what} ({error}): is this a Shoal agent?") from None
 
 
-def rejection_error(url: str, response: Response, token_origin: str) -> RefusedError:
+def rejection_error(url: str, response: Response, token_origin: str, is_withheld: bool = False) -> RefusedError:
     """Build the exception for an error response. `token_origin` is empty if the request had no token."""
     reason = _reason(response.body) or http.client.responses.get(response.status, "no reason given")
     code = _error_field(response.body, "code")
     number = "" if code else f" {response.status}"  # the agent's own messages are clear without it
     text = f"the agent at {url} responded{number}: {reason}"
-    if response.status in (401, 403):
+    if response.status in (401, 403) and is_withheld:
+        text = (
+            f"{url} requires a token, and the one {token_origin} is only for the agent running in that directory: "
+            "pass --token, --token-file or the right --data-dir"
+        )
+    elif response.status in (401, 403):
         text = _explain_token(url, token_origin, response.status, reason) or text
     return RefusedError(text, response.status, code, reason)
 

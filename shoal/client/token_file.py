@@ -6,11 +6,13 @@ from ipaddress import ip_address
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from shoal.client.directory_token import DirectoryToken
 from shoal.client.error import ClientError
 from shoal.node.process.regular_file import open_file
 from shoal.node.runtime.decoding import EncodingError
 from shoal.node.storage.file import decode_token
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, INNER_NAME, SECRET_SIZE_MAX, explain_exposure
+from shoal.node.storage.http_url import read_url
 
 SERVICE_DATA_DIR = Path("/var/lib/shoal")
 """The data directory of the systemd unit."""
@@ -31,12 +33,18 @@ def find_token(
     """
     if token_file is not None:
         return read_token(token_file, is_named=True), f"in {token_file}"
-    path = find_token_file(url, data_dir)
-    return ("", "") if path is None else (read_token(path, is_named=is_directory_typed), f"in {path}")
+    if (path := find_token_file(url, data_dir)) is None:
+        return "", ""
+    token = DirectoryToken(read_token(path, is_named=is_directory_typed))
+    token.file = path
+    return token, f"in {path}"
 
 
 def find_token_file(url: str, data_dir: Path | None) -> Path | None:
-    """Return the path of the local admin token. Unless `data_dir` is given, it is only sent to loopback."""
+    """Return the path of the admin token that is most likely to belong to a URL, or None for a remote agent."""
+    for directory in candidate_directories(data_dir):
+        if read_url(directory, trusts_owner=True) == url and os.access(directory / ADMIN_TOKEN_FILE_NAME, os.F_OK):
+            return directory / ADMIN_TOKEN_FILE_NAME
     if data_dir is None and not _is_loopback(urlsplit(url).hostname or ""):
         return None
     return find_in_data_dir(ADMIN_TOKEN_FILE_NAME, data_dir)

@@ -1,6 +1,7 @@
 """Definition files as people write them: each loads like a clean one, or fails with a message that names the cause."""
 
 import json
+import os
 import random
 import re
 import subprocess
@@ -20,6 +21,14 @@ from tests.support.effort import examples
 
 HTTP = {"http": "http://h/", "interval": "10s"}
 WEB = {"name": "web", "port": 80}
+
+
+@pytest.fixture(autouse=True)
+def private_files():
+    """Some files here contain secrets, which get a warning of their own if every user can read them."""
+    previous = os.umask(0o077)
+    yield
+    os.umask(previous)
 
 
 def as_toml(value):

@@ -9,6 +9,7 @@ import pytest
 from shoal.client import exchange
 from shoal.client.error import ClientError
 from shoal.client.token_file import find_token_file, read_token
+from shoal.node.storage.lock import DirectoryLock
 from shoal.simulations.processes.port_block import free_address
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import FakeAgent, Reply
@@ -128,6 +129,15 @@ def test_invalid_url_is_a_usage_error(run: Run, url: str) -> None:
     assert "use http://host:port" in result.stderr
 
 
+@pytest.fixture
+def locked(tmp_path: Path) -> Iterator[None]:
+    """Make `tmp_path` the data directory of the fake agent, which runs in this process."""
+    lock = DirectoryLock.acquire(tmp_path)
+    yield
+    lock.release()
+
+
+@pytest.mark.usefixtures("locked")
 def test_token_is_found_in_the_data_directory(agent: FakeAgent, run: Run, tmp_path: Path) -> None:
     (tmp_path / "admin.token").write_text("found\n")
     (tmp_path / "admin.token").chmod(0o600)
@@ -242,6 +252,7 @@ def test_invalid_token_file_is_never_sent(tmp_path: Path, content: bytes) -> Non
          "responded: the Host 'n1.example' is neither"),
     ],
 )  # fmt: skip
+@pytest.mark.usefixtures("locked")
 def test_rejected_token_error_names_its_source(
     agent: FakeAgent, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
     status: int, reason: str, given: str, sentence: str,

@@ -3,12 +3,14 @@
 import pytest
 
 from shoal.client import Client
+from shoal.node.storage.lock import DirectoryLock
 
 TOKEN = "a" * 64
 
 
 @pytest.mark.parametrize("form", ['"{}"', "'{}'\r", "{}\r"])
-def test_variables_ignore_quotes_and_line_endings(form, run, agent, monkeypatch, tmp_path):
+def test_variables_ignore_quotes_and_line_endings(form, run, agent, monkeypatch, tmp_path, request):
+    request.addfinalizer(DirectoryLock.acquire(tmp_path).release)  # the fake agent runs in this process
     agent.answer("POST /v1/cluster/leave", {})
     (tmp_path / "admin.token").write_text(TOKEN)
     (tmp_path / "admin.token").chmod(0o600)

@@ -1,7 +1,6 @@
 """The typed client: events over several connections, responses of other servers, and the environment."""
 
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -10,6 +9,7 @@ import pytest
 from shoal import Status
 from shoal.client import Client, ClientError, RefusedError
 from shoal.client.event_feed import EventFeed
+from shoal.node.storage.lock import DirectoryLock
 from tests.shoal.cli.fake_agent import ID_3, Asked, FakeAgent, Reply
 
 EVENTS = "GET /v1/cluster/events"
@@ -62,7 +62,8 @@ def test_malformed_event_error_names_the_field(
         next(Client(agent.url).member_events())
 
 
-def test_from_environ_reads_the_same_variables_as_the_cli(agent: FakeAgent, tmp_path: Path) -> None:
+def test_from_environ_reads_the_same_variables_as_the_cli(agent, tmp_path, request):
+    request.addfinalizer(DirectoryLock.acquire(tmp_path).release)  # the fake agent runs in this process
     agent.answer("GET /v1/cluster/tags", {"tags": {}})
     for name in ("admin.token", "token"):
         (tmp_path / name).write_text(f"of-{name}")

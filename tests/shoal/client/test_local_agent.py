@@ -32,11 +32,10 @@ def test_a_running_agent_is_found(default, tmp_path):
     assert find_local_agent(None) == (local_agent.DEFAULT_URL, None)
 
 
-def test_the_default_address_wins_unless_a_directory_is_given(default, tmp_path):
+def test_a_listener_at_the_default_address_does_not_hide_the_agent(default, tmp_path):
     default.listen()
     with publish_url(tmp_path, URL):
-        assert find_local_agent(None) == (local_agent.DEFAULT_URL, None)
-        assert find_local_agent(tmp_path) == (URL, tmp_path)
+        assert find_local_agent(None) == find_local_agent(tmp_path) == (URL, tmp_path)
 
 
 @pytest.mark.parametrize("text", [f"{URL}\n{2**31 - 1}\n", f"{URL}\n{2**80}\n", URL, ""])

@@ -1,0 +1,72 @@
+"""Recognizes secrets in the wrong place: typed instead of a file name, or written in a file that anyone can read."""
+
+import os
+import re
+from contextlib import suppress
+from pathlib import Path, PosixPath
+from stat import S_IROTH
+
+from shoal.node.process.regular_file import open_file
+from shoal.node.process.shell import quote_path
+
+SCAN_SIZE_MAX = 1024 * 1024
+HIDDEN = "<name hidden in case it is a secret>"
+
+_LABELED = r"shoal-(?:cluster\.)?(?=[\w-]{0,60}[A-Z\d])[\w-]{43}|whsec_[\w+/]{16}|PRIVATE KEY-----"
+"""Tokens and keys that say what they are."""
+_HEX = r"(?![a-f]{32}|\d{32})[\da-f]{32}"
+_BASE64 = r"\A\W?(?=.*[a-z])(?=.*[A-Z])[\w+/-]{22,}+=*+(?![.\w])"
+_FILE_NAME = r"\A\.{0,2}/|\.[a-z]{2,6}\Z"
+_INLINE = r"""(?ix)
+    (?: token | secret | password | authorization | cookie | api[-_]?key | encrypt(?:_key)? | rpc_auth )
+    (?: ["']? \s*+ [=:] [\s\[]*+ (?: "{3} | '{3} | ["'] ) [^\s"'] | = \w | :\ \w++\ \w )  # setting or header
+    | :// [^\s/:@]*+ : [^\s/@]++ @  # a URL with a password
+    | :// [^\s"']{1,200} [/=] [a-z\d]{24}  # a URL with a key, such as a Slack webhook
+"""
+
+
+class _DoubtfulPath(PosixPath):
+    """A path that may be a secret. It works as usual, but prints as `HIDDEN` unless its first component exists."""
+
+    def __fspath__(self) -> str:
+        return super().__str__()
+
+    def __str__(self) -> str:
+        first = "".join(self.parts[: 2 if self.root else 1]) or "."
+        return os.fspath(self) if os.path.lexists(first) else HIDDEN
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Path) and os.fspath(self) == os.fspath(other)
+
+    def __hash__(self) -> int:
+        return hash(Path(os.fspath(self)))
+
+
+def resembles_secret(text: str) -> bool:
+    """Return whether a text contains something that has the form of a token or a key."""
+    return bool(re.search(f"{_LABELED}|{_HEX}|{_BASE64}", text))
+
+
+def guard_path(given: Path | str, *, holds_secret: bool = False) -> Path:
+    """Return a path that is safe to print, even if the user gave a secret instead of a file name.
+
+    A password can have any form, so the name of a file that `holds_secret` needs an extension or a leading slash.
+    """
+    text = os.fspath(given)
+    is_doubtful = resembles_secret(text) or (holds_secret and not re.search(_FILE_NAME, text))
+    return path if is_doubtful and str(path := _DoubtfulPath(text)) == HIDDEN else Path(text)
+
+
+def exposure_warnings(file: Path, *, holds_secret: bool = False) -> list[str]:
+    """Return a warning if every user can read a file that `holds_secret`, or that appears to contain one."""
+    with suppress(OSError):
+        if file.stat().st_mode & S_IROTH and (holds_secret or _contains_secret(file)):
+            return [f"{file} appears to contain a secret, and every user can read it: run chmod o-r {quote_path(file)}"]
+    return []
+
+
+def _contains_secret(file: Path) -> bool:
+    with open_file(file) as stream:
+        text = stream.read(SCAN_SIZE_MAX).replace(b"\0", b"").decode("ascii", errors="ignore")  # also reads UTF-16
+    without_comments = re.sub(r"(?m)^[ \t]*+(?:#|//).*", "", text)  # they often show examples
+    return bool(re.search(_LABELED, text) or re.search(_INLINE, without_comments))
