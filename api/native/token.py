@@ -101,6 +101,8 @@ def token_answer(held: HeldToken, now: float) -> TokenAnswer:
     }
     if held.is_cluster:
         answer["cluster"], answer["revoked"] = True, held.is_revoked
+    elif held.is_revoked:
+        answer["revoked"] = True
     return answer
 
 

@@ -1,13 +1,13 @@
 """The table of cluster tokens (`protocol.license.cluster_token`): accepting, listing and revoking them.
 
 A node learns a record from an administrator, from a member's facts, or from a client that presents the token. It
-verifies the operator's signature once, stores the record until the token has expired, and leaves it to
-`token_replicas` to keep it in the cluster's facts. Any node with the operator's public key does this. The
-`cluster_tokens` setting only decides whether it accepts the tokens.
+verifies the operator's signature once, stores the record, and leaves it to `token_replicas` to keep it in the
+cluster's facts. Any node with the operator's public key does this. The `cluster_tokens` setting only decides whether it
+accepts the tokens.
 
-A token is accepted only while its record is in the table. When the table overflows, unrevoked records are evicted
-first, and then the one that expires first. No new token is admitted to a full table, so it stays full until the
-evicted token has expired, and an eviction never undoes a revocation.
+A token is accepted only while its record is in the table. The wall clock may be wrong, so a record is removed only to
+make room for another, and a full table stays full. It then admits only records that expire after its earliest one, and
+evicts a revocation only if that is the earliest. An evicted revocation's token can therefore never return.
 """
 
 import logging
@@ -24,8 +24,7 @@ from shoal.node.cluster.token_replicas import TokenReplicas
 from shoal.node.config.config import Config
 from shoal.node.events.bus import STATUS_CHANGES, EventBus
 from shoal.node.runtime.host import wall_time
-from shoal.node.storage.data_files import RETRY_S
-from shoal.node.storage.error import StoreError
+from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.store import Store, StoredToken
 from shoal.node.storage.token_records import TokenRecordStore
 from shoal.node.storage.tokens import HeldToken, check_name, hash_secret
@@ -37,10 +36,6 @@ from shoal.protocol.swim.effects import FactDropped, FactMerged
 
 RECORDS_MAX = 1_024
 """Every node verifies all of them at startup, which takes about 50 ms."""
-RETAINED_S = 3_600.0
-"""How long a record outlives its token, so that a clock that is corrected backward does not revive a revoked one."""
-SWEEP_S = 600.0
-"""The longest time between two checks for expired records. The wall clock can jump, so timers are not exact."""
 
 _log = logging.getLogger("shoal.token")
 
@@ -78,6 +73,7 @@ class ClusterTokens:
             )
         self._driver = driver
         self._sync = sync
+        self._started_ms = int(wall_time() * 1000)
         self._cluster_id = driver.keyring.cluster_id
         self._store = TokenRecordStore(store, self._cluster_id)
         self._replicas = TokenReplicas(driver, sync)
@@ -87,14 +83,11 @@ class ClusterTokens:
         self._unsaved: dict[str, TokenRecord | None] = {}
         self._removed: dict[str, TokenRecord] = {}
         """Records that have left the table, and that this node may still publish."""
-        self._save_lock = trio.Lock()
         self._changed = trio.Event()
         if self._operator_key is None:
             return
         for record in self._store.load():
-            if _is_obsolete(record):
-                self._unsaved[record.grant.id] = None
-            elif self._is_authentic(record.grant):
+            if self._is_authentic(record.grant):
                 self._entries[record.grant.id] = _Entry.of(record)
         driver.subscribe(self._handle_fact, FactMerged, FactDropped)
         events.subscribe(lambda _: self._changed.set(), *STATUS_CHANGES)
@@ -116,18 +109,17 @@ class ClusterTokens:
         """Validate a token that is presented for the first time.
 
         A token can arrive ahead of its record. But a node with a partial view cannot tell a new token from one whose
-        revocation it has missed, so it accepts only those that it knows.
+        revocation it has missed, so it accepts only those that it knows. A token from before this start also needs its
+        record, because a node without seeds takes its view to be complete even if it has lost its database.
         """
         try:
             grant = parse_token(secret)
         except MalformedMessage:
             return None
-        may_add = len(self._entries) < RECORDS_MAX and not self._sync.is_partial
-        if grant.id not in self._entries and may_add and self._is_authentic(grant):
-            record = TokenRecord(grant)
-            self._merge(record)
-            for fact in self._replicas.find_facts(record.key):  # ignored if this node's clock was ahead at the time
-                self._handle_fact(FactMerged(fact.owner, fact))
+        is_in_touch = not (self._sync.is_partial or self._driver.engine.local.has_left)
+        is_new = grant.id not in self._entries and grant.created_ms >= self._started_ms
+        if is_new and is_in_touch and self._is_authentic(grant):
+            self._merge(TokenRecord(grant))
         entry = self._entries.get(grant.id)
         if entry is None or entry.record.grant != grant:
             return None
@@ -151,10 +143,9 @@ class ClusterTokens:
         """
         self._check_new(grant)
         record = TokenRecord(grant)
-        async with self._save_lock:
-            if grant.id not in self._entries:
-                await self._store.save({grant.id: record})
-                self._merge(record)
+        if grant.id not in self._entries:
+            await self._store.add(record)
+            self._merge(record)
         entry = self._entries.get(grant.id)
         if entry is None:
             self._unsaved[grant.id] = None
@@ -177,11 +168,11 @@ class ClusterTokens:
         check_name(grant.name)
         if grant.expires_ms - grant.created_ms > LIFETIME_MAX_MS:
             raise InvalidRequest("a cluster token's lifetime must be at most 87600h (ten years)")
-        if grant.expires_ms <= wall_time() * 1000:
+        if _has_expired(grant):
             raise InvalidRequest("the token has already expired by this node's clock: check the clocks of both hosts")
         if self._driver.engine.local.has_left:
             raise NotActive("this node has left the cluster: rejoin first")
-        if grant.id not in self._entries and len(self._entries) >= RECORDS_MAX:
+        if grant.id not in self._entries and self._find_evictions(TokenRecord(grant)) is None:
             raise _table_full()
 
     async def revoke(self, id: str) -> bool:
@@ -189,7 +180,7 @@ class ClusterTokens:
 
         Raises:
             NotActive, InvalidRequest: the revocation cannot be announced. It still takes effect on this node.
-            StoreError: it cannot be stored. It still takes effect and is announced.
+            StoreError: it is not saved yet. It still takes effect and is announced.
         """
         entry = self._entries.get(id)
         if entry is None:
@@ -199,10 +190,9 @@ class ClusterTokens:
         try:
             self._announce_revocation(record)
         finally:
-            try:
+            self._unsaved[id] = record  # so that a repeated revocation also reports whether it is saved
+            with already_in_effect("the token is revoked"):
                 await self._save()
-            except StoreError as error:
-                raise StoreError(f"the token is revoked, but this node has not stored that yet: {error}") from None
         return True
 
     def _announce_revocation(self, record: TokenRecord) -> None:
@@ -243,19 +233,27 @@ class ClusterTokens:
             if entry.record.is_revoked or not record.is_revoked:
                 return
             entry.record, entry.token.is_revoked = record, True
-        elif _is_obsolete(record):
+        elif (evictions := self._find_evictions(record)) is None:
             return
         else:
-            if len(self._entries) >= RECORDS_MAX:
-                lowest = min((entry.record for entry in self._entries.values()), key=_rank)
-                if not record.is_revoked or _rank(record) <= _rank(lowest):
-                    return
-                self._remove(lowest)
+            for evicted in evictions:
+                self._remove(evicted)
             self._entries[id] = _Entry.of(record)
         self._unsaved[id] = record
         self._changed.set()
         what = "revoked" if record.is_revoked else f"added: {' '.join(record.grant.scopes)!a}"
         _log.info("cluster token %s (%s) was %s", id, ascii(record.grant.name), what)
+
+    def _find_evictions(self, record: TokenRecord) -> tuple[TokenRecord, ...] | None:
+        """Return what must leave the table to admit a new record, or None if it cannot be admitted."""
+        if len(self._entries) < RECORDS_MAX:
+            return ()
+        earliest = min(self._records(), key=lambda one: one.grant.expires_ms)
+        if record.grant.expires_ms <= earliest.grant.expires_ms:
+            return None
+        if _has_expired(earliest.grant):
+            return (earliest,)
+        return (min(self._records(), key=_rank),) if record.is_revoked else None
 
     def _remove(self, record: TokenRecord) -> None:
         """Forget a record. Its fact is withdrawn by `run`, because this may be called from an effect handler."""
@@ -267,7 +265,7 @@ class ClusterTokens:
     # --- storing and replicating ----------------------------------------------------------------
 
     async def run(self) -> None:
-        """Store changes, drop expired records and keep the others replicated, until canceled."""
+        """Store changes and keep the records replicated, until canceled."""
         try:
             while True:
                 self._changed = trio.Event()
@@ -280,18 +278,11 @@ class ClusterTokens:
 
     async def _maintain(self) -> float:
         """Do what is due, and return the seconds until the next check."""
-        for record in filter(_is_obsolete, self._records()):
-            self._remove(record)
         while self._removed:
             self._replicas.withdraw(self._removed.popitem()[1])
-        wait_s = inf
-        try:
+        with suppress(StoreError):  # the store logs the failure and retries
             await self._save()
-        except StoreError:  # the store has logged it
-            wait_s = RETRY_S
-        if self._entries:
-            wait_s = min(wait_s, SWEEP_S, await self._replicas.reconcile(self._records()))
-        return wait_s
+        return await self._replicas.reconcile(self._records()) if self._entries else inf
 
     def _records(self) -> Iterator[TokenRecord]:
         """Yield the current records. The table may change between two of them."""
@@ -300,15 +291,13 @@ class ClusterTokens:
                 yield entry.record
 
     async def _save(self) -> None:
-        """Write the unsaved changes. After an error they stay queued."""
-        async with self._save_lock:
-            if edit := dict(self._unsaved):
-                await self._store.save(edit)
-                self._unsaved = {id: new for id, new in self._unsaved.items() if id not in edit or edit[id] != new}
+        edit, self._unsaved = self._unsaved, {}
+        if edit:
+            await self._store.save(edit)
 
 
-def _is_obsolete(record: TokenRecord) -> bool:
-    return wall_time() >= record.grant.expires_ms / 1000 + RETAINED_S
+def _has_expired(grant: Grant) -> bool:
+    return grant.expires_ms <= wall_time() * 1000
 
 
 def _rank(record: TokenRecord) -> tuple[bool, int]:

@@ -4,6 +4,8 @@ Facts disappear with their owner, and a copy on every member would make each nod
 the records on disk, and publishes one only while it has too few carriers. Members volunteer in the order of their IDs,
 in rounds that double in size, so that members that never publish (older releases) cost only a logarithmic delay.
 Surplus carriers withdraw, highest ID first. Nothing is sent while the carriers are stable.
+
+An expired token needs no carriers. Its revocation does, because the clock that reports the expiry may be wrong.
 """
 
 from bisect import bisect_left
@@ -13,13 +15,13 @@ from math import inf
 
 import trio
 
+from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.transport.driver import Driver
 from shoal.node.view.completeness import Completeness
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.cluster_token import TokenRecord
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.fact import Fact
 
 CARRIERS = 2
 """With two, a node that joins while one carrier restarts still receives the record in its first sync."""
@@ -66,6 +68,9 @@ class TokenReplicas:
         own_id, interval_s = membership.own_id, self._driver.engine.context.settings.probe_interval_s
         if self._driver.engine.local.has_left:
             return inf
+        if not record.is_revoked and record.grant.expires_ms <= wall_time() * 1000:
+            self.withdraw(record)
+            return inf
         carriers = self._find_carriers(record)
         lower_count = sum(id < own_id for id in carriers)
         if own_id in carriers and lower_count < CARRIERS:
@@ -91,8 +96,5 @@ class TokenReplicas:
     def _find_carriers(self, record: TokenRecord) -> list[MemberId]:
         """Return the live members that publish exactly this record."""
         value, is_live = record.encode(), self._membership.is_live
-        return [fact.owner for fact in self.find_facts(record.key) if fact.value == value and is_live(fact.owner)]
-
-    def find_facts(self, key: bytes) -> list[Fact]:
-        """Return what members, live or not, publish under a record's key."""
-        return [fact for id in self.owners if (fact := self._membership.facts.get(id, key)) is not None]
+        facts = (self._membership.facts.get(id, record.key) for id in self.owners if is_live(id))
+        return [fact.owner for fact in facts if fact is not None and fact.value == value]

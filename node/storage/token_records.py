@@ -5,6 +5,7 @@ Each is a row of `meta` under `token:<cluster ID>:<token ID>`, which older relea
 
 from collections.abc import Mapping
 
+from shoal.node.storage.database import Statement
 from shoal.node.storage.error import StoreError, describe_damage
 from shoal.node.storage.store import Store
 from shoal.protocol.error import MalformedMessage
@@ -31,13 +32,15 @@ class TokenRecordStore:
         except MalformedMessage as error:
             raise StoreError(describe_damage(f"invalid cluster token: {error}", self._store.path)) from None
 
+    async def add(self, record: TokenRecord) -> None:
+        """Write the record of a new token. A failed write changes nothing."""
+        await self._store._save(self._statement(record.grant.id, record))
+
     async def save(self, edit: Mapping[str, TokenRecord | None]) -> None:
-        """Atomically write records by token ID, and delete those that are None."""
-        await self._store._save(
-            *(
-                ("DELETE FROM meta WHERE key = ?", (self._prefix + id,))
-                if record is None
-                else ("INSERT OR REPLACE INTO meta VALUES (?, ?)", (self._prefix + id, record.encode()))
-                for id, record in edit.items()
-            )
-        )
+        """Atomically write records by token ID, and delete those that are None. A failed write is retried."""
+        await self._store._save_or_retry({self._prefix + id: self._statement(id, new) for id, new in edit.items()})
+
+    def _statement(self, id: str, record: TokenRecord | None) -> Statement:
+        if record is None:
+            return "DELETE FROM meta WHERE key = ?", (self._prefix + id,)
+        return "INSERT OR REPLACE INTO meta VALUES (?, ?)", (self._prefix + id, record.encode())

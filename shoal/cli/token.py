@@ -108,8 +108,8 @@ def _read_cluster_lifetime_s(expires: str | None) -> float:
 def list_tokens(session: Session) -> None:
     """List the agent's tokens and the cluster's, including expired ones.
 
-    Secrets are not shown, because only their hashes are stored. A revoked cluster token stays listed until an hour
-    after its expiry. "Last used" refers to this agent only.
+    Secrets are not shown, because only their hashes are stored. A revoked cluster token stays listed until a new
+    token needs its slot. "Last used" refers to this agent only.
 
     \b
     Example:
@@ -117,7 +117,7 @@ def list_tokens(session: Session) -> None:
     """
     headings = ("Id", "Name", "Scopes", "Created", "Expires", "Last used")
     rows = session.fetch_rows(TOKENS_PATH, "tokens")
-    if any(row.get("cluster") for row in rows):
+    if any(row.get("cluster") or row.get("revoked") for row in rows):
         session.print_rows(rows, (*headings, "Kind"), lambda row: [*_cells(row), _kind(row)])
     else:
         session.print_rows(rows, headings, _cells)
@@ -132,6 +132,8 @@ def revoke(session: Session, token_id: str) -> None:
     If several tokens have the name NAME, nothing is revoked, and the error lists their IDs.
 
     A cluster token is revoked on every node. Any agent can do that, without the operator key.
+
+    On a full disk the token is still revoked, but the command fails, because the revocation is not saved yet.
 
     \b
     Examples:

@@ -107,7 +107,7 @@ class TokenAnswer(TypedDict):
     cluster: NotRequired[bool]
     """True for a cluster token, and absent for a local one."""
     revoked: NotRequired[bool]
-    """Present for a cluster token, which stays listed until an hour after its expiry."""
+    """Present for a cluster token, and for a local one whose revocation could not be saved at once."""
 
 
 class TokensAnswer(TypedDict):

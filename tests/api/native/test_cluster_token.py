@@ -52,8 +52,8 @@ async def test_token_works_in_every_dialect_until_it_is_revoked():
 
 
 async def test_admin_cluster_token_signs_in_to_the_dashboard():
-    token, _ = issue(scopes=["admin"])
-    assert (await fetch(make_node(), "POST", "/v1/cluster/sign-in/codes", {"X-Nomad-Token": token})).status == 201
+    view, (token, _) = make_node(), issue(scopes=["admin"])
+    assert (await fetch(view, "POST", "/v1/cluster/sign-in/codes", {"X-Nomad-Token": token})).status == 201
 
 
 async def test_blocking_query_returns_nothing_after_the_revocation():

@@ -10,18 +10,20 @@ import pytest
 import trio
 
 from shoal.node.clock import unix_ms
-from shoal.node.cluster import cluster_tokens
+from shoal.node.cluster import cluster_tokens, token_replicas
 from shoal.node.cluster.revoker import NotActive
 from shoal.node.cluster.token_replicas import CARRIERS
 from shoal.node.config.config import Config
 from shoal.node.startup import bring_up
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.key_file import write_key_file
+from shoal.node.storage.store import Store
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.cluster_token import RECORD_PREFIX, Grant, TokenRecord, issue_token
 from shoal.protocol.license.signing_key import SigningKey, format_public_key
 from shoal.protocol.swim.peer_table import FirstSync
 from tests.api.observe import count_calls
+from tests.node.token_fixture import refuse_commit
 from tests.support.polling import until
 
 OPERATOR = SigningKey.generate(lambda size: b"\3" * size)
@@ -50,7 +52,8 @@ def start(tmp_path):
 def clock(monkeypatch):
     """Return an object whose `ahead_s` moves the table's wall clock."""
     clock = SimpleNamespace(ahead_s=0)
-    monkeypatch.setattr(cluster_tokens, "wall_time", lambda: time.time() + clock.ahead_s)
+    for module in (cluster_tokens, token_replicas):
+        monkeypatch.setattr(module, "wall_time", lambda: time.time() + clock.ahead_s)
     return clock
 
 
@@ -176,18 +179,19 @@ async def test_two_members_carry_a_record_and_are_replaced(start):
         assert published(older) == before
 
 
-async def test_record_is_removed_after_its_token_has_expired(start, clock, monkeypatch):
-    monkeypatch.setattr(cluster_tokens, "SWEEP_S", 0.01)
+async def test_expired_record_is_removed_only_for_room_and_cannot_return(start, clock, monkeypatch):
+    monkeypatch.setattr(cluster_tokens, "RECORDS_MAX", 2)
     async with start("a") as node:
-        token, grant = await create(node)
-        assert accepts(node, token)
-        clock.ahead_s = DAY_S + 1
-        assert not accepts(node, token)
-        assert (listed(node), row_count(node)) == ({grant.id: False}, 1)
-        clock.ahead_s += cluster_tokens.RETAINED_S
-        await until(lambda: not (listed(node) or row_count(node) or carriers(node)))
-        assert not accepts(node, token)
-        assert not listed(node)
+        (revoked, first), (kept, second) = await create(node), await create(node, lifetime_s=2 * DAY_S)
+        await node.cluster_tokens.revoke(first.id)
+        clock.ahead_s = 30 * DAY_S
+        assert not accepts(node, kept)
+        _, third = await create(node, lifetime_s=90 * DAY_S)
+        await until(lambda: {fact.key for fact in published(node) if fact.value} == {TokenRecord(third).key})
+        await until(lambda: row_count(node) == 2)
+        clock.ahead_s = 0
+        assert (accepts(node, revoked), accepts(node, kept)) == (False, True)
+        assert listed(node) == {second.id: False, third.id: False}
 
 
 async def test_revocation_that_arrived_under_a_wrong_clock_still_counts(start, clock):
@@ -196,7 +200,7 @@ async def test_revocation_that_arrived_under_a_wrong_clock_still_counts(start, c
         record = TokenRecord(grant, is_revoked=True)
         clock.ahead_s = 9 * DAY_S
         node.publish(record.key, record.encode())
-        assert not listed(node)
+        assert listed(node) == {grant.id: True}
         clock.ahead_s = 0
         assert not accepts(node, token)
 
@@ -222,13 +226,10 @@ async def test_full_table_blocks_new_tokens_but_no_revocation(start, monkeypatch
 
 
 async def test_failing_disk_blocks_a_new_token_but_no_revocation(start, monkeypatch):
-    async def fail(*statements):
-        raise StoreError("the disk is full")
-
     async with start("a") as node:
         token, grant = await create(node)
         with monkeypatch.context() as patch:
-            patch.setattr(node._state.store, "_save", fail)
+            patch.setattr(Store, "_commit", refuse_commit)
             with pytest.raises(StoreError):
                 await create(node)
             with pytest.raises(StoreError, match="is revoked"):
@@ -244,6 +245,7 @@ async def test_node_that_has_left_revokes_locally_and_announces_it_when_it_retur
         token, grant = await create(b)
         await until(lambda: listed(a))
         await b.leave(stay=True)
+        assert not accepts(b, issue(b)[0])
         with pytest.raises(NotActive, match="this node only"):
             await b.cluster_tokens.revoke(grant.id)
         assert not accepts(b, token)
