@@ -21,7 +21,7 @@ from tempfile import TemporaryDirectory
 from typing import IO, BinaryIO, NamedTuple, cast
 
 from shoal.node.process.regular_file import open_file
-from shoal.node.storage.data_files import KEY_FILE_NAME
+from shoal.node.storage.data_files import KEY_FILE_NAME, renew_inheritance_file
 from shoal.node.storage.database import DATABASE_NAME, LOG_SUFFIX
 from shoal.node.storage.error import StoreError, describe_os_error, describe_sqlite_error, store_errors
 from shoal.node.storage.file import create_file, draft_of, publish
@@ -30,6 +30,7 @@ from shoal.node.storage.lock import LOCK_FILE_NAME, DirectoryLock, prepare_direc
 from shoal.node.storage.new_files import NewFiles
 from shoal.node.storage.schema import BUSY_TIMEOUT_S, connect
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, read_secret, write_secret
+from shoal.node.storage.state import find_cluster
 from shoal.node.storage.store import Store
 from shoal.node.storage.token_inventory import ListedToken, list_tokens
 from shoal.protocol.error import InvalidRequest, MalformedMessage
@@ -242,7 +243,10 @@ def _install(secrets: Secrets, database: Path, origin: Path, lock: DirectoryLock
         write_secret(database.with_name(name), data, sync_directory=False)
     try:
         with closing(connect(draft_of(database))) as connection:
-            tokens = list(list_tokens(Store(draft_of(database), lock, connection, is_draft=False)))
+            store = Store(draft_of(database), lock, connection, is_draft=False)
+            tokens = list(list_tokens(store))
+            if cluster_id := find_cluster(store):
+                renew_inheritance_file(database.parent, cluster_id, store.load_inheritance())
     except StoreError as error:
         raise StoreError(f"{origin} cannot be restored: {error}") from None
     with store_errors(database):

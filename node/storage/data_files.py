@@ -99,7 +99,7 @@ class DataFiles:
                 )
             if self._renew_key_file(keyring, sync=True):
                 _log.warning("%s was missing or damaged and has been restored", self._directory / KEY_FILE_NAME)
-            self._renew_inheritance(keyring.cluster_id)
+            renew_inheritance_file(self._directory, keyring.cluster_id, self._inheritance)
         except StoreError as error:
             return str(error)
         is_missed = self._has_admin_token() and file_number(admin_token) is None
@@ -111,11 +111,6 @@ class DataFiles:
         if not os.access(self._directory, os.W_OK | os.X_OK):
             return f"{self._directory} is read-only for this user: keys cannot be changed, and the next start will fail"
         return ""
-
-    def _renew_inheritance(self, cluster_id: ClusterId) -> None:
-        path, wanted = self._directory / INHERITANCE_FILE_NAME, msgspec.json.encode((cluster_id, self._inheritance))
-        if self._inheritance is not None and _read_text(path) != wanted.decode():
-            write_secret(path, wanted)
 
     # --- the key file ---------------------------------------------------------------------------
 
@@ -130,7 +125,8 @@ class DataFiles:
         The key file is not synced: after a power cut, the next start writes it again.
         """
         if self._inheritance is not None:  # first, so that the directory never has the keys without the settings
-            await run_in_thread(self._renew_inheritance, self._find_keyring().cluster_id, limiter=self._threads)
+            write = partial(renew_inheritance_file, self._directory, self._find_keyring().cluster_id, self._inheritance)
+            await run_in_thread(write, limiter=self._threads)
         renew = partial(self._renew_key_file, self._find_keyring().copy(), sync=False, force=is_keyring_new)
         await run_in_thread(renew, limiter=self._threads)
 
@@ -151,6 +147,13 @@ class DataFiles:
             return False
         write_secret(path, wanted.encode(), sync=sync, sync_directory=sync)
         return True
+
+
+def renew_inheritance_file(directory: Path, cluster_id: ClusterId, inheritance: Inheritance | None) -> None:
+    """Write `inherited.json`, unless it is up to date or the node has inherited nothing."""
+    path, wanted = directory / INHERITANCE_FILE_NAME, msgspec.json.encode((cluster_id, inheritance))
+    if inheritance is not None and _read_text(path) != wanted.decode():
+        write_secret(path, wanted)
 
 
 def read_inheritance_file(directory: Path) -> tuple[bytes, Inheritance] | None:

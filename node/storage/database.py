@@ -56,6 +56,8 @@ class Batch:
     """Those that move to the next batch if this one fails, by the row that they write."""
     is_synced: bool = False
     """Whether any of them must survive a power cut."""
+    is_checkpointed: bool = False
+    """Whether any of them must survive the loss of the WAL. Retried ones always must."""
     done: bool = False
     failure: str = ""
 
@@ -214,6 +216,10 @@ class Database:
         with store_errors(self.path, "read"), self._connection_lock:
             return self._connection.execute(query, parameters).fetchall()
 
+    def checkpoint_next_save(self) -> None:
+        """Copy the next save into the main file, so that losing the WAL after a crash does not undo it."""
+        self._waiting.is_checkpointed = True
+
     async def _save(self, *statements: Statement) -> None:
         """Write statements atomically and durably. Cancelling the caller does not interrupt the write.
 
@@ -265,6 +271,9 @@ class Database:
                     self._connection.execute(query, parameters)
                 if not self._is_starting:
                     self._connection.execute("COMMIT")
+                    if batch.is_checkpointed or batch.retried:
+                        with suppress(sqlite3.Error):  # the commit stands, and a later checkpoint will copy it
+                            self._connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
                 batch.failure = ""
             except sqlite3.Error as error:
                 batch.failure = describe_sqlite_error(error, self.path)

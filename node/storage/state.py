@@ -243,6 +243,8 @@ class State:
             except BaseException:  # also on cancellation, so that `aclose` writes both copies
                 self._keyring_changed = True
                 raise
+        if self._revocations:
+            self.store.checkpoint_next_save()
         await _drain(self._revocations, lambda queue: self.store.save_revocations(*_split(queue)))
         await _drain(self._cursors, self.store.save_cursors)
         await _drain(self._forgotten_names, self.store.drop_display_names)
@@ -296,6 +298,7 @@ class State:
     async def save_keyring(self, keyring: Keyring) -> None:
         """Store a keyring, in the database and as the key file."""
         async with self.files.keyring_lock:
+            self.store.checkpoint_next_save()
             await self.store.save_keyring(keyring.encode())
             await self.files.write_key_file(keyring)
 

@@ -15,6 +15,9 @@ from shoal.node.startup import bring_up, open_node
 from shoal.node.storage.backup import restore_backup, write_backup
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.key_file import write_key_file
+from shoal.node.storage.secret_file import read_identity
+from shoal.node.storage.state import read_stored_keyring
+from shoal.node.storage.store import Store
 from shoal.protocol.error import InvalidRequest
 
 
@@ -84,10 +87,25 @@ async def test_config_show_finds_the_settings_of_the_service(spent, tmp_path, mo
 async def test_restored_host_keeps_its_settings_without_its_database(spent, config, tmp_path):
     write_backup(tmp_path / "host", tmp_path / "backup")
     restore_backup(tmp_path / "backup", tmp_path / "copy")
-    for _ in range(2):
-        async with bring_up(config("copy")) as node:
-            assert node.config.acl
-        (tmp_path / "copy" / "state.db").unlink()
+    (tmp_path / "copy" / "state.db").unlink()
+    async with bring_up(config("copy")) as node:
+        assert node.config.acl
+
+
+async def test_write_ahead_log_lost_in_a_crash_undoes_no_rotation_or_revocation(spent, issuer, tmp_path):
+    def crash(name):
+        shutil.copytree(tmp_path / "issuer", tmp_path / name, ignore=shutil.ignore_patterns("state.db-*"))
+        return Store.open(tmp_path / name)
+
+    await issuer.join_tokens.revoke(issuer.join_tokens.list()[0].id)
+    with crash("token") as store:
+        assert store.load_join_tokens()[0].is_revoked
+    await issuer.revoker.revoke(read_identity(tmp_path / "host").id, revoked=True)
+    with crash("member") as store:
+        assert store.load_revocations()
+    await issuer.keyring.rotate()
+    with crash("key") as store:
+        assert read_stored_keyring(store)[0].key_ids == issuer.driver.keyring.key_ids
 
 
 async def test_host_without_either_copy_needs_a_valid_token(spent, issuer, config, tmp_path):
