@@ -13,7 +13,7 @@ from shoal.node.storage.key_file import read_signing_key
 from shoal.protocol.license.operator_signature import sign_as_operator, sign_key_change
 from shoal.protocol.license.signing_key import SigningKey
 from shoal.protocol.ulid import ClusterId, MemberId, parse_ulid
-from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KeyStep, derive_key_id
+from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, SHUT_OUT_MAX, KeyStep, derive_key_id
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,10 +38,12 @@ class OperatorSignature:
         subject = MemberId(parse_ulid(id))
         return _text(sign_as_operator(self.key, self.cluster_id, subject, version, revoked=revoked))
 
-    def key_change(self, step: KeyStep, key: bytes, *, rotates: bool = False) -> str:
+    def key_change(
+        self, step: KeyStep, key: bytes, *, rotates: bool = False, shut_out: tuple[MemberId, ...] = ()
+    ) -> str:
         """Sign a key change. `key` is the key itself for ADD, and its ID for other steps."""
         now_ms = unix_ms()
-        return _text(sign_key_change(self.key, self.cluster_id, step, now_ms, key, rotates=rotates))
+        return _text(sign_key_change(self.key, self.cluster_id, step, now_ms, key, rotates=rotates, shut_out=shut_out))
 
     def new_key(self) -> str:
         return self.key_change(KeyStep.ADD, urandom(CLUSTER_KEY_SIZE))
@@ -51,10 +53,19 @@ class OperatorSignature:
         key = urandom(CLUSTER_KEY_SIZE)
         held = [parse_key_id(row) for row in self.session.fetch_rows(KEYS_PATH, "keys")]
         return [
-            self.key_change(KeyStep.ADD, key, rotates=True),
+            self.key_change(KeyStep.ADD, key, rotates=True, shut_out=self._fetch_revoked()),
             self.key_change(KeyStep.USE, derive_key_id(key), rotates=True),
             *(self.key_change(KeyStep.RETIRE, key_id, rotates=True) for key_id in held),
         ]
+
+    def _fetch_revoked(self) -> tuple[MemberId, ...]:
+        """Return the most recently revoked IDs, for members that get the new key before those revocations."""
+        rows = self.session.fetch_rows("/v1/cluster/revocations", "revocations")
+        try:
+            revoked = sorted((row["version"], str(row["id"])) for row in rows if row.get("revoked"))
+            return tuple(MemberId(parse_ulid(id)) for _, id in revoked[-SHUT_OUT_MAX:])
+        except (TypeError, LookupError, ValueError):
+            raise ClientError("the response has an invalid revocation: is this a Shoal agent?") from None
 
 
 def parse_key_id(row: dict[str, Any]) -> bytes:

@@ -138,7 +138,7 @@ def test_keys_operator_writes_a_private_file_and_prints_the_public_key(
 
 def test_peers_delete_rotates_with_the_operators_key(agent: FakeAgent, run: Run, operator_key: Path) -> None:
     """With --rotate the command signs the new key, its use, and the retirement of all others."""
-    _set_revocations(agent)
+    _set_revocations(agent, {"id": ID_3, "version": 1, "revoked": True}, {"id": ID_1, "version": 2, "revoked": False})
     agent.answer(f"GET {MEMBERS}", {"index": 1, "members": []})
     agent.answer("GET /v1/cluster/keys", {"keys": [{"id": "01020304"}, {"id": "0a0b0c0d"}]})
     agent.answer(f"POST {ROTATE}", {"key": "05060708"})
@@ -148,6 +148,7 @@ def test_peers_delete_rotates_with_the_operators_key(agent: FakeAgent, run: Run,
     changes = [verifier.open_statement(b64decode(text)) for text in agent.last().body["statements"]]
     assert all(isinstance(change, KeyChange) and change.rotates for change in changes)
     steps = [(change.step, change.key_id.hex()) for change in changes if isinstance(change, KeyChange)]
+    assert [changes[0].shuts_out(parse_ulid(id)) for id in (ID_3, ID_1)] == [True, False]
     new = steps[0][1]
     assert steps == [
         (KeyStep.ADD, new), (KeyStep.USE, new), (KeyStep.RETIRE, "01020304"), (KeyStep.RETIRE, "0a0b0c0d"),
