@@ -127,8 +127,8 @@ def make_admin_token(data_dir: Path, entropy: Callable[[int], bytes]) -> str:
 def set_aside(path: Path, *, keeps_earlier: bool = False) -> bool:
     """Rename a secret file so that the next start ignores it. Return False if it does not exist.
 
-    `put_back` undoes this. A rename needs no free space, so it also works on a full disk. With `keeps_earlier`, a file
-    that was set aside before is not replaced: this one gets a numbered name, which `put_back` does not look for.
+    A rename needs no free space, so it also works on a full disk. With `keeps_earlier`, a file
+    that was set aside before is not replaced: this one gets a numbered name, which `drop_aside` does not look for.
     """
     aside, number = _aside(path), 1
     while keeps_earlier and os.path.lexists(aside):
@@ -145,11 +145,6 @@ def set_aside(path: Path, *, keeps_earlier: bool = False) -> bool:
                 _rename_back(aside, path)
             raise
     return True
-
-
-def put_back(path: Path) -> None:
-    """Undo `set_aside`; errors are ignored."""
-    _rename_back(_aside(path), path)
 
 
 def _rename_back(aside: Path, path: Path) -> None:

@@ -123,7 +123,7 @@ class State:
         return now - age_s
 
     def _has_admin_token(self) -> bool:
-        return any(token.stored.name == ADMIN_TOKEN_NAME for token in self.tokens.list())
+        return any(token.stored.name == ADMIN_TOKEN_NAME and not token.is_revoked for token in self.tokens.list())
 
     # --- queueing -------------------------------------------------------------------------------
 

@@ -15,7 +15,6 @@ from shoal.node.storage.secret_file import (
     drop_aside,
     make_admin_token,
     open_identity,
-    put_back,
     read_admin_token,
     read_secret,
     set_aside,
@@ -61,17 +60,13 @@ def test_admin_token_may_be_written_by_an_operator(tmp_path: Path) -> None:
             read_admin_token(tmp_path)
 
 
-def test_secret_set_aside_can_be_put_back_or_dropped(tmp_path: Path) -> None:
+def test_secret_set_aside_can_be_dropped(tmp_path: Path) -> None:
     path = tmp_path / "secret"
     assert set_aside(path) is False
     write_secret(path, b"x")
     assert set_aside(path) is True
     assert read_secret(path) is None
-    put_back(path)
-    assert read_secret(path) == b"x"
-    set_aside(path)
     drop_aside(path)
-    put_back(path)
     drop_aside(path)
     assert list(tmp_path.iterdir()) == []
 
