@@ -17,6 +17,7 @@ from shoal.node.cluster.license_file import read_license_file
 from shoal.node.cluster.operator_key import operator_key
 from shoal.node.config.config import Config
 from shoal.node.config.inherited import inherit_settings
+from shoal.node.exposed_files import warn_about_exposed_files
 from shoal.node.node import Node
 from shoal.node.process import log_queue
 from shoal.node.process.green_threads import reject_green_threads
@@ -106,6 +107,7 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
     state = await open_state(config.data_dir, key_file, partial(enroll, config))
     config = config.replace(data_dir=state.data_dir)
     try:
+        warn_about_exposed_files(config)
         if state.inheritance is not None:
             config = inherit_settings(config, state.inheritance.settings)
         datagrams, listener = bind_pair(config.bind)

@@ -17,7 +17,6 @@ from shoal.agent.reload import Reloader
 from shoal.api.facade import Facade
 from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.config import Config
-from shoal.node.exposed_files import warn_about_exposed_files
 from shoal.node.journal.actions import requested_via
 from shoal.node.node import Node, NodeEnded
 from shoal.node.process import log, log_queue
@@ -63,7 +62,6 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
     failure: BaseException | None = None
     try:
         async with bring_up(config) as node:
-            warn_about_exposed_files(node.config)
             await _Agent(node, node.inherit(config), lambda: node.inherit(reload() if reload else config)).run()
     except* (InvalidRequest, StoreError, NodeEnded, JoinRefused) as group:
         failure = _first(group)

@@ -120,6 +120,7 @@ def import_serf(files: tuple[Path, ...]) -> None:
       shoal config import /etc/serf/conf.d/*.json > shoal.toml
     """
     from shoal.node.config.files import read_config_text
+    from shoal.node.config.secret_text import exposure_warnings
     from shoal.node.config.serf import Translation, read_serf_files
 
     try:
@@ -127,9 +128,11 @@ def import_serf(files: tuple[Path, ...]) -> None:
     except InvalidRequest as error:
         raise BadSetting(str(error)) from None
     click.echo(translation.as_toml().encode(), nl=False)  # TOML is UTF-8 in every locale
-    if not (sys.stdout.isatty() and sys.stderr.isatty()):  # a terminal already shows them as comments
-        for note in translation.notes:
-            print_text(f"shoal: warning: {escape(note)}", err=True)
+    warnings = [warning for file in files for warning in exposure_warnings(file)]
+    if not (sys.stdout.isatty() and sys.stderr.isatty()):  # a terminal already shows the notes as comments
+        warnings += translation.notes
+    for warning in warnings:
+        print_text(f"shoal: warning: {escape(warning)}", err=True)
 
 
 def _find_data_dir(loaded: Loaded) -> Path:

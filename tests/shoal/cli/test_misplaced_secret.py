@@ -115,3 +115,9 @@ def test_a_readable_file_that_a_start_accepts_gets_a_warning(name, tmp_path, mon
         Path(name).chmod(mode)
         warn_about_exposed_files(Config.local(data_dir=tmp_path, http_tls_key="tls.key", **files))
     assert [name in warning for warning in warnings] == [True]
+
+
+def test_importing_a_readable_serf_file_with_a_secret_gives_a_warning(run):
+    Path("serf.json").write_text('{"rpc_auth": "word"}')
+    Path("serf.json").chmod(0o644)
+    assert "every user can read it" in run("config", "import", "serf.json").stderr
