@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from shoal.api.facade.errors import MemberNamed
 from shoal.node.node import Node
 from shoal.node.services.external_registry import TOMBSTONES_MAX
+from shoal.node.services.scrape_target import authorize_service
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part, external_id
 from shoal.protocol.catalog.service import NoSuchService, Service, name_service
@@ -41,6 +42,7 @@ class ExternalNodes:
             bodies[_key(name, Part.NODE)] = node.checked().encode()
         if service is not None:
             service = name_service(service)
+            authorize_service(service.id, service.name)
         for check in checks:
             if check.service_id and not self._has_service(name, check.service_id, service):
                 raise NoSuchService(check.service_id)

@@ -6,16 +6,18 @@ precedes the handler, so a client that may not read an object does not learn whe
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from functools import wraps
+from functools import partial, wraps
 from http import HTTPStatus
 from inspect import iscoroutinefunction
 from typing import Any, Final, NamedTuple
 
 from shoal.api.facade import Facade
 from shoal.api.facade.errors import AccessDenied, MissingToken, UnknownToken
+from shoal.api.facade.journal import current_requester
 from shoal.api.facade.tokens import ALWAYS_ENFORCED, Scope
+from shoal.api.http.dashboard_token import TOKEN_SCOPES, is_dashboard_token
 from shoal.api.http.operation import Operation, operation_of
-from shoal.api.http.pipeline import Handler
+from shoal.api.http.pipeline import GET_HEAD, Handler
 from shoal.api.http.request import Headers, Query, Request, TokenReader
 from shoal.api.http.responses import Problem
 
@@ -134,6 +136,8 @@ class Access:
 
         async def write(request: Request, *parameters: str) -> Any:
             self._admit(declared, request, parameters)
+            if self.enforces and (requester := current_requester()):
+                requester.require_admin = partial(self._require_admin, request)
             return await handler(request, *parameters)
 
         def read(request: Request, *parameters: str) -> Any:
@@ -156,6 +160,15 @@ class Access:
             declared.validate(request, *parameters)
         for scope in (declared.scopes and declared.scopes(request)) or filter(None, (declared.scope,)):
             self.require(scope, request)
+            is_write = declared.is_write is True or request.method not in GET_HEAD
+            if is_write and scope.value in TOKEN_SCOPES and is_dashboard_token(self._tokens, request.token_id):
+                message = f"the dashboard's token is read-only: create a token with the {scope.value} scope"
+                raise Problem(403, "FORBIDDEN", message)
+
+    def _require_admin(self, request: Request, reason: str) -> None:
+        if not self.allows(request, Scope.ADMIN):
+            status, message = self._wording.lacking
+            raise Problem(status, "FORBIDDEN", f"{message.format(scope=Scope.ADMIN.value)}: {reason}")
 
     def require(self, scope: Scope, request: Request) -> None:
         """Set `request.token_id`, or raise `Problem`. A handler calls this only for a scope beyond its declared one."""

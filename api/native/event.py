@@ -39,6 +39,7 @@ from shoal.api.facade.events import (
 from shoal.api.facade.moments import read_moment
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
+from shoal.api.http.dashboard_token import is_dashboard_token
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, format_moment
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
@@ -123,7 +124,10 @@ class EventRoutes(Handlers):
             return Response(b"", 200, EVENTS_TYPE)
         earlier = messaging.earlier(name) if replay and index is None else ()
         if index is None:
-            index = messaging.start_index(name, replay=replay) if kinds == USER else bus.last_index(kinds)
+            if kinds == USER and not is_dashboard_token(self._facade.tokens, request.token_id):
+                index = messaging.start_index(name, replay=replay)
+            else:
+                index = bus.floor(EventKind.USER) if replay else bus.last_index(kinds)
         body = follow(
             bus,
             index,

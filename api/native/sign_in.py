@@ -12,6 +12,7 @@ from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.body import read_body, secret_response
+from shoal.api.http.dashboard_token import TOKEN_LASTS_S, TOKEN_NAME, TOKEN_SCOPES
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response
@@ -23,11 +24,6 @@ CODE_LASTS_S: Final = 60.0
 """Short, so that a code found later in a browser history or a log is useless."""
 CODES_MAX: Final = 16
 """Unused codes. A new one evicts the oldest."""
-TOKEN_NAME: Final = "page"
-TOKEN_LASTS_S: Final = 8 * 3_600.0
-"""One working day. The dashboard keeps the token only in memory, so closing the tab also discards it."""
-TOKEN_SCOPES: Final = (Scope.NODE_READ.value, Scope.SERVICE_READ.value, Scope.EVENT_READ.value)
-"""Just enough for what the dashboard shows."""
 
 
 class CodeExchange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

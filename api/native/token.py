@@ -39,7 +39,6 @@ class TokenRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, answer=TokensAnswer)
     def list(self, request: Request) -> Response:
         """List local and cluster tokens, including expired ones, oldest first. Secrets are not included."""
-        self._access.require(Scope.ADMIN, request)
         now = wall_time()
         tokens = [token_answer(token, now) for token in self._facade.tokens.list()]
         return json_response(request, {"tokens": tokens})
@@ -47,7 +46,6 @@ class TokenRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, body=TokenRequest, answer=NewTokenAnswer, status=201)
     async def create(self, request: Request) -> Response:
         """Create a token."""
-        self._access.require(Scope.ADMIN, request)
         body = read_body(request, TokenRequest)
         try:
             expires_in_s = None if body.expires_in is None else parse_duration(body.expires_in) / SECOND
@@ -69,7 +67,6 @@ class TokenRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, body=GrantRequest, answer=TokenAnswer, status=201)
     async def register(self, request: Request) -> Response:
         """Announce a cluster token that was signed with the operator key. Its secret is not sent."""
-        self._access.require(Scope.ADMIN, request)
         body = read_body(request, GrantRequest)
         with trio.CancelScope(shield=True):
             held = await self._facade.tokens.register(body.grant)
@@ -78,7 +75,6 @@ class TokenRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, answer=RevokedTokenAnswer)
     async def revoke(self, request: Request, token_id: str) -> Response:
         """Revoke a token. A cluster token is revoked on every node."""
-        self._access.require(Scope.ADMIN, request)
         with trio.CancelScope(shield=True):
             is_revoked = await self._facade.tokens.revoke(token_id)
         if not is_revoked:

@@ -20,6 +20,8 @@ class Requester:
     address: str = ""
     find_token: Callable[[], HeldToken | None] = lambda: None
     """Called only when an action is recorded, so that a heartbeat without `--acl` pays for no lookup."""
+    require_admin: Callable[[str], None] = lambda _reason: None
+    """Raises the front end's error, with the given reason, if it enforces scopes and the caller is not an admin."""
     is_done: bool = False
     """A task that was started during the request inherits its context, but must not act in its name afterward."""
 

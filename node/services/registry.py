@@ -22,6 +22,7 @@ from shoal.node.services.checks.runner import CheckRunner, Perform, perform
 from shoal.node.services.checks.states import CheckStates
 from shoal.node.services.inventory import Inventory, LocalCheck
 from shoal.node.services.publisher import Publish, ServicePublisher
+from shoal.node.services.scrape_target import authorize_edit, authorize_service
 from shoal.node.services.timers import Timers
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import CONFIGURED, Edit, Registered, ServiceStore
@@ -210,6 +211,7 @@ class ServiceRegistry:
         local = self._inventory.checks.get(check_id)
         if local is None or local.definition is None or local.definition.kind is not CheckKind.TTL:
             raise NotTtl(check_id)
+        authorize_service(local.check.service_id)
         local.last_output = clip_text(output, local.definition.output_size)
         self._set_state(local, status, local.last_output)
         self._ttls.arm(check_id, trio.current_time() + local.definition.ttl_s)
@@ -226,6 +228,7 @@ class ServiceRegistry:
         """Store and apply an edit, and return whether it changed anything."""
         if not edit:
             return False
+        authorize_edit(edit, self._inventory)
         for id, service in edit.services.items():
             if service is not None and service != self.service(id) and (excess := service.describe_excess()):
                 self.require_large_values(excess)

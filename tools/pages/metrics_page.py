@@ -59,6 +59,10 @@ With `--acl`, discovery and `/metrics` both need a [token](tokens.md) with the `
 accept it. Targets are IP addresses, so each agent's certificate must include its address. Each agent sets its own
 `__scheme__`, which overrides the job's: one without TLS is sent the token in cleartext.
 
+With `--acl`, only an admin token can register a service named `shoal`, or change the instance `shoal-metrics`, its
+checks or its maintenance mode. Enable `--acl` on every agent: any client of an agent without it can redirect that
+agent's target and receive the token.
+
 Prometheus merges the lists of all URLs, and keeps the last list of one that is down. Remove a retired host's URL from the
 job, or its old targets remain.
 
@@ -77,6 +81,7 @@ job, or its old targets remain.
 `/v1/cluster/targets?service=web` lists the instances of a [service](services.md), whatever their health. It needs the
 `service:read` scope, and works without `--offer-metrics`. Repeat `service` to list several, and add `tag=v2` to require
 a tag. The metadata keys `scheme` (`http` or `https`) and `metrics_path` of an instance override the job's settings.
+Any `service:write` token can add a target here, so give such a job its Shoal token only under `http_sd_configs`.
 
 Instances without a port are omitted. An instance at a loopback address is listed only for a client on its own host,
 judging by the connection's source address. Behind a reverse proxy, that is the proxy's host.

@@ -15,7 +15,7 @@ from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, empty_response, write_response
 from shoal.api.openapi.parameters import EXPRESSION, NOTE, PRETTY
 from shoal.node.runtime.scheduler import Steps
-from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.check import CheckStatus, maintenance_id
 from shoal.protocol.catalog.definition import NotTtl
 from shoal.protocol.catalog.registration import TENANCY, read_check, read_status, reject_unsupported
 from shoal.protocol.catalog.service import NoSuchService
@@ -53,6 +53,8 @@ class CheckRoutes(Handlers):
         """Deregister a check. Returns 200 even if it does not exist."""
         if not path_parameter(check_id, request):
             raise failed("CheckID missing")
+        if check_id == maintenance_id(None):
+            self._access.require(Scope.AGENT_WRITE, request)
         with trio.CancelScope(shield=True):
             await self._facade.services.deregister_check(check_id)
         return empty_response()
