@@ -11,7 +11,7 @@ import msgspec
 import trio
 
 from shoal.agent.dns import read_options
-from shoal.api.app import build_consul_app, build_http_app
+from shoal.api.app import HttpSettings, build_consul_app, build_http_app
 from shoal.api.dns.query import parse_query
 from shoal.api.dns.responder import Responder
 from shoal.api.facade import Facade
@@ -60,17 +60,18 @@ class FrontEnds:
     def __init__(self, facade: Facade, token: str) -> None:
         self._facade = facade
         self._responder = Responder(facade, read_options(facade.config))
+        self._settings = HttpSettings(acl=facade.config.acl, join_requires_token=facade.config.join_requires_token)
         self._admin_token = token
 
     @cached_property
     def http_app(self) -> HttpApp:
         """The native API and Nomad's dialect."""
-        return build_http_app(self._facade)
+        return build_http_app(self._facade, self._settings)
 
     @cached_property
     def consul_app(self) -> HttpApp:
         """Consul's dialect."""
-        return build_consul_app(self._facade)
+        return build_consul_app(self._facade, self._settings)
 
     async def resolve(self, name: str, kind: str) -> bytes:
         """Return the response to a DNS query, as over TCP."""
