@@ -18,7 +18,7 @@ from shoal.node.config.config import Config
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.node import NodeEnded
 from shoal.node.runtime.host import running_on
-from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
+from shoal.node.storage.secret_file import read_admin_token
 from shoal.simulations.operations.front_ends import DnsReply, FrontEnds, HttpReply, decode_reply
 from shoal.simulations.operations.host import VirtualHost
 from shoal.simulations.operations.loop import Pause
@@ -131,7 +131,7 @@ class Machine:
                 async with open_node(config) as node:
                     for service in services:
                         await node.register(service, SERVICE_PORT)
-                    token = (self.data_dir / ADMIN_TOKEN_FILE_NAME).read_text().strip()
+                    token = read_admin_token(self.data_dir) or ""
                     self._process = _Process(host, node, FrontEnds(node.facade, token), scope, exited)
                     task_status.started()
                     await node.ending.wait()
