@@ -6,10 +6,10 @@ it was registered with.
 
 from collections.abc import Sequence
 
+from shoal.api.facade.agent_service import authorize_service
 from shoal.api.facade.errors import MemberNamed
 from shoal.node.node import Node
 from shoal.node.services.external_registry import TOMBSTONES_MAX
-from shoal.node.services.scrape_target import authorize_service
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part, external_id
 from shoal.protocol.catalog.service import NoSuchService, Service, name_service

@@ -17,7 +17,6 @@ Supporting modules:
     address_index       nodes and instances by IP address, for reverse lookups
     removal_queue       spreads large removals over several loop iterations
     restore             loads the registry at startup
-    scrape_target       reserves the agent's own service for admins
     timers              many named timers served by one task
     checks/             runs health checks
     external_registry   external nodes that this node publishes

@@ -150,6 +150,12 @@ class Inventory:
         }
         return edit
 
+    def affected_services(self, edit: Edit) -> set[str]:
+        """Return the IDs of the services whose definition, checks or maintenance mode an edit changes."""
+        gaining = (check.service_id for check in edit.checks.values() if check)
+        losing = (self.checks[id].check.service_id for id in edit.checks if id in self.checks)
+        return {*edit.services, *edit.maintenance, *gaining, *losing} - {NODE}
+
     def describe(self, edit: Edit) -> Iterator[str]:
         """Yield a line for each change in an edit. Checks of added or removed services are not mentioned."""
         whole = {id for id, service in edit.services.items() if service is None or id not in self.services}

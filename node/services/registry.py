@@ -22,7 +22,6 @@ from shoal.node.services.checks.runner import CheckRunner, Perform, perform
 from shoal.node.services.checks.states import CheckStates
 from shoal.node.services.inventory import Inventory, LocalCheck
 from shoal.node.services.publisher import Publish, ServicePublisher
-from shoal.node.services.scrape_target import authorize_edit, authorize_service
 from shoal.node.services.timers import Timers
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import CONFIGURED, Edit, Registered, ServiceStore
@@ -63,6 +62,8 @@ class ServiceRegistry:
         """How often the status or output of a check has changed."""
         self.require_large_values: Callable[[str], None] = lambda _: None
         """Raises InvalidRequest if a member cannot read a large service. At startup, no member is known yet."""
+        self.authorize: Callable[[str, str], None] = lambda _id, _name: None
+        """Raises if the caller may not change a service, given its ID and, for a registration, its name."""
         self.on_edit: Callable[[Edit], None] = lambda _: None
         """Called for each change, once it is stored."""
         self._store = store
@@ -211,7 +212,7 @@ class ServiceRegistry:
         local = self._inventory.checks.get(check_id)
         if local is None or local.definition is None or local.definition.kind is not CheckKind.TTL:
             raise NotTtl(check_id)
-        authorize_service(local.check.service_id)
+        self.authorize(local.check.service_id, "")
         local.last_output = clip_text(output, local.definition.output_size)
         self._set_state(local, status, local.last_output)
         self._ttls.arm(check_id, trio.current_time() + local.definition.ttl_s)
@@ -228,7 +229,9 @@ class ServiceRegistry:
         """Store and apply an edit, and return whether it changed anything."""
         if not edit:
             return False
-        authorize_edit(edit, self._inventory)
+        if edit.token_id != CONFIGURED:
+            for id in self._inventory.affected_services(edit):
+                self.authorize(id, service.name if (service := edit.services.get(id)) else "")
         for id, service in edit.services.items():
             if service is not None and service != self.service(id) and (excess := service.describe_excess()):
                 self.require_large_values(excess)
