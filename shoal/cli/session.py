@@ -17,7 +17,7 @@ from shoal.client.error import ClientError
 from shoal.client.exchange import DEFAULT_URL, HttpClient, Params
 from shoal.client.local_agent import find_certificate, find_local_agent
 from shoal.client.response import expect
-from shoal.client.token_file import find_token
+from shoal.client.token_file import find_owning_directory, find_token
 from shoal.node.config.text import unquote
 from shoal.protocol.escape import escape
 
@@ -110,7 +110,7 @@ def connect(ctx: click.Context) -> HttpClient:
     given = ctx.params
     url, data_dir = unquote(given["url"]), given["data_dir"]
     if ctx.get_parameter_source("url") is ParameterSource.DEFAULT:
-        url, data_dir = find_local_agent(data_dir)
+        url, data_dir = find_local_agent(data_dir or find_owning_directory(given["token_file"]))
     try:
         client = HttpClient(
             url,
@@ -137,7 +137,8 @@ def _choose_token(ctx: click.Context, url: str, data_dir: Path | None) -> tuple[
         raise click.UsageError("pass either --token or --token-file, not both")
     if token and ("token" in typed or not typed):
         return token, "given with --token" if typed else "in SHOAL_TOKEN"
-    return find_token(url, file, data_dir, is_directory_typed="data_dir" in typed)
+    has_address = ctx.get_parameter_source("url") is not ParameterSource.DEFAULT
+    return find_token(url, file, data_dir, is_directory_typed="data_dir" in typed, has_address=has_address)
 
 
 _OPTIONS = (

@@ -30,7 +30,7 @@ from shoal.client.local_agent import find_certificate, find_local_agent
 from shoal.client.response import expect
 from shoal.client.service_watch import watch_instances
 from shoal.client.stream import QUERIES_PATH, Query, Stream, payload_fields
-from shoal.client.token_file import find_token
+from shoal.client.token_file import find_owning_directory, find_token
 from shoal.client.typed import (
     ClusterEvent,
     ClusterEvents,
@@ -121,11 +121,13 @@ class Client(HttpClient):
                 raise ClientError(f"{variable}: {error}") from None
 
         url, data_dir = unquote(environ.get("SHOAL_HTTP_ADDR", "")), path("SHOAL_DATA_DIR")
-        if not url:
-            url, data_dir = find_local_agent(data_dir)
+        token = unquote(environ.get("SHOAL_TOKEN", ""))
+        token_file, has_address = None if token else path("SHOAL_TOKEN_FILE"), bool(url)
+        if not has_address:
+            url, data_dir = find_local_agent(data_dir or find_owning_directory(token_file))
         client = cls(
             url,
-            unquote(environ.get("SHOAL_TOKEN", "")),
+            token,
             ca_file=path("SHOAL_CA_FILE"),
             client_cert=path("SHOAL_CLIENT_CERT"),
             client_key=path("SHOAL_CLIENT_KEY"),
@@ -133,8 +135,7 @@ class Client(HttpClient):
         client.find_certificate = partial(find_certificate, client.url, data_dir)
         client.token_origin = "in SHOAL_TOKEN"
         if not client.token:
-            found = find_token(client.url, path("SHOAL_TOKEN_FILE"), data_dir)
-            client.token, client.token_origin = found
+            client.token, client.token_origin = find_token(client.url, token_file, data_dir, has_address=has_address)
         return client
 
     def request(

@@ -54,7 +54,7 @@ def rejection_error(url: str, response: Response, token_origin: str, is_withheld
     if response.status in (401, 403) and is_withheld:
         text = (
             f"{url} requires a token, and the one {token_origin} is only for the agent running in that directory: "
-            "pass --token, --token-file or the right --data-dir"
+            "pass the right --data-dir, or --http with --token or --token-file"
         )
     elif response.status in (401, 403):
         text = _explain_token(url, token_origin, response.status, reason) or text

@@ -11,7 +11,13 @@ from shoal.client.error import ClientError
 from shoal.node.process.regular_file import open_file
 from shoal.node.runtime.decoding import EncodingError
 from shoal.node.storage.file import decode_token
-from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, INNER_NAME, SECRET_SIZE_MAX, explain_exposure
+from shoal.node.storage.file_access import (
+    ADMIN_TOKEN_FILE_NAME,
+    INNER_NAME,
+    LOCK_FILE_NAME,
+    SECRET_SIZE_MAX,
+    explain_exposure,
+)
 from shoal.node.storage.http_url import read_url
 
 SERVICE_DATA_DIR = Path("/var/lib/shoal")
@@ -21,23 +27,38 @@ TOKEN = re.compile(r"[A-Za-z0-9._~+/=-]+")
 
 
 def find_token(
-    url: str, token_file: Path | None, data_dir: Path | None, *, is_directory_typed: bool = False
+    url: str,
+    token_file: Path | None,
+    data_dir: Path | None,
+    *,
+    is_directory_typed: bool = False,
+    has_address: bool = True,
 ) -> tuple[str, str]:
     """Return the token for an agent, and its origin for error messages ("in PATH"). Both may be empty.
 
     A data directory that comes from the environment need not contain a token: units and images set the variable for all
     commands, including those that need none, and the operator may have revoked the token.
 
+    A data directory's token may go to a server other than its agent only if the user gave both `token_file` and the
+    address (`has_address`).
+
     Raises:
         ClientError: if a file or directory that the user named has no usable token.
     """
-    if token_file is not None:
+    if token_file is not None and (has_address or find_owning_directory(token_file) is None):
         return read_token(token_file, is_named=True), f"in {token_file}"
-    if (path := find_token_file(url, data_dir)) is None:
+    if (path := token_file or find_token_file(url, data_dir)) is None:
         return "", ""
-    token = DirectoryToken(read_token(path, is_named=is_directory_typed))
+    token = DirectoryToken(read_token(path, is_named=is_directory_typed or token_file is not None))
     token.file = path
     return token, f"in {path}"
+
+
+def find_owning_directory(file: Path | None) -> Path | None:
+    """Return the data directory whose admin token this file is, or None for any other file, such as a copy."""
+    if file is None or file.name != ADMIN_TOKEN_FILE_NAME:
+        return None
+    return file.parent if os.access(file.with_name(LOCK_FILE_NAME), os.F_OK) else None
 
 
 def find_token_file(url: str, data_dir: Path | None) -> Path | None:

@@ -1,6 +1,7 @@
 """A token from a data directory reaches that directory's agent and no other server."""
 
 import os
+import shutil
 
 import pytest
 from click.testing import CliRunner
@@ -58,6 +59,22 @@ def test_only_the_running_agent_receives_its_token(agent, stranger):
     record.write_text(f"{stranger.url}\n{os.getpid()}\n")  # both the port and the process ID have been reused
     (agent.data_dir / "lock").write_text(str(os.getpid()))
     _assert_withheld(stranger, {})
+
+
+@pytest.mark.end_to_end
+def test_a_token_file_in_a_data_directory_selects_its_agent(agent, stranger, tmp_path, monkeypatch):
+    monkeypatch.setattr(token_file, "default_data_dir", lambda: tmp_path / "missing")
+    file = agent.data_dir / "admin.token"
+    environ = {"SHOAL_TOKEN_FILE": str(file)}
+    assert "n1" in CliRunner().invoke(shoal, ["members", "--token-file", str(file)]).stdout
+    assert Client.from_environ(environ).get(KEYS)
+    agent.kill()
+    _assert_withheld(stranger, environ)
+
+    tunnel, copy = {**environ, "SHOAL_HTTP_ADDR": stranger.url}, {"SHOAL_TOKEN_FILE": shutil.copy(file, tmp_path)}
+    for chosen in (tunnel, copy):
+        Client.from_environ(chosen).exchange("GET", KEYS)
+        assert "Authorization" in stranger.asked[-1].headers
 
 
 def test_every_request_is_checked(stranger, tmp_path):
