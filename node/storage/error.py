@@ -65,10 +65,7 @@ def _one_line(text: str) -> str:
     return " ".join("".join(char if char.isprintable() else " " for char in text).split())[:TEXT_LENGTH_MAX]
 
 
-_DAMAGE_MESSAGE = (
-    "{path} is damaged ({error}): restore it from a backup, or move it aside and restart with --join (with a new join "
-    "token instead, if the node joined with one)"
-)
+_DAMAGE_MESSAGE = "{path} is damaged ({error}): restore it from a backup, or move it aside and restart with --join"
 _MESSAGES: dict[int | None, str] = {
     sqlite3.SQLITE_CORRUPT: _DAMAGE_MESSAGE,
     sqlite3.SQLITE_NOTADB: _DAMAGE_MESSAGE,

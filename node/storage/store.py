@@ -339,6 +339,7 @@ class Store(Database):
         """Store a join token, replacing any with the same ID. A failed write of a revoked or expired one is retried."""
         key = f"join_token:{token.id}"
         statement = ("INSERT OR REPLACE INTO meta VALUES (?, ?)", (key, msgspec.json.encode(token)))
+        self.checkpoint_next_save()
         await (self._save_or_retry({key: statement}) if token.is_revoked or token.is_expired else self._save(statement))
 
     async def delete_join_token(self, id: str) -> None:

@@ -21,14 +21,14 @@ class ListedToken(NamedTuple):
 
 
 def list_tokens(store: Store) -> Iterator[ListedToken]:
-    """Yield the tokens that are neither revoked nor used up, including expired ones."""
+    """Yield the tokens that are not revoked, used up or marked as expired. The caller checks `expires_at`."""
     if secret := read_admin_token(store.path.parent):  # at the next start, the file overrides the table
         yield ListedToken("admin", token_id(hash_secret(secret)), ADMIN_TOKEN_NAME, ADMIN_SCOPE, None)
     for local in store.load_tokens():
         if local.name != ADMIN_TOKEN_NAME:
             yield ListedToken("local", token_id(local.hash), local.name, ",".join(local.scopes), local.expires_at)
     for join in store.load_join_tokens():
-        if not join.is_revoked and (unused := join.uses - len(join.used_by)) > 0:
+        if not join.is_revoked and not join.is_expired and (unused := join.uses - len(join.used_by)) > 0:
             yield ListedToken("join", join.id, "-", f"{unused} of {join.uses} uses", join.expires_at)
     if cluster_id := find_cluster(store):
         for grant in (record.grant for record in TokenRecordStore(store, cluster_id).load() if not record.is_revoked):

@@ -373,6 +373,8 @@ def name_peer(peer: Address | str, reason: str) -> str:
     """Attribute a reason to a peer, by replacing a leading "the peer" or adding a prefix. Empty stays empty."""
     if not reason:
         return ""
+    if reason == Refusal.UNKNOWN_KEY.sentence:  # this remedy is the node's, not the engine's
+        reason += "; after a missed key rotation, a fresh join token (--join-token) also works"
     about_peer = reason.removeprefix("the peer")
     if about_peer != reason:
         return f"{peer}{about_peer}"

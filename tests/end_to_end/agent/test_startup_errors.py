@@ -117,6 +117,7 @@ def test_key_file_of_another_cluster_is_refused_once_the_node_has_joined(agent: 
         seed.start()
         agent.start("--key-file", str(other), join=[seed.gossip])
         wait_until("it is rejected", lambda: "does not have this node's cluster key" in agent.messages())
+        assert "a fresh join token" in agent.messages()
         agent.kill()
         agent.start("--key-file", str(own), join=[seed.gossip])
         wait_until("it joins", lambda: agent.statuses().get("seed") == "alive")

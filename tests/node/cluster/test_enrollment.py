@@ -97,6 +97,8 @@ async def test_write_ahead_log_lost_in_a_crash_undoes_no_rotation_or_revocation(
         shutil.copytree(tmp_path / "issuer", tmp_path / name, ignore=shutil.ignore_patterns("state.db-*"))
         return Store.open(tmp_path / name)
 
+    with crash("use") as store:
+        assert store.load_join_tokens()[0].used_by
     await issuer.join_tokens.revoke(issuer.join_tokens.list()[0].id)
     with crash("token") as store:
         assert store.load_join_tokens()[0].is_revoked

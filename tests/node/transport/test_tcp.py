@@ -118,6 +118,7 @@ async def test_refusal_of_a_former_member_is_kept_while_alone(
     await until(lambda: away.server.refusals.reason, DONE_WITHIN_S)
     reason = f"rejected by every former peer that responded: b ({served.address}) does not have this node's cluster key"
     assert away.server.refusals.reason.startswith(reason)
+    assert "a fresh join token" in away.server.refusals.reason
     assert (
         f"this node is alone and was rejected: b ({served.address}) does not have this node's cluster key"
         in caplog.text

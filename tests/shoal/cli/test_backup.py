@@ -42,7 +42,8 @@ async def _make_tokens(directory):
     _, expired = await state.tokens.create("expired", ["admin"], 0.001)
     valid = {"admin": admin.id, "local": local.id, "join": "aaaaaaaa"}
     hidden = [secret, expired.id, (directory / "admin.token").read_text().strip(), "bbbbbbbb", "cccccccc", "ssss"]
-    for digit, fields in {"a": {}, "b": {"is_revoked": True}, "c": {"used_by": {"id": "n2"}}}.items():
+    joins = {"a": {}, "b": {"is_revoked": True}, "c": {"used_by": {"id": "n2"}}, "d": {"is_expired": True}}
+    for digit, fields in joins.items():
         await state.store.save_join_token(StoredJoinToken(digit * 8, b"s" * 32, "", now, now + 600, 1, **fields))
     cluster, times = state.keyring.cluster_id, {"created_ms": now * 1000, "expires_ms": (now + 600) * 1000}
     key = SigningKey.generate(os.urandom)
