@@ -12,6 +12,7 @@ import sys
 from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address
+from math import inf
 from time import perf_counter
 from typing import Any, Final
 
@@ -30,6 +31,10 @@ CONNECTIONS_MAX: Final = 128
 """Further connections are closed as soon as they are accepted."""
 IDLE_S: Final = 8.0
 """The time that a TCP client has to send a whole query and read its response."""
+LAST_QUERY_S: Final = 0.25
+"""At shutdown, how long open connections are still read."""
+DRAIN_S: Final = 5.0
+"""At shutdown, the time to finish accepted queries; longer than a forwarded lookup can take."""
 BIND_ATTEMPTS: Final = 16
 """For port 0: the port that the kernel picks for TCP may be in use for UDP."""
 IP_PKTINFO: Final = {"linux": 8, "darwin": 26}.get(sys.platform)
@@ -44,8 +49,18 @@ Control = list[tuple[int, int, bytes]]
 _log: Final = logging.getLogger("shoal.dns")
 
 
-def open_sockets(address: Address) -> tuple[socket.socket, socket.socket]:
-    """Return a UDP socket and a listening TCP socket on the same port. After an OSError, nothing is left open."""
+def open_sockets(
+    address: Address, udp: socket.socket | None = None, listening: socket.socket | None = None
+) -> tuple[socket.socket, socket.socket]:
+    """Return a UDP socket and a listening TCP socket on the same port, opening those that are not given.
+
+    After an OSError, no new socket is left open.
+    """
+    if udp is not None:
+        _request_destinations(udp, address)
+        return udp, listening or listen_tcp(address)
+    if listening is not None:
+        return bind_dual_stack(address, partial(_open_udp, address, listening.family)), listening
     return bind_dual_stack(address, partial(_open_pair, address))
 
 
@@ -62,17 +77,22 @@ def _open_pair(address: Address, ipv6_only: bool) -> tuple[socket.socket, socket
                 raise
 
 
-def _open_udp(address: Address, family: int, ipv6_only: bool) -> socket.socket:
+def _request_destinations(udp: socket.socket, address: Address) -> None:
     """On a wildcard address, ask for each query's destination: clients ignore a response from any other address."""
+    is_wildcard = ip_address(address.host).is_unspecified
+    if udp.family == socket.AF_INET6:
+        udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, is_wildcard)
+    elif is_wildcard and IP_PKTINFO is not None:
+        udp.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, 1)
+
+
+def _open_udp(address: Address, family: int, ipv6_only: bool) -> socket.socket:
     udp = socket.socket(family, socket.SOCK_DGRAM)
     try:
         udp.setblocking(False)
-        is_wildcard = ip_address(address.host).is_unspecified
         if family == socket.AF_INET6:
             udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, ipv6_only)
-            udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, is_wildcard)
-        elif is_wildcard and IP_PKTINFO is not None:
-            udp.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, 1)
+        _request_destinations(udp, address)
         udp.bind(socket_address(address))
     except OSError:
         udp.close()
@@ -90,20 +110,35 @@ class Server:
         self._listening = listening
         self._pending = 0
         self._connections = 0
+        self._reads: set[trio.CancelScope] = set()
+        self._read_until = inf
 
-    async def serve(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Serve until canceled, then close the sockets."""
+    async def serve(
+        self, shutdown: trio.Event | None = None, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+    ) -> None:
+        """Serve until canceled, or until `shutdown` is set and accepted queries are answered. Closes the sockets."""
         with self._udp, self._listening:
             listener = trio.SocketListener(trio.socket.from_stdlib_socket(self._listening))
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(trio.serve_listeners, self._serve_connection, [listener])
-                task_status.started()
-                while True:
-                    await trio.lowlevel.wait_readable(self._udp)
-                    await yield_if_busy()
-                    self._read_batch(nursery)
+                async with trio.open_nursery() as readers:
+                    accept = partial(trio.serve_listeners, handler_nursery=nursery)
+                    await readers.start(accept, self._serve_connection, [listener])
+                    readers.start_soon(self._read_datagrams, nursery)
+                    task_status.started()
+                    await (shutdown or trio.Event()).wait()
+                    readers.cancel_scope.cancel()
+                nursery.cancel_scope.deadline = trio.current_time() + DRAIN_S
+                self._read_until = trio.current_time() + LAST_QUERY_S
+                for read in self._reads:
+                    read.deadline = self._read_until
 
     # --- UDP ------------------------------------------------------------------------------------
+
+    async def _read_datagrams(self, nursery: trio.Nursery) -> None:
+        while True:
+            await trio.lowlevel.wait_readable(self._udp)
+            await yield_if_busy()
+            self._read_batch(nursery)
 
     def _read_batch(self, nursery: trio.Nursery) -> None:
         deadline = perf_counter() + BATCH_S
@@ -164,9 +199,18 @@ class Server:
         finally:
             self._connections -= 1
 
+    async def _read_message(self, stream: trio.SocketStream) -> bytes:
+        with trio.move_on_at(self._read_until) as read:
+            self._reads.add(read)
+            try:
+                return await _receive(stream, int.from_bytes(await _receive(stream, 2)))
+            finally:
+                self._reads.remove(read)
+        raise EOFError
+
     async def _exchange(self, stream: trio.SocketStream, client: str) -> None:
         """Respond to one query. Each message is preceded by its size, in two bytes."""
-        packet = await _receive(stream, int.from_bytes(await _receive(stream, 2)))
+        packet = await self._read_message(stream)
         await yield_now()
         if (query := parse_query(packet)) is None:
             self._stats.dropped += 1

@@ -1,9 +1,12 @@
 """Starts the DNS listener. Imported only if it is enabled."""
 
 from ipaddress import ip_address
+from socket import SOCK_DGRAM, SOCK_STREAM
 
 import trio
 
+from shoal.agent.activation import NO_SOCKETS, Inherited
+from shoal.api.dns.holding import HoldingResponder
 from shoal.api.dns.responder import Responder
 from shoal.api.dns.server import Server, open_sockets
 from shoal.api.dns.zone import Options
@@ -51,7 +54,14 @@ def read_options(config: Config) -> Options:
     )
 
 
-async def start_dns(nursery: trio.Nursery, facade: Facade, config: Config, address: Address) -> Address:
+async def start_dns(
+    nursery: trio.Nursery,
+    facade: Facade,
+    config: Config,
+    address: Address,
+    shutdown: trio.Event | None = None,
+    inherited: Inherited = NO_SOCKETS,
+) -> Address:
     """Open the listener, and return the address that it is bound to.
 
     Raises:
@@ -59,12 +69,14 @@ async def start_dns(nursery: trio.Nursery, facade: Facade, config: Config, addre
     """
     check_dns_exposure(config, address)
     check_recursors(config, address)
+    passed = [inherited.get((address, kind)) for kind in (SOCK_DGRAM, SOCK_STREAM)]
     try:
-        udp, listening = open_sockets(address)
+        udp, listening = open_sockets(address, *passed)
     except OSError as error:
         raise InvalidRequest(
             f"the DNS server cannot listen on {address}: {explain_listen_error(address, error)}"
         ) from None
     facade.dns = bound_address(listening, address)
-    await nursery.start(Server(Responder(facade, read_options(config)), udp, listening).serve)
+    responder = (HoldingResponder if any(passed) else Responder)(facade, read_options(config))
+    await nursery.start(Server(responder, udp, listening).serve, shutdown)
     return facade.dns

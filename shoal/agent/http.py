@@ -12,10 +12,12 @@ from functools import partial
 from importlib import import_module
 from ipaddress import ip_address
 from math import inf
+from socket import SOCK_STREAM
 from typing import Any
 
 import trio
 
+from shoal.agent.activation import NO_SOCKETS, Inherited
 from shoal.agent.offering import offer_metrics
 from shoal.agent.reload import PrepareTls
 from shoal.agent.tls import certificate_expiry, leaf_certificate, open_tls
@@ -128,6 +130,7 @@ async def open_listeners(
     shutdown: trio.Event,
     connections_max: int = WAITING_CONNECTIONS_MAX,
     on_certificate: Callable[[str | None], None] = lambda _: None,
+    inherited: Inherited = NO_SOCKETS,
 ) -> Listening:
     """Open the configured HTTP listeners. `on_certificate` receives their certificate, now and after each reload.
 
@@ -153,6 +156,7 @@ async def open_listeners(
                 connections_max=connections_max,
                 uses_hypercorn=config.http_server == "hypercorn",
                 shares_port=ports.count(address.port) > 1,
+                inherited=inherited.get((address, SOCK_STREAM)),
             )
             bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))
             if tls is None and config.acl and not ip_address(bound.host).is_loopback:

@@ -12,6 +12,7 @@ from importlib import import_module
 
 import trio
 
+from shoal.agent.activation import NO_SOCKETS, Inherited, inherit_sockets
 from shoal.agent.handler_loader import Handlers, check_handlers
 from shoal.agent.reload import Reloader
 from shoal.api.facade import Facade
@@ -49,6 +50,7 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
         ConfigError: the TLS files or the handlers cannot be used; nothing was started.
     """
     log.configure(config.log_level, as_json=config.log_json)
+    inherited = inherit_sockets(config)
     if config.serves_http:
         http = import_module("shoal.agent.http")  # imports would stall a running node
         http.import_server(config)
@@ -62,7 +64,9 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
     failure: BaseException | None = None
     try:
         async with bring_up(config) as node:
-            await _Agent(node, node.inherit(config), lambda: node.inherit(reload() if reload else config)).run()
+            await _Agent(
+                node, node.inherit(config), lambda: node.inherit(reload() if reload else config), inherited
+            ).run()
     except* (InvalidRequest, StoreError, NodeEnded, JoinRefused) as group:
         failure = _first(group)
     if failure is None:
@@ -76,8 +80,11 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
 class _Agent:
     """The tasks of a running agent."""
 
-    def __init__(self, node: Node, config: Config, reload: Callable[[], Config]) -> None:
+    def __init__(
+        self, node: Node, config: Config, reload: Callable[[], Config], inherited: Inherited = NO_SOCKETS
+    ) -> None:
         self._node = node
+        self._inherited = inherited
         self._config = config
         self._notifier = Notifier.from_environ()
         self._reloader = Reloader(node, config, reload, self._notifier)
@@ -98,28 +105,31 @@ class _Agent:
                 nursery.start_soon(self._handle_signals, nursery, signals)
                 handlers = Handlers(self._facade, nursery)
                 self._reloader.prepare_handlers = handlers.prepare
-                try:
-                    handlers.start(self._config)  # before the first await, so that webhooks miss no event
-                    urls = await self._start_listeners(nursery)
-                except InvalidRequest as error:
-                    raise StartFailed(str(error)) from None
-                self._url = local_url(self._facade.http, is_tls=bool(self._config.http_tls_cert))
-                self._record_certificate(self._certificate)  # first, so that a command that finds the URL finds both
-                stack.enter_context(publish_url(node.config.data_dir, self._url))
-                self._announce(urls)
-                handlers.is_listening.set()
-                replay_hangup()
-                self._start_seeds(nursery)
-                nursery.start_soon(self._become_ready)
-                nursery.start_soon(self._ping_watchdog)
-                await node.ending.wait()
-                self._notifier.stopping()
-                await handlers.stop_scripts()  # first, because a script may call the agent
-                if self._is_restarting:  # after the handlers, so that they do not use up the grace period
-                    await node.announce_restart()
-                self._shutdown.set()
-                with trio.CancelScope(shield=True):
-                    await trio.sleep(RESPONSE_GRACE_S if urls else 0)
+                async with trio.open_nursery() as servers:  # each ends once it has answered what it accepted
+                    try:
+                        handlers.start(self._config)  # before the first await, so that webhooks miss no event
+                        urls = await self._start_listeners(nursery, servers)
+                    except InvalidRequest as error:
+                        raise StartFailed(str(error)) from None
+                    self._url = local_url(self._facade.http, is_tls=bool(self._config.http_tls_cert))
+                    self._record_certificate(
+                        self._certificate
+                    )  # first, so that a command that finds the URL finds both
+                    stack.enter_context(publish_url(node.config.data_dir, self._url))
+                    self._announce(urls)
+                    handlers.is_listening.set()
+                    replay_hangup()
+                    self._start_seeds(nursery)
+                    nursery.start_soon(self._become_ready)
+                    nursery.start_soon(self._ping_watchdog)
+                    await node.ending.wait()
+                    self._notifier.stopping()
+                    await handlers.stop_scripts()  # first, because a script may call the agent
+                    if self._is_restarting:  # after the handlers, so that they do not use up the grace period
+                        await node.announce_restart()
+                    self._shutdown.set()
+                    with trio.CancelScope(shield=True):
+                        await trio.sleep(RESPONSE_GRACE_S if urls else 0)
                 await handlers.close()
                 nursery.cancel_scope.cancel()
         if node.ended is not None:
@@ -127,7 +137,7 @@ class _Agent:
 
     # --- starting -------------------------------------------------------------------------------
 
-    async def _start_listeners(self, nursery: trio.Nursery) -> dict[str, str]:
+    async def _start_listeners(self, nursery: trio.Nursery, servers: trio.Nursery) -> dict[str, str]:
         """Attach each configured listener to the facade; return their URLs by name.
 
         A listener's libraries are imported only if it is enabled, so that a node without it stays small.
@@ -137,7 +147,12 @@ class _Agent:
             from shoal.agent.http import open_listeners
 
             listening = await open_listeners(
-                nursery, self._facade, self._config, self._shutdown, on_certificate=self._record_certificate
+                servers,
+                self._facade,
+                self._config,
+                self._shutdown,
+                on_certificate=self._record_certificate,
+                inherited=self._inherited,
             )
             self._reloader.prepare_tls = listening.prepare_tls
             self._load_apps = partial(listening.load_apps_after, self._node.completeness.wait_readable)
@@ -151,7 +166,10 @@ class _Agent:
         if self._config.dns is not None:
             from shoal.agent.dns import start_dns
 
-            urls["dns"] = str(await start_dns(nursery, self._facade, self._config, self._config.dns))
+            dns = await start_dns(
+                servers, self._facade, self._config, self._config.dns, self._shutdown, self._inherited
+            )
+            urls["dns"] = str(dns)
         return urls
 
     def _record_certificate(self, certificate: str | None) -> None:
@@ -230,6 +248,9 @@ class _Agent:
 
     async def _stop(self, received: signal.Signals) -> None:
         if received is signal.SIGINT or self._config.leave_on_terminate:
+            if self._inherited:  # reads fail during a leave, so they are left for the next process
+                self._shutdown.set()
+                await trio.sleep(RESPONSE_GRACE_S)
             with requested_via(received.name):
                 await self._node.leave(why=received.name)
         else:

@@ -12,12 +12,13 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
+from socket import socket
 from typing import IO, Any
 
 from shoal.client.error import ClientError
 from shoal.client.http import Client
 from shoal.client.response import Response
-from shoal.simulations.processes.child import child_environ
+from shoal.simulations.processes.child import child_environ, start_activated
 from shoal.simulations.processes.port_block import free_address
 from shoal.up.agent_log import LogEntry
 from shoal.up.child import ChildAgent, Process, start_shoal
@@ -84,6 +85,8 @@ class AgentProcess(ChildAgent):
     """The network that requests are sent from."""
     launcher: tuple[str, ...] = ()
     """A command prefix that execs the agent, such as `ip netns exec`."""
+    sockets: Sequence[socket] = ()
+    """Passed to each process, as by a systemd socket unit."""
     terminal: IO[bytes] | None = None
     """Receives stderr instead of a file, so that the agent behaves as it does interactively."""
     started_at: float = 0.0
@@ -111,6 +114,9 @@ class AgentProcess(ChildAgent):
         command = None if self.is_forked and is_plain else (*self.launcher, *self.command)
         with self.run_in(), self.stderr_path.open("wb") as errors:
             self.started_at = time.monotonic()
+            if self.sockets:
+                words = (*self.launcher, *self.command, *arguments)
+                return start_activated(words, self.sockets, log, errors, child_environ() | self.environ)
             return start_shoal(command, arguments, log, self.terminal or errors, child_environ() | self.environ)
 
     def start(self, *more: str, join: Sequence[str] = ()) -> None:

@@ -1,10 +1,12 @@
 """Start child processes with a clean environment, and stop them when this process exits."""
 
+import fcntl
 import os
 import signal
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from socket import socket
 from types import FrameType
 from typing import IO, NoReturn
 
@@ -31,6 +33,22 @@ def start_child(
     return subprocess.Popen(
         command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, env=environ or child_environ(), process_group=0
     )
+
+
+def start_activated(
+    command: Sequence[str], sockets: Sequence[socket], stdout: IO[bytes], stderr: IO[bytes], environ: Mapping[str, str]
+) -> subprocess.Popen[bytes]:
+    """Like `start_child`, but pass sockets as systemd does: from file descriptor 3 on, announced in $LISTEN_FDS."""
+    copies = [fcntl.fcntl(one, fcntl.F_DUPFD_CLOEXEC, 3 + len(sockets)) for one in sockets]  # above all targets
+    moves = " ".join(f"{target}<&{copy}-" for target, copy in enumerate(copies, 3))
+    words = ["bash", "-c", f'LISTEN_PID=$$ LISTEN_FDS={len(copies)} exec "$@" {moves}', "bash", *command]
+    try:
+        return subprocess.Popen(
+            words, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, env=environ, pass_fds=copies, process_group=0
+        )
+    finally:
+        for copy in copies:
+            os.close(copy)
 
 
 @contextmanager

@@ -128,7 +128,7 @@ class Connection:
         self.transport.abort()
 
     def end_when_idle(self) -> None:
-        """Close now if idle, otherwise after the current request."""
+        """Close now if idle, otherwise after the current or first request."""
         self.is_ending = True
         if self._limit.is_idle(self):
             self.abort()
@@ -140,7 +140,7 @@ class Connection:
         try:
             await self.transport.handshake()
             self._limit.mark_new(self)
-            while not self.is_ending:
+            while not (self.is_ending and self._limit.is_idle(self)):
                 data = await self.transport.receive()
                 if (cached := heads.get((host, data))) is not None:
                     data = await self._replay(cached)

@@ -84,8 +84,8 @@ class ConnectionLimit:
         self._removed = trio.Event()
 
     def is_idle(self, connection: Closable) -> bool:
-        """Return whether a connection is waiting for a request."""
-        return connection in self._idle or connection in self._new
+        """Return whether a connection is between requests. Clients do not retry if a new one is closed."""
+        return connection in self._idle
 
     def add(self, connection: Closable) -> bool:
         """Admit a connection, evicting another if necessary. Return whether it is a reserved one."""

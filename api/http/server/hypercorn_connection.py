@@ -74,7 +74,7 @@ class HypercornConnection:
         self._scope = scope
         self._requests = requests
         self._active_count = 0
-        self._has_request = False
+        self._has_request = trio.Event()
         self._handlers_done = trio.Event()
         self._handlers_done.set()
         self._is_reserved = False
@@ -110,7 +110,7 @@ class HypercornConnection:
             self._transport.abort()
 
     async def _serve(self, listener: socket.socket, inner: Transport, first: bytes) -> None:
-        serve = partial(hypercorn.trio.serve, shutdown_trigger=self._ending.wait, mode="asgi")
+        serve = partial(hypercorn.trio.serve, shutdown_trigger=self._wait_for_end, mode="asgi")
         async with trio.open_nursery() as nursery:
             try:
                 await nursery.start(serve, self._handle, _Config(listener))
@@ -120,7 +120,7 @@ class HypercornConnection:
                         directions.start_soon(self._copy, self._transport, inner)
                         directions.start_soon(self._copy, inner, self._transport)
                         await trio.sleep(STARTUP_S)
-                        if not self._has_request:
+                        if not self._has_request.is_set():
                             self._limit.mark_new(self)
             finally:
                 inner.abort()
@@ -128,6 +128,10 @@ class HypercornConnection:
             with trio.move_on_after(SEND_S):
                 await self._handlers_done.wait()
             nursery.cancel_scope.cancel()
+
+    async def _wait_for_end(self) -> None:
+        await self._has_request.wait()  # Hypercorn would drop a first request that is still in the relay
+        await self._ending.wait()
 
     async def _copy(self, source: Transport, target: Transport) -> None:
         """Relay one direction. When it ends, the other gets `LINGER_S` more."""
@@ -147,7 +151,8 @@ class HypercornConnection:
         request = trio.CancelScope()
         send = partial(self._send, receive, send, request)
         if not self._active_count:
-            self._has_request, self._handlers_done = True, trio.Event()
+            self._has_request.set()
+            self._handlers_done = trio.Event()
         self._active_count += 1
         self._limit.mark_busy(self)
         try:

@@ -35,6 +35,8 @@ class ListenConfig:
     uses_hypercorn: bool = False
     shares_port: bool = False
     """Whether another listener has the same port number, in which case `::` leaves IPv4 to it."""
+    inherited: socket | None = None
+    """A non-blocking socket that already listens on `address`."""
 
 
 def load_tls(
@@ -96,6 +98,6 @@ def listen(config: ListenConfig) -> socket:
     address = config.address
     check_exposure(address, config.beyond_loopback)
     try:
-        return listen_tcp(address, ipv6_only=True if config.shares_port else None)
+        return config.inherited or listen_tcp(address, ipv6_only=True if config.shares_port else None)
     except OSError as error:
         raise ListenFailed(f"HTTP cannot listen on {address}: {explain_listen_error(address, error)}") from None

@@ -118,6 +118,8 @@ class _Server:
     async def finish(self) -> None:
         """Close idle connections, end blocking queries and streams, and give other requests `GRACE_S` to finish."""
         self._closing.set()
+        await trio.lowlevel.checkpoint()  # connections that were just accepted register when their tasks start
+        await trio.lowlevel.checkpoint()  # Trio runs each batch of tasks in random order
         for connection in tuple(self.limit.connections):
             connection.end_when_idle()
         with trio.move_on_after(GRACE_S):

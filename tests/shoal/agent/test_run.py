@@ -76,7 +76,7 @@ async def test_failure_before_the_signal_handler_starts_prints_no_traceback(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
 
-    async def refuse(self: object, nursery: object) -> None:
+    async def refuse(*_arguments) -> None:
         raise InvalidRequest("HTTP cannot listen")
 
     monkeypatch.setattr(run._Agent, "_start_listeners", refuse)
