@@ -5,5 +5,5 @@ type are encoded once, and cached until the catalog changes. Each query only shu
 
 Reading order: `query` (parsing), `records` (encoding), `names` (what a name means), `hosts` (what an address means),
 `zone` and `reverse` (the records, read from the catalog), `response` (packing), `responder` (the cache) and `server`.
-With `--dns-recursor`, `recursors` queries upstream servers, and `forwarder` builds responses from their records.
+With `--dns-recursor`, `forwarder` relays queries, `recursors` chooses the servers, and `upstream` has the sockets.
 """

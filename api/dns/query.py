@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 import dns.exception
 import dns.message
+import trio
 
 HEADER: Final = Struct("!6H")
 """The ID, the flags, and the number of entries in each of the four sections."""
@@ -45,6 +46,17 @@ class Query(NamedTuple):
     type: int = 0
     record_class: int = 0
     edns: Edns | None = None
+    packet: bytes = b""
+
+
+async def receive_message(stream: trio.SocketStream) -> bytes:
+    """Read a message from TCP, where two bytes with its size precede it. Raises EOFError if the stream ends."""
+    received = bytearray()
+    while missing := 2 + (int.from_bytes(received[:2]) if len(received) >= 2 else 0) - len(received):
+        if not (part := await stream.receive_some(missing)):
+            raise EOFError
+        received += part
+    return bytes(received[2:])
 
 
 def parse_query(packet: bytes) -> Query | None:
@@ -70,7 +82,7 @@ def parse_query(packet: bytes) -> Query | None:
         edns = None if message.edns < 0 else Edns(message.payload, message.edns, message.ednsflags & 0xFFFF)
     name = packet[HEADER.size : name_end].lower()  # no label is long enough for its length to be a capital letter
     type, record_class = _TYPE_AND_CLASS.unpack_from(packet, name_end)
-    return Query(id, flags, packet[HEADER.size : end], name, type, record_class, edns)
+    return Query(id, flags, packet[HEADER.size : end], name, type, record_class, edns, packet)
 
 
 def _find_name_end(packet: bytes) -> int:

@@ -41,7 +41,7 @@ class Answer:
 
     rcode: Rcode = Rcode.NOERROR
     aliases: tuple[Record, ...] = ()
-    """The CNAME records that lead to `records`, in order."""
+    """Kept in order: the CNAME records that lead to `records`, and any records from a recursor."""
     records: tuple[Record, ...] = ()
     """Shuffled for each response."""
     authority: tuple[Record, ...] = ()

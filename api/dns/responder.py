@@ -6,23 +6,21 @@ an answer is a job of the scheduler, because the work grows with the cluster.
 
 from collections import OrderedDict
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from dns.rcode import Rcode
 from dns.rdataclass import RdataClass
 from dns.rdatatype import RdataType
 
+from shoal.api.dns.forwarder import Forwarder
 from shoal.api.dns.query import OPCODE, Query
 from shoal.api.dns.records import Answer, decode_name
-from shoal.api.dns.response import AA, RA, RD, TCP_SIZE_MAX, pack_response, udp_size
+from shoal.api.dns.response import AA, RA, RD, TCP_SIZE_MAX, is_truncated, pack_response, rcode_of, udp_size
 from shoal.api.dns.reverse import REVERSE_ZONES
 from shoal.api.dns.zone import Options, Sources, Zone
 from shoal.api.facade import Facade
-from shoal.api.facade.metrics import DnsStats
+from shoal.api.facade.metrics import DNS_RCODES, DnsStats
 from shoal.node.runtime.scheduler import Steps, run_job
-
-if TYPE_CHECKING:
-    from shoal.api.dns.forwarder import Forwarder
 
 CACHE_SIZE_MAX: Final = 8 * 1024 * 1024
 """Approximate bytes of memory. The least recently used answers are evicted first."""
@@ -31,8 +29,9 @@ RECORD_OVERHEAD: Final = 300
 
 _CLASSES: Final = frozenset({RdataClass.IN, RdataClass.ANY})
 _TRANSFERS: Final = frozenset({RdataType.AXFR, RdataType.IXFR})
-_RCODE_NAMES: Final = {rcode: rcode.name for rcode in Rcode}
+_RCODE_NAMES: Final = {int(Rcode[name]): name for name in DNS_RCODES}
 _AUTHORITATIVE: Final = frozenset({Rcode.NOERROR, Rcode.NXDOMAIN})
+_UNKNOWN: Final = frozenset({Rcode.NXDOMAIN, Rcode.SERVFAIL})
 _OUTSIDE: Final = Answer(Rcode.REFUSED)
 """The local answer for a name outside the domains."""
 
@@ -55,11 +54,7 @@ class Responder:
         self._truncate = options.truncate
         self._zone = Zone(facade, options)
         self._cache: OrderedDict[tuple[bytes, int], _Entry] = OrderedDict()
-        self._forwarder: Forwarder | None = None
-        if options.recursors:
-            from shoal.api.dns import forwarder  # an agent without recursors does not load dnspython's clients
-
-            self._forwarder = forwarder.Forwarder(options)
+        self._forwarder = Forwarder(options) if options.recursors else None
 
     def respond_now(self, query: Query, *, is_tcp: bool, client: str = "") -> bytes | None:
         """Return the response if it is an error or is cached; otherwise call `respond`."""
@@ -78,12 +73,11 @@ class Responder:
         answer: Answer = await run_job(self._build, query) if known is None else known
         if self._forwarder is None or not self._needs_recursor(query, answer, client):
             return self._pack(query, answer, is_tcp, client)
-        forwarded = await self._forwarder.respond(query, answer, TCP_SIZE_MAX if is_tcp else udp_size(query))
-        if forwarded is None:
-            return self._pack(query, Answer(Rcode.SERVFAIL), is_tcp, client)
-        response, rcode, is_cut = forwarded
-        self._count(rcode, is_cut)
-        return response
+        reply = await self._forwarder.respond(query, answer, is_tcp, TCP_SIZE_MAX if is_tcp else udp_size(query))
+        if isinstance(reply, Answer):
+            return self._pack(query, reply, is_tcp, client, is_own=bool(answer.outside_target))
+        self._count(rcode_of(reply), is_truncated(reply))
+        return reply
 
     def _answer_now(self, query: Query) -> Answer | None:
         if error := _check(query):
@@ -105,21 +99,21 @@ class Responder:
         if answer.outside_target:
             return True
         is_outside = answer is _OUTSIDE or (
-            answer.rcode is Rcode.NXDOMAIN and self._zone.domain_of(decode_name(query.name)) in REVERSE_ZONES
+            answer.rcode in _UNKNOWN and self._zone.domain_of(decode_name(query.name)) in REVERSE_ZONES
         )
         return is_outside and self._may_recurse(client)
 
-    def _pack(self, query: Query, answer: Answer, is_tcp: bool, client: str) -> bytes:
+    def _pack(self, query: Query, answer: Answer, is_tcp: bool, client: str, *, is_own: bool = True) -> bytes:
         size_max = TCP_SIZE_MAX if is_tcp else udp_size(query)
-        flags = AA if answer.rcode in _AUTHORITATIVE else 0
+        flags = AA if is_own and answer.rcode in _AUTHORITATIVE else 0
         if self._may_recurse(client):
             flags |= RA
         response, is_cut = pack_response(query, answer, size_max, flags=flags, truncate=self._truncate)
         self._count(answer.rcode, is_cut)
         return response
 
-    def _count(self, rcode: Rcode, is_cut: bool) -> None:
-        self.stats.responses[_RCODE_NAMES[rcode]] += 1
+    def _count(self, rcode: int, is_cut: bool) -> None:
+        self.stats.responses[_RCODE_NAMES.get(rcode, "SERVFAIL")] += 1
         self.stats.truncated += is_cut
 
     def _cached(self, query: Query) -> Answer | None:

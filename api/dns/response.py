@@ -4,6 +4,8 @@ from random import sample
 from struct import Struct
 from typing import Final
 
+from dns.rcode import Rcode
+
 from shoal.api.dns.query import HEADER, OPCODE, QR, Query
 from shoal.api.dns.records import Answer, Record, pointer
 
@@ -31,6 +33,21 @@ _OPT_TYPE: Final = 41
 def udp_size(query: Query) -> int:
     """Return the size limit of a response over UDP."""
     return UDP_SIZE_MIN if query.edns is None else max(UDP_SIZE_MIN, min(query.edns.payload_size, UDP_SIZE_MAX))
+
+
+def rcode_of(response: bytes) -> int:
+    """Return the response code in the header."""
+    return response[3] & 0xF
+
+
+def is_answer(response: bytes) -> bool:
+    """Return whether a response says what a name has, instead of reporting an error."""
+    return rcode_of(response) in (Rcode.NOERROR, Rcode.NXDOMAIN)
+
+
+def is_truncated(response: bytes) -> bool:
+    """Return whether TC is set."""
+    return bool(response[2] & TC >> 8)
 
 
 class _Body:

@@ -8,7 +8,8 @@ from shoal.api.facade.catalog import CatalogView, TopicWatch
 from shoal.node.runtime.scheduler import Steps
 
 REVERSE_ZONES: Final = (("in-addr", "arpa"), ("ip6", "arpa"))
-REVERSE_WATCHES: Final = (TopicWatch("nodes"), TopicWatch("services"))
+REVERSE_WATCHES: Final = (TopicWatch("nodes"), TopicWatch("services"), TopicWatch("checks"))
+"""A node that fails changes only its checks."""
 
 _OCTET: Final = re.compile(r"25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9]")
 _NIBBLE: Final = re.compile(r"[0-9a-f]")
@@ -17,7 +18,7 @@ _NIBBLE: Final = re.compile(r"[0-9a-f]")
 def find_pointer(catalog: CatalogView, name: Labels, domain: Labels) -> Steps[bytes | None]:
     """Return a name's PTR target. It is empty for a network with known addresses, and None for an unknown name.
 
-    If an address has several names, prefer a node to a service, and then this datacenter to others.
+    Among several names, prefer a live node to a failed one, then a node to a service, then this datacenter.
     """
     labels = name[:-2][::-1]
     if not labels:
@@ -28,18 +29,17 @@ def find_pointer(catalog: CatalogView, name: Labels, domain: Labels) -> Steps[by
         size, digits = 16, "".join(labels)
     else:
         return None
-    remote: bytes | None = None
-    is_remote_node = False
+    best: bytes | None = None
+    best_rank = (True, True, True)
     for node, holder in catalog.at_address(size, digits):
-        if holder.is_service and is_remote_node:
+        if best_rank <= (False, holder.is_service, False):  # nodes come first, so nothing better can follow
             break
         named = (holder.name, "service") if holder.is_service else (*holder.name.split("."), "node")
         if target := encode_name((*named, node.datacenter, *domain)):
             if digits != holder.digits:
                 return b""
-            if node.datacenter == catalog.datacenter:
-                return target
-            if remote is None:
-                remote, is_remote_node = target, not holder.is_service
+            rank = (node.is_failed, holder.is_service, node.datacenter != catalog.datacenter)
+            if best is None or rank < best_rank:
+                best, best_rank = target, rank
         yield
-    return remote
+    return best

@@ -18,10 +18,14 @@ class Load:
 
     answered_count: int
     duration_s: float
+    lost_count: int
 
 
-def run_dnsperf(port: int, query: str, duration_s: float, outstanding: int) -> Load:
-    """Repeat a query, such as "web.service.consul A", over UDP with EDNS.
+def run_dnsperf(port: int, query: str, duration_s: float, outstanding: int, rate: int = 0) -> Load:
+    """Repeat a query, such as "web.service.consul A", or several lines of them, over UDP with EDNS.
+
+    Args:
+        rate: Queries per second; 0 for as many as possible.
 
     Raises:
         InvalidRequest: dnsperf failed, or a response was not NOERROR.
@@ -30,10 +34,11 @@ def run_dnsperf(port: int, query: str, duration_s: float, outstanding: int) -> L
     # dnsperf can only repeat its input if that is a regular file.
     with NamedTemporaryFile("w") as file:
         print(query, file=file, flush=True)
-        command = ("dnsperf", "-d", file.name, *options)
+        command = ("dnsperf", "-d", file.name, *options, *(("-Q", str(rate)) if rate else ()))
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=duration_s + END_MAX_S)
     answered = re.search(r"Response codes: +NOERROR (\d+) \([\d.]+%\)$", done.stdout, re.MULTILINE)
     elapsed = re.search(r"Run time \(s\): +([\d.]+)", done.stdout)
-    if done.returncode or not answered or not elapsed:
-        raise InvalidRequest(f"dnsperf failed for {query}: {done.stderr or done.stdout[-600:]}")
-    return Load(int(answered[1]), float(elapsed[1]))
+    lost = re.search(r"Queries lost: +(\d+)", done.stdout)
+    if done.returncode or not lost or not answered or not elapsed:
+        raise InvalidRequest(f"dnsperf failed for {query.splitlines()[0]}: {done.stderr or done.stdout[-600:]}")
+    return Load(int(answered[1]), float(elapsed[1]), int(lost[1]))

@@ -15,6 +15,8 @@ TARGETS = {3: 1.0, 200: 0.2}
 """By the number of instances: the most CPU time that Shoal may use per query, as a fraction of Consul's."""
 KINDS = ("A", "SRV")
 OUTSTANDING = 20
+FORWARD_RATE = 1_000
+FORWARD_TARGET = 1.5
 FLOOD_OUTSTANDING = 200
 """Enough to keep the node's receive queue from ever running empty."""
 
@@ -49,6 +51,23 @@ def compare_cpu(servers: Mapping[str, Server], scale: Scale) -> Iterator[Figure]
                 target = ratio * median(samples["consul"]) if name == "shoal" else None
                 note = f"{server.count_records(query)} records"
                 yield figure(f"{name}: {kind} {count}", "µs", samples[name], at_most=target, note=note)
+
+
+def compare_forwarding(servers: Mapping[str, Server], scale: Scale) -> Iterator[Figure]:
+    """Look up outside names at a fixed rate. The names differ, so that no two queries share a lookup."""
+    queries = "\n".join(f"host{number}.example.test A" for number in range(FORWARD_RATE))
+    samples: dict[str, list[float]] = {name: [] for name in servers}
+    lost = dict.fromkeys(servers, 0)
+    for _ in range(scale.rounds):
+        for name, server in servers.items():
+            before = read_used(server.pid)
+            load = run_dnsperf(server.dns_port, queries, scale.round_s, FORWARD_RATE, FORWARD_RATE)
+            samples[name].append(read_used(server.pid).cpu_s_since(before) * 1e6 / load.answered_count)
+            lost[name] += load.lost_count
+    yield figure("shoal: forward", "µs", samples["shoal"], at_most=FORWARD_TARGET * median(samples["consul"]))
+    yield figure("consul: forward", "µs", samples["consul"])
+    yield figure("shoal: forward lost", "", [lost["shoal"]], at_most=0)
+    yield figure("consul: forward lost", "", [lost["consul"]])
 
 
 def flood(cluster: Cluster, server: Server, scale: Scale) -> Iterator[Figure]:

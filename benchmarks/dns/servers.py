@@ -58,10 +58,10 @@ class Server:
             return 0
 
 
-def start_shoal(cluster: Cluster) -> Server:
+def start_shoal(cluster: Cluster, recursor: str) -> Server:
     """Start the agents of an empty cluster. The first one serves DNS."""
     dns_port, http = free_port(), f"127.0.0.1:{free_port()}"
-    first = cluster.make("n1", "--dns", f"127.0.0.1:{dns_port}", "--consul-http", http)
+    first = cluster.make("n1", "--dns", f"127.0.0.1:{dns_port}", "--consul-http", http, "--dns-recursor", recursor)
     for number in range(2, AGENT_COUNT + 1):
         cluster.make(f"n{number}")
     cluster.start_made()
@@ -82,7 +82,7 @@ def consul_version() -> str:
 
 
 @contextmanager
-def running_consul(directory: Path) -> Iterator[Server]:
+def running_consul(directory: Path, recursor: str) -> Iterator[Server]:
     """Run a single Consul server. It answers from its own state, without the RPC that a client agent needs."""
     ports = {name: free_port() for name in ("dns", "http", "serf_lan", "server")}
     settings = {
@@ -93,6 +93,7 @@ def running_consul(directory: Path) -> Iterator[Server]:
         "client_addr": "127.0.0.1",
         "ports": ports | {"serf_wan": -1},
         "data_dir": str(directory / "consul"),
+        "recursors": [recursor],
         "log_level": "err",
         "disable_update_check": True,
         "performance": {"raft_multiplier": 1},

@@ -223,11 +223,14 @@ def _dns(part: PartResult) -> Table:
         for count in dns.TARGETS
         for kind in dns.KINDS
     ]
+    rows.append(("forward", f"CPU per forwarded query, at {dns.FORWARD_RATE:,} a second", "µs"))
+    rows.append(("forward lost", "Forwarded queries lost", ""))
     rows.append(("flood rate", "Queries answered during the flood", "/s"))
     rows.append(("flood suspicions", "False suspicions during the DNS flood", ""))
     for key, label, unit in rows:
         cells = [table.cell(f"{name}: {key}", label, unit, with_range=True) for name in ("shoal", "consul")]
-        table.rows.append([label, *cells])
+        if set(cells) != {ABSENT}:
+            table.rows.append([label, *cells])
     return table
 
 

@@ -15,7 +15,7 @@ def test_tiny_run_fills_the_table():
     find_program("consul")
     find_program("dnsperf")
     part = PARTS["dns"].measure(this_machine(), is_tiny=True)
-    for case, ratio in {"A 3": 1, "SRV 3": 1, "A 200": 0.2, "SRV 200": 0.2}.items():
+    for case, ratio in {"A 3": 1, "SRV 3": 1, "A 200": 0.2, "SRV 200": 0.2, "forward": 1.5}.items():
         ours, theirs = part.readings[f"shoal: {case}"], part.readings[f"consul: {case}"]
         assert ours.median > 0
         assert ours.at_most == pytest.approx(ratio * theirs.median, rel=0.001)

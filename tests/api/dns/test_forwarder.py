@@ -1,8 +1,10 @@
 """Forwarding to recursors, which are mock servers on loopback."""
 
+import socket
 from functools import partial
 
 import dns.asyncquery
+import dns.edns
 import dns.flags
 import dns.message
 import dns.rrset
@@ -13,12 +15,14 @@ from dns.rcode import Rcode
 from shoal.agent.dns import check_recursors, read_options, start_dns
 from shoal.agent.dry_run import check_start
 from shoal.api.dns import recursors, server
+from shoal.api.dns.query import receive_message
 from shoal.api.dns.responder import Responder
 from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError
 from shoal.node.runtime.sockets import bound_address
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.swim.peer_table import FirstSync
 from tests.api.dns.client import Client, texts
 from tests.api.memory_node import MemoryNode
 from tests.support.polling import until
@@ -59,7 +63,7 @@ class Upstream:
                     await udp.sendto(wire, peer)
 
     async def _serve_tcp(self, stream):
-        packet = await server._receive(stream, int.from_bytes(await server._receive(stream, 2)))
+        packet = await receive_message(stream)
         await stream.send_all(self._respond(packet).to_wire(max_size=65_535, prepend_length=True))
 
 
@@ -132,17 +136,17 @@ async def test_other_hosts_need_a_listed_network(upstream, address, networks, is
 
 
 @pytest.mark.parametrize("truncate", [True, False])
-async def test_large_answer_is_fetched_over_tcp_and_cut_to_size(upstream, truncate):
+async def test_truncation_is_relayed_unless_it_is_turned_off(upstream, truncate):
     client = Client(dns_recursors=[upstream.address], dns_truncate=truncate)
     upstream.records = [f"192.0.2.{number}" for number in range(100)]
     assert len((await client.ask("example.test", is_tcp=True)).answer) == 100
     response = await client.ask("example.test")
     assert client.size <= 512
-    assert response.answer
+    assert bool(response.answer) != truncate
     assert bool(response.flags & dns.flags.TC) == truncate
 
 
-async def test_failing_servers_are_skipped_and_a_silent_one_is_demoted(nursery, upstream, mock_clock):
+async def test_failing_servers_are_skipped_and_the_order_holds(nursery, upstream, mock_clock):
     mock_clock.rate = 0.1
     silent, refusing = Upstream(nursery), Upstream(nursery)
     silent.is_silent, refusing.rcode = True, Rcode.REFUSED
@@ -153,8 +157,95 @@ async def test_failing_servers_are_skipped_and_a_silent_one_is_demoted(nursery, 
         mock_clock.jump(recursors.ATTEMPT_S)
 
     nursery.start_soon(expire)
-    assert await client.lookup("a.test") == await client.lookup("b.test") == ["192.0.2.1"]
-    assert (len(silent.queries), len(refusing.queries)) == (1, 2)
+    assert await client.lookup("a.test") == ["192.0.2.1"]
+    silent.is_silent, silent.records = False, ["192.0.2.7"]
+    assert await client.lookup("a.test") == ["192.0.2.7"]
+    assert (len(silent.queries), len(refusing.queries)) == (2, 1)
+
+
+@pytest.fixture
+async def raw():
+    """A recursor's socket, which the test serves itself, and a client of a node that uses it."""
+    with trio.socket.socket(type=socket.SOCK_DGRAM) as udp:
+        await udp.bind(("127.0.0.1", 0))
+        yield udp, Client(dns="127.0.0.1:0", dns_recursors=[f"127.0.0.1:{udp.getsockname()[1]}"])
+
+
+def reply_to(packet, data=b"\1\2\3\4"):
+    """Add one record of the question's type, and echo the OPT record."""
+    end = packet.index(0, 12) + 5
+    record = b"\xc0\x0c" + packet[end - 4 : end] + bytes(4) + len(data).to_bytes(2) + data
+    return packet[:2] + b"\x81\xb0\0\1\0\1" + packet[8:end] + record + packet[end:]
+
+
+@pytest.mark.parametrize("name", ["Example.test", "consul.example.test"])
+@pytest.mark.parametrize(("type", "data"), [("TXT", b""), ("TYPE65280", b"\xc0\xff")])
+async def test_each_client_is_relayed_verbatim_and_forgeries_are_ignored(raw, name, type, data):
+    udp, client = raw
+    cookies = [dns.edns.GenericOption(10, bytes([number]) * 8) for number in range(2)]
+    packets = [dns.message.make_query(name, type, want_dnssec=True, options=[one]).to_wire() for one in cookies]
+
+    async def ask(packet):
+        assert await client.send(packet) == reply_to(packet, data)
+
+    async with trio.open_nursery() as nursery:
+        for packet in packets:
+            nursery.start_soon(ask, packet)
+        for _ in packets:
+            packet, peer = await udp.recvfrom(512)
+            assert packet[2:] in [one[2:] for one in packets]
+            with socket.socket(type=socket.SOCK_DGRAM) as stranger:
+                stranger.sendto(reply_to(packet), peer)
+            for reply in (packet, reply_to(packet).replace(b"test", b"best"), reply_to(packet, data)):
+                await udp.sendto(reply, peer)
+
+
+async def test_many_lookups_share_few_sockets_and_delay_no_other(nursery, raw, mock_clock):
+    mock_clock.rate = 0.05
+    udp, client = raw
+    address = await start_dns(nursery, client.node, client.node.config, client.node.config.dns)
+    held = []
+    with trio.socket.socket(type=socket.SOCK_DGRAM) as program:
+        await program.connect((address.host, address.port))
+        for number in range(1_100):
+            await program.send(query := dns.message.make_query(f"n{number}.test", "A").to_wire())
+            held.append((query, *await udp.recvfrom(512)))
+        assert 1 < len({peer for _, _, peer in held}) <= recursors.PORTS_MAX
+        await program.send(dns.message.make_query("n1.node.consul", "A").to_wire())
+        assert texts(dns.message.from_wire(await program.recv(512)).answer) == ["127.0.0.1"]
+        for query, packet, peer in reversed(held):
+            await udp.sendto(reply_to(packet), peer)
+            assert await program.recv(512) == reply_to(query)
+
+
+async def test_many_lookups_of_one_name_resolve(client):
+    async def ask():
+        assert await client.lookup("a.test") == ["192.0.2.1"]
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(120):
+            nursery.start_soon(ask)
+
+
+async def test_records_in_own_domains_are_dropped(client, upstream):
+    upstream.extra = [dns.rrset.from_text("web.service.CONSUL.", 60, "IN", "A", "192.0.2.66")]
+    assert await client.lookup("a.test") == ["192.0.2.1"]
+
+
+async def test_repacked_srv_targets_are_not_compressed(client, upstream):
+    upstream.records = ["1 1 80 db.a.test."]
+    upstream.extra = [dns.rrset.from_text("consul.", 60, "IN", "A", "192.0.2.66")]
+    assert (await client.send(dns.message.make_query("a.test", "SRV").to_wire())).endswith(b"\2db\1a\4test\0")
+
+
+async def test_outside_reverse_names_do_not_depend_on_the_cluster(client, upstream, monkeypatch):
+    upstream.records, sync = ["host.example.test."], client.node.catalog.sync
+    with monkeypatch.context() as patch:
+        patch.setattr(type(sync), "cut_off_reason", property(lambda _: "no peer responds"), raising=False)
+        assert await client.lookup("none.service.consul") == "SERVFAIL"
+        assert await client.lookup("9.2.0.192.in-addr.arpa", "PTR") == upstream.records
+    sync.start(FirstSync.JOINING)
+    assert await client.lookup("9.2.0.192.in-addr.arpa", "PTR") == upstream.records
 
 
 async def test_failure_is_cached_briefly(client, upstream, mock_clock):

@@ -188,6 +188,16 @@ async def test_reverse_names_prefer_nodes_then_this_datacenter_and_follow_change
     assert await client.lookup("d.f.ip6.arpa", "PTR") == "NODATA"
 
 
+@pytest.mark.parametrize(("dead", "live"), [(2, 3), (3, 2)])
+async def test_reverse_names_prefer_a_live_node(dead, live):
+    client, name = Client(), "1.0.0.10.in-addr.arpa"
+    for number in (dead, live):
+        client.node.change_member(number, address=Address("10.0.0.1", number))
+    await client.lookup(name, "PTR")
+    client.node.set_status(dead, Status.FAILED)
+    assert await client.lookup(name, "PTR") == [f"n{live}.node.dc1.consul."]
+
+
 async def test_a_check_that_moves_to_another_service_counts_only_there():
     client = Client()
     client.add("a", status="critical")
