@@ -18,15 +18,18 @@ from typing import Any, Final
 
 import trio
 
-from shoal.api.dns.query import QUERY_SIZE_MAX, Query, parse_query
+from shoal.api.dns.query import QUERY_SIZE_MAX, Query, parse_query, receive_message
+from shoal.api.dns.recursors import WAITING_MAX
 from shoal.api.dns.responder import Responder
 from shoal.node.runtime.scheduler import yield_if_busy, yield_now
 from shoal.node.runtime.sockets import bind_dual_stack, bound_address, listen_tcp, socket_address
 from shoal.protocol.address import Address
 
 BATCH_S: Final = 0.002
-PENDING_MAX: Final = 256
-"""UDP queries that wait for their answer to be built. Further cache misses are dropped, and their clients retry."""
+RECEIVE_BUFFER_SIZE: Final = 1 << 20
+"""Holds a burst of about 2,000 queries, if the system allows this size."""
+PENDING_MAX: Final = WAITING_MAX + 256
+"""UDP queries that wait for a recursor or the catalog. Further cache misses are dropped, and their clients retry."""
 CONNECTIONS_MAX: Final = 128
 """Further connections are closed as soon as they are accepted."""
 IDLE_S: Final = 8.0
@@ -107,6 +110,8 @@ class Server:
         self._responder = responder
         self._stats = responder.stats
         self._udp = udp
+        with suppress(OSError):
+            udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_SIZE)
         self._listening = listening
         self._pending = 0
         self._connections = 0
@@ -203,13 +208,13 @@ class Server:
         with trio.move_on_at(self._read_until) as read:
             self._reads.add(read)
             try:
-                return await _receive(stream, int.from_bytes(await _receive(stream, 2)))
+                return await receive_message(stream)
             finally:
                 self._reads.remove(read)
         raise EOFError
 
     async def _exchange(self, stream: trio.SocketStream, client: str) -> None:
-        """Respond to one query. Each message is preceded by its size, in two bytes."""
+        """Respond to one query."""
         packet = await self._read_message(stream)
         await yield_now()
         if (query := parse_query(packet)) is None:
@@ -217,12 +222,3 @@ class Server:
             raise EOFError
         response = await self._responder.respond(query, is_tcp=True, client=client)
         await stream.send_all(len(response).to_bytes(2) + response)
-
-
-async def _receive(stream: trio.SocketStream, size: int) -> bytes:
-    received = bytearray()
-    while len(received) < size:
-        if not (part := await stream.receive_some(size - len(received))):
-            raise EOFError
-        received += part
-    return bytes(received)

@@ -42,7 +42,7 @@ async def test_tcp_serves_pipelined_queries_and_closes_a_silent_connection(nurse
     async with await trio.open_tcp_stream(*address) as stream:
         await stream.send_all(FRAME * 2 + FRAME[:5])
         for _ in range(2):
-            wire = await server._receive(stream, int.from_bytes(await server._receive(stream, 2)))
+            wire = await server.receive_message(stream)
             assert dns.message.from_wire(wire).answer
         await trio.testing.wait_all_tasks_blocked()
         mock_clock.jump(10)
