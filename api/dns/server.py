@@ -130,7 +130,7 @@ class Server:
                     await readers.start(accept, self._serve_connection, [listener])
                     readers.start_soon(self._read_datagrams, nursery)
                     task_status.started()
-                    await (shutdown or trio.Event()).wait()
+                    await (trio.Event() if shutdown is None else shutdown).wait()
                     readers.cancel_scope.cancel()
                 nursery.cancel_scope.deadline = trio.current_time() + DRAIN_S
                 self._read_until = trio.current_time() + LAST_QUERY_S
