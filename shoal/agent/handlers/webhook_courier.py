@@ -16,6 +16,8 @@ from shoal.node.config.handlers import HandlerSpec
 DIRECTORY_NAME = "webhooks"
 BACKOFF_S_MIN = 0.5
 BACKOFF_S_MAX = 60.0
+SLACK_PAUSE_S = 1.0
+"""Slack accepts about one message a second from an incoming webhook."""
 
 _log = logging.getLogger("shoal.handler")
 
@@ -67,6 +69,8 @@ class Courier:
         id, body = next(iter(self._queue.entries.items()))
         if await self._attempt(id, body):
             self._remove(id)
+        if self._spec.format == "slack":
+            await trio.sleep(SLACK_PAUSE_S)
 
     def _put(self, id: str, body: bytes) -> None:
         if self._queue.put(id, body):

@@ -49,7 +49,7 @@ def _summarize(event: HandlerEvent) -> str:
         return f"Service {change.service.name} on {change.node} {_PHRASES[event.kind]}"
     if isinstance(change, CheckChange):
         service = f" of service {change.service.name}" if change.service else ""
-        state = "was removed" if change.status is None else f"is {change.status}{_detail(change.check.output)}"
+        state = "was removed" if change.status is None else f"is {change.status.value}{_detail(change.check.output)}"
         return f"Check {change.check.name}{service} on {change.node} {state}"
     if event.members:
         names = ", ".join(f"{member.name} ({member.address})" for member in event.members[:MEMBERS_MAX])

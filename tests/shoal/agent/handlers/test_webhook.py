@@ -1,12 +1,14 @@
 """Webhook sinks against a receiver on loopback."""
 
 import json
+import re
 import time
 from base64 import b64decode
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from datetime import datetime
 from email.utils import formatdate
+from itertools import pairwise
 from types import SimpleNamespace
 
 import h11
@@ -17,7 +19,8 @@ from shoal.agent.handlers import webhook_alerts, webhook_courier, webhook_queue
 from shoal.agent.handlers.event import HandlerEvent, Origin
 from shoal.agent.handlers.sample import sample_event
 from shoal.agent.handlers.webhook import check_webhook, try_webhook, webhook_sink
-from shoal.agent.handlers.webhook_sender import sign
+from shoal.agent.handlers.webhook_body import encode_event
+from shoal.agent.handlers.webhook_sender import DeliveryFailed, sign
 from shoal.node.config.handlers import parse_spec, read_tables
 from shoal.node.config.selector import KINDS
 from shoal.node.storage.error import StoreError
@@ -271,6 +274,36 @@ async def test_slack_messages_escape_the_text_of_users(receiver, tmp_path, kind)
     assert "&lt;!channel&gt; &amp; &lt;http://a.invalid|b&gt;" in message["text"]
     assert not [part for part in ("<", ">", "@here", "\n", "\u202e") if part in message["text"]]
     assert len(message["text"]) < 3_000
+
+
+async def test_slack_gets_every_event_at_one_request_a_second(tmp_path, monkeypatch, autojump_clock):
+    times, names, done = [], [], trio.Event()
+
+    async def post(spec, id, body):
+        times.append(trio.current_time())
+        if len(times) == 5:
+            raise DeliveryFailed("HTTP 500")
+        names.append(json.loads(body)["text"].split()[1])
+        if len(names) == 40:
+            done.set()
+
+    monkeypatch.setattr(webhook_courier, "post", post)
+    spec = replace(parse_spec("http://chat.invalid"), name="chat", format="slack")
+    async with running(webhook_sink(spec, MemoryNode(data_dir=tmp_path))) as sink:
+        for number in range(40):
+            sink.offer(user(str(number)))
+        await done.wait()
+    assert names == [str(number) for number in range(40)]
+    assert min(round(later - earlier, 6) for earlier, later in pairwise(times)) == 1
+
+
+@pytest.mark.parametrize("format", ["json", "slack"])
+@pytest.mark.parametrize("kind", [kind for kind in KINDS if kind != "query"])
+def test_bodies_contain_no_python_names(kind, format):
+    body = encode_event(sample_event(kind, "web", "v2", "n2", {}), Origin("n1", member_id(1), {}), format).decode()
+    assert not re.search(r"[a-z]\.[A-Z]{2}|\w\(\w+=|\bb'|\bNone\b", body)
+    if kind.startswith("check-"):
+        assert kind.removeprefix("check-") in body
 
 
 # --- Alertmanager ---------------------------------------------------------------------------------
