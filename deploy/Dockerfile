@@ -3,6 +3,7 @@
 # Configure it with SHOAL_* variables or `shoal agent` flags. The /data volume holds the node's identity, so keep it
 # across restarts and never share it.
 # If you change the port with SHOAL_HTTP, also set SHOAL_HTTP_ADDR, which the health check uses.
+# The image does not include the `discover` extra, so name the seeds with --join.
 ARG BASE=python:3.13-slim
 
 FROM ${BASE} AS build

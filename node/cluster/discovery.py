@@ -35,7 +35,7 @@ ALONE_PAUSE_S = 0.5
 MEMBER_PAUSE_S = (2.0, 5.0)
 """The range of that pause on a node with peers. Gossip usually reports a new member first, which saves the dial."""
 CHECK_INTERVAL_S = 10.0
-"""How often to check for a change of address, and to retry an interface that cannot be used."""
+"""How often to check for a change of address or interface, and to retry an interface that cannot be used."""
 FOREIGN_RETRY_LONGEST_S = 300.0
 """The upper limit of the backoff for a node of another cluster."""
 
@@ -55,7 +55,7 @@ def require_mdns() -> None:
     except ImportError as error:
         raise InvalidRequest(
             f"--discover needs python-zeroconf, which cannot be imported ({error}): install Shoal's `discover` extra, "
-            "with `pip install '.[discover]'` in the repository"
+            "with `pip install '.[discover]'` in the repository. The container image and the Debian package lack it"
         ) from None
 
 
@@ -141,10 +141,11 @@ class Discovery:
         return choose_interface(self._driver.datagrams.address, advertised), advertised
 
     async def _run_session(self) -> None:
-        """Announce and join until this node's address changes."""
-        from shoal.node.transport.mdns import open_mdns
+        """Announce and join until this node's address or interface changes, or the sockets stop working."""
+        from shoal.node.transport.mdns import interface_index, open_mdns
 
         host, address = location = self._locate()
+        index = interface_index(host)
         instance = format_ulid(self._driver.engine.membership.own_id)
         try:
             async with open_mdns(host, self._name, instance, address, self._wake) as mdns, trio.open_nursery() as tasks:
@@ -152,7 +153,7 @@ class Discovery:
                 _log.info("discovering nodes named %s by mDNS on %s", self._name, scope)
                 tasks.start_soon(mdns.run_queries)
                 search_ends_at = trio.current_time() + SEARCH_S
-                while location == self._locate():
+                while tasks.child_tasks and location == self._locate() and index == interface_index(host):
                     self._changed = trio.Event()
                     mdns.announce(is_alone=self._is_alone)
                     await trio.sleep(ALONE_PAUSE_S if self._is_alone else random.uniform(*MEMBER_PAUSE_S))

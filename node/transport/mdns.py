@@ -11,6 +11,7 @@ module is imported only if discovery is on.
 """
 
 import random
+import re
 import socket
 import sys
 import threading
@@ -19,9 +20,11 @@ from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 
+import psutil
 import trio
 from zeroconf import (  # type: ignore[attr-defined]  # the DNS classes are exported, but missing from __all__
     DNSOutgoing,
+    DNSPointer,
     DNSQuestion,
     DNSText,
     RecordUpdate,
@@ -47,8 +50,11 @@ FIRST_QUERY_DELAYS_S = (0.0, 1.2, 3.0)
 """The pause before each query at startup. A responder ignores a repeated query for a second."""
 QUERY_INTERVAL_S = 20.0
 """How often some node queries. Responses are multicast, so one query serves the whole network."""
+SILENCE_MAX_S = 2.5 * QUERY_INTERVAL_S
+"""A node responds to its own queries, so a longer silence means that its sockets no longer work."""
 
 _QUERY_FLAGS, _TYPE_PTR, _CLASS_IN = 0, 12, 1
+_INSTANCE = re.compile(rf"[\w-]{{1,63}}\.{re.escape(SERVICE)}", re.ASCII)
 
 
 def read_announcement(text: bytes, name: str) -> tuple[Address, bool] | None:
@@ -70,20 +76,27 @@ class Announcements(RecordUpdateListener):
     """The recent announcements under one name. Zeroconf's thread writes them, and any thread may read them."""
 
     def __init__(self, name: str, own: Address, on_change: Callable[[], None]) -> None:
-        self.own_heard_at = float("-inf")
-        """When this node last received its own record, on the monotonic clock."""
+        self.heard_at = self.own_heard_at = time.monotonic()
+        """When this node last received any announcement, and its own."""
         self._name = name
         self._own = own
         self._on_change = on_change
-        self._peers: OrderedDict[Address, tuple[bool, float]] = OrderedDict()
-        """The `alone` flag and the expiry time of each address, oldest first."""
+        self._peers: OrderedDict[Address, tuple[bool, float, str]] = OrderedDict()
+        """The `alone` flag, the expiry time and the instance name of each address, oldest first."""
         self._lock = threading.Lock()
 
     def peers(self) -> dict[Address, bool]:
         """Return the addresses of the other nodes, and whether each one is alone."""
         now = time.monotonic()
         with self._lock:
-            return {address: is_alone for address, (is_alone, until) in self._peers.items() if until > now}
+            return {address: is_alone for address, (is_alone, until, _) in self._peers.items() if until > now}
+
+    def known_answers(self) -> list[DNSPointer]:
+        """Return the peers that need not respond (RFC 6762, 7.1). Zeroconf's cache overstates the TTL of a pointer."""
+        now = time.monotonic()
+        with self._lock:
+            ttls = {instance: until - now for _, until, instance in self._peers.values() if until - now > TTL_S / 2}
+        return [DNSPointer(SERVICE, _TYPE_PTR, _CLASS_IN, int(ttl_s), instance) for instance, ttl_s in ttls.items()]
 
     def async_update_records(self, zc: Zeroconf, now: float, records: list[RecordUpdate]) -> None:
         """Store the announcements in a packet. Records that merely expire from Zeroconf's cache are ignored."""
@@ -92,18 +105,18 @@ class Announcements(RecordUpdateListener):
             if isinstance(record, DNSText) and record.key.endswith(f".{SERVICE}"):
                 is_goodbye = record.ttl == 0
                 if (is_goodbye or update.old is not record) and (found := read_announcement(record.text, self._name)):
-                    self._store(*found, ttl_s=min(record.ttl, TTL_S))
+                    self._store(*found, record.name, ttl_s=min(record.ttl, TTL_S))
 
-    def _store(self, address: Address, is_alone: bool, ttl_s: float) -> None:
-        now = time.monotonic()
+    def _store(self, address: Address, is_alone: bool, instance: str, ttl_s: float) -> None:
+        now = self.heard_at = time.monotonic()
         if address == self._own:
             self.own_heard_at = now
             return
         with self._lock:
-            was_alone, until = self._peers.get(address, (False, float("-inf")))
+            was_alone, until, _ = self._peers.get(address, (False, float("-inf"), ""))
             if until <= now < until + GOODBYE_HOLD_S:
                 return
-            self._peers[address] = (is_alone, now + ttl_s)
+            self._peers[address] = (is_alone, now + ttl_s, instance)
             self._peers.move_to_end(address)
             if len(self._peers) > PEERS_MAX:
                 self._peers.popitem(last=False)
@@ -147,18 +160,23 @@ class Mdns:
         self._zeroconf.async_send(self._zeroconf.generate_service_broadcast(info, None))
 
     async def run_queries(self) -> None:
-        """Query until canceled. Zeroconf's own browser would take many minutes to notice a healed partition."""
+        """Query while the sockets work. Zeroconf's own browser would take many minutes to notice a healed partition."""
         for delay_s in FIRST_QUERY_DELAYS_S:
             await trio.sleep(delay_s)
             self._query()
-        while True:
+        while time.monotonic() - self._heard.heard_at < SILENCE_MAX_S:
             await trio.sleep(QUERY_INTERVAL_S * random.uniform(1.0, 1.25))
-            if time.monotonic() - self._heard.own_heard_at > QUERY_INTERVAL_S:  # otherwise another node has queried
+            # A recent announcement suggests that another node has queried, unless our record is about to expire.
+            now = time.monotonic()
+            if now - self._heard.heard_at > QUERY_INTERVAL_S or now - self._heard.own_heard_at > 0.75 * TTL_S:
                 self._query()
 
     def _query(self) -> None:
         query = DNSOutgoing(_QUERY_FLAGS)
         query.add_question(DNSQuestion(SERVICE, _TYPE_PTR, _CLASS_IN))
+        for answer in self._heard.known_answers():
+            if _INSTANCE.fullmatch(answer.alias):  # Zeroconf cannot encode every name that it decodes
+                query.add_answer_at_time(answer, 0)
         self._zeroconf.send(query)
 
 
@@ -192,19 +210,18 @@ def _start(host: str) -> Zeroconf:
     if not zeroconf.engine.senders:
         zeroconf.close()
         raise OSError("the interface is missing or does not support multicast")
-    with suppress(OSError):  # needs privileges before Linux 5.7
-        _bind_to_interface(zeroconf, host)
+    if sys.platform == "linux":  # Zeroconf listens on the wildcard address, and would respond on any interface
+        with suppress(OSError):  # needs privileges before Linux 5.7
+            device = socket.if_indextoname(interface_index(host)).encode()
+            for reader in zeroconf.engine.readers:
+                reader.sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device)
     return zeroconf
 
 
-def _bind_to_interface(zeroconf: Zeroconf, host: str) -> None:
-    """Ignore other interfaces. Zeroconf listens on the wildcard address, and would respond to queries from anywhere."""
-    if sys.platform == "linux":
-        import psutil
-
+def interface_index(host: str) -> int:
+    """Return the index of the interface that has this IP address, or 0. A recreated interface usually has a new one."""
+    with suppress(OSError):
         for label, entries in psutil.net_if_addrs().items():
             if any(entry.address == host for entry in entries):
-                device = label.partition(":")[0].encode()
-                for reader in zeroconf.engine.readers:
-                    reader.sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device)
-                return
+                return socket.if_nametoindex(label.partition(":")[0])
+    return 0

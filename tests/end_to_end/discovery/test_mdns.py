@@ -205,3 +205,20 @@ def test_busy_port_is_retried(lan):
         first = lan.start(1)
         wait_until("it warns and is ready", lambda: warnings(first) and is_ready(first))
     wait_cluster(first, lan.start(2))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("index", [101, 100], ids=["new index", "same index"])
+def test_recreated_interface_is_used(lan, index):
+    def ip(*commands):
+        subprocess.run(
+            [*lan.network.launcher(1), "ip", "-batch", "-"], input="\n".join(commands), text=True, check=True
+        )
+
+    attach = ("link set eth0 master lan0", f"addr add {address_of(1)}/24 dev lan0", "link set lan0 up")
+    ip("addr flush dev eth0", "link add name lan0 index 100 type bridge", *attach)
+    first = lan.start(1)
+    wait_until("it is announced", lambda: is_ready(first) and lan.announced() == [first.bind])
+    ip("link del lan0", f"link add name lan0 index {index} type bridge", *attach)
+    wait_until("it is announced again", lambda: lan.announced() == [first.bind], 100 if index == 100 else 30)
+    wait_cluster(first, lan.start(2))

@@ -1,12 +1,14 @@
 """Reading mDNS announcements. These tests open no sockets."""
 
 import random
+from types import SimpleNamespace
 
 import pytest
-from zeroconf import DNSText, RecordUpdate
+import trio
+from zeroconf import DNSIncoming, DNSText, RecordUpdate
 
 from shoal.node.transport import mdns
-from shoal.node.transport.mdns import PEERS_MAX, SERVICE, TTL_S, Announcements, read_announcement
+from shoal.node.transport.mdns import PEERS_MAX, SERVICE, TTL_S, Announcements, Mdns, read_announcement
 from shoal.protocol.address import Address
 
 OWN, PEER = Address("10.0.0.1", 7946), Address("10.0.0.2", 7946)
@@ -76,3 +78,51 @@ def test_late_response_does_not_undo_a_goodbye(monkeypatch):
         patch.setattr(mdns.time, "monotonic", lambda: 100.0 + mdns.GOODBYE_HOLD_S)
         receive(heard, text())
         assert heard.peers() == {PEER: True}
+
+
+@pytest.fixture
+async def querier(monkeypatch):
+    """Return a querier that records its packets, and hears its own response unless it `is_deaf`."""
+    monkeypatch.setattr(mdns, "time", SimpleNamespace(monotonic=trio.current_time))
+    querier = SimpleNamespace(heard=Announcements("prod", OWN, lambda: None), sent={}, is_deaf=False)
+
+    def send(query):
+        querier.sent[trio.current_time()] = DNSIncoming(query.packets()[0])
+        if not querier.is_deaf:
+            receive(querier.heard, text(OWN))
+
+    querier.run = Mdns(SimpleNamespace(send=send), "prod", "own", OWN, querier.heard).run_queries
+    return querier
+
+
+async def test_queries_list_answers_for_half_of_their_lifetime(querier, autojump_clock):
+    receive(querier.heard, text())
+    with trio.move_on_after(2 * TTL_S):
+        await querier.run()
+    assert max(querier.sent) > TTL_S
+    for at, query in querier.sent.items():
+        expected = [(SERVICE, f"x.{SERVICE}", int(TTL_S - at))] if at < TTL_S / 2 else []
+        assert [(answer.name, answer.alias, answer.ttl) for answer in query.answers()] == expected
+
+
+async def test_responses_of_peers_postpone_a_query_until_the_own_record_is_old(querier, autojump_clock, nursery):
+    nursery.start_soon(querier.run)
+    while trio.current_time() < TTL_S:
+        await trio.sleep(10)
+        receive(querier.heard, text())
+    [at] = list(querier.sent)[len(mdns.FIRST_QUERY_DELAYS_S) :]
+    assert at > TTL_S / 2
+
+
+async def test_queries_end_when_nothing_is_received(querier, autojump_clock):
+    querier.is_deaf = True
+    with trio.fail_after(TTL_S):
+        await querier.run()
+    assert len(querier.sent) > len(mdns.FIRST_QUERY_DELAYS_S)
+
+
+async def test_a_name_that_cannot_be_encoded_is_not_listed(querier, autojump_clock):
+    receive(querier.heard, text(), service="\N{REPLACEMENT CHARACTER}" * 60 + f".{SERVICE}")
+    with trio.move_on_after(1):
+        await querier.run()
+    assert [query.answers() for query in querier.sent.values()] == [[]]
