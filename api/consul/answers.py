@@ -97,6 +97,7 @@ class ConsulService(TypedDict):
     Weights: ConsulWeights
     EnableTagOverride: bool
     TaggedAddresses: NotRequired[dict[str, ConsulTaggedAddress]]
+    SocketPath: NotRequired[str]
     CreateIndex: NotRequired[int]
     """Only in the catalog."""
     ModifyIndex: NotRequired[int]
@@ -188,6 +189,7 @@ class ConsulInstance(TypedDict):
     ServicePort: int
     ServiceEnableTagOverride: bool
     ServiceTaggedAddresses: NotRequired[dict[str, ConsulTaggedAddress]]
+    ServiceSocketPath: NotRequired[str]
     CreateIndex: int
     ModifyIndex: int
 

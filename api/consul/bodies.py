@@ -126,7 +126,7 @@ class ConsulInstanceBody(ConsulTenancyBody, total=False):
     Connect: ConsulConnectBody
     """Ignored with a warning: there is no service mesh."""
     SocketPath: str
-    """Ignored with a warning."""
+    """The Unix socket that the service listens on."""
     Ports: list[dict[str, Any]]
     """Without `Port`, the entry marked `Default`, or else the first, supplies the port. The rest is ignored."""
 

@@ -27,7 +27,7 @@ FAMILY_CACHE_SIZE: Final = 4_096
 
 
 def service_shape(service: Service) -> ConsulService:
-    """Serialize a service for the agent routes. Like Consul, omit `TaggedAddresses` if there are none."""
+    """Serialize a service for the agent routes. Like Consul, omit an empty `TaggedAddresses` or `SocketPath`."""
     passing, warning = service.weights
     shape: ConsulService = {
         "ID": service.id,
@@ -41,6 +41,8 @@ def service_shape(service: Service) -> ConsulService:
     }
     if addresses := _service_addresses(service):
         shape["TaggedAddresses"] = addresses
+    if service.socket_path:
+        shape["SocketPath"] = service.socket_path
     return shape
 
 
@@ -139,6 +141,8 @@ def instance_shape(node: CatalogNode, instance: Indexed[Service]) -> ConsulInsta
     }
     if addresses := _service_addresses(service):
         shape["ServiceTaggedAddresses"] = addresses
+    if service.socket_path:
+        shape["ServiceSocketPath"] = service.socket_path
     return shape
 
 

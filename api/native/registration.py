@@ -40,6 +40,7 @@ class ServiceRegistration(msgspec.Struct, frozen=True, forbid_unknown_fields=Tru
     weights: dict[str, int] | None = None
     tagged_addresses: dict[str, dict[str, Any]] = {}
     enable_tag_override: bool = False
+    socket_path: str = ""
 
 
 class Heartbeat(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

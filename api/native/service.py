@@ -257,6 +257,7 @@ def instance_answer(instance: Instance, checks: Sequence[ListedCheck]) -> Instan
         "checks": [check_answer(listed.check) for listed in checks],
         "service": service.name,
         "maintenance": maintenance_answer(instance.node_checks.maintenance(service)),
+        "datacenter": node.datacenter,
     }
 
 

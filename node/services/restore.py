@@ -80,7 +80,8 @@ def _changed_checks(found: StoredServices, definitions: Definitions) -> dict[str
     moved = {
         service.id
         for service in definitions.services
-        if (old := found.services.get(service.id)) and (old.address, old.port) != (service.address, service.port)
+        if (old := found.services.get(service.id))
+        and (old.address, old.port, old.socket_path) != (service.address, service.port, service.socket_path)
     }
     return {
         check.id: check

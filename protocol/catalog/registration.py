@@ -37,7 +37,7 @@ OWN_SERVICE: Final = "consul"
 SHELL: Final = "/bin/sh"
 SERVICE_FIELDS: Final = (
     *("name", "id", "tags", "address", "port", "meta", "weights", "tagged_addresses", "enable_tag_override"),
-    *("check", "checks", "namespace"),
+    *("socket_path", "check", "checks", "namespace"),
 )
 """The supported fields of a service, in snake_case."""
 CHECK_FIELDS: Final = (
@@ -103,7 +103,6 @@ IGNORED_OF_SERVICE: Final = (
     Unsupported("Kind", "service kinds", "typical"),
     Unsupported("Proxy", "mesh proxies"),
     Unsupported("ProxyDestination", "mesh proxies"),
-    Unsupported("SocketPath", "Unix sockets"),
 )
 """The service is still correct without these, so they are ignored with a warning."""
 OF_SERVICE: Final = (*TENANCY, *IGNORED_OF_SERVICE)
@@ -211,6 +210,7 @@ def read_common_fields(fields: Fields, id: str, name: str) -> Service:
         address=address,
         port=_read_service_port(fields),
         meta=tuple(sorted(fields.text_map("meta").items())),
+        socket_path=_read_socket_path(fields),
         enable_tag_override=fields.flag("enabletagoverride"),
         tagged_addresses=tuple(
             sorted(
@@ -326,6 +326,14 @@ def _read_service_port(fields: Fields) -> int:
         raise InvalidRequest("Invalid service Ports: no entry has a Port")
     fields.discard("ports", f"{PORTS.reason}, so only port {port} is registered")
     return _check_port(port)
+
+
+def _read_socket_path(fields: Fields) -> str:
+    if isinstance(fields.raw("socketpath"), str):
+        return fields.text("socketpath")
+    if fields.is_set("socketpath"):
+        fields.discard("socketpath", "it must be a string")
+    return ""
 
 
 def _read_port(fields: Fields) -> int:

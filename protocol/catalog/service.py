@@ -62,6 +62,8 @@ class Service:
     """The weights while passing and while warning, each from 0 to 65,535."""
     tagged_addresses: tuple[tuple[str, str, int], ...] = ()
     """(network, address, port), sorted by network and without duplicates."""
+    socket_path: str = ""
+    """The Unix socket that it listens on, if any."""
 
     @property
     def has_dns_name(self) -> bool:
@@ -81,10 +83,9 @@ class Service:
 
     def encode(self) -> bytes:
         """Return the value of its fact."""
-        where = (self.address, self.port)
-        return pack(
-            (self.name, self.tags, *where, self.meta, self.enable_tag_override, self.weights, self.tagged_addresses)
-        )
+        fields = (self.name, self.tags, self.address, self.port, self.meta, self.enable_tag_override, self.weights)
+        added = (self.socket_path,) if self.socket_path else ()
+        return pack((*fields, self.tagged_addresses, *added))
 
     @classmethod
     def decode(cls, id: str, data: bytes) -> Self:
@@ -98,8 +99,10 @@ class Service:
             raise MalformedMessage(
                 f"service is too large: {size} bytes with tags and meta (the limit is {SERVICE_SIZE_MAX})"
             )
-        fields = expect_fields(unpack(data, _ARRAY_MAX), "service", _FIELD_COUNT)
+        value = unpack(data, _ARRAY_MAX)
+        fields = expect_fields(value, "service", _FIELD_COUNT)
         name, tags, address, port, meta, enable_tag_override, weights, tagged_addresses = fields
+        socket_path = value[_FIELD_COUNT] if len(value) > _FIELD_COUNT else ""
         passing, warning = expect_fields(weights, "weights", 2)
         return cls(
             id,
@@ -111,6 +114,7 @@ class Service:
             expect_bool(enable_tag_override, "enable_tag_override"),
             (expect_int(passing, "weight", WEIGHT_MAX), expect_int(warning, "weight", WEIGHT_MAX)),
             _read_tagged_addresses(tagged_addresses),
+            socket_path if type(socket_path) is str else "",  # older members accept any type here, and all must agree
         )
 
     def checked(self) -> Self:

@@ -394,8 +394,8 @@ class Client(HttpClient):
 
             client.register("web", 8080, tags=["v1"], checks=[{"tcp": "127.0.0.1:8080", "interval": "5s"}])
 
-        `fields` are `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses` and `enable_tag_override`,
-        as in a configuration file.
+        `fields` are `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses`, `socket_path` and
+        `enable_tag_override`, as in a configuration file.
         """
         body = as_definition(name, port, fields)
         return self.request("PUT", "/v1/cluster/registrations", body=body, answer=answers.RegistrationAnswer)
@@ -420,18 +420,20 @@ class Client(HttpClient):
         *,
         members: int | None = None,
         service: str | None = None,
+        datacenter: str | None = None,
         timeout: float | None = None,
         timeout_s: float = WAIT_S,
     ) -> WaitResult:
         """Wait until at least `members` members are alive and `service` has a passing instance.
 
-        With neither, wait until the agent is ready. The agent does not have to be running yet.
+        With neither, wait until the agent is ready. The agent does not have to be running yet. With `datacenter`, only
+        its members and instances count; given alone, it waits for one member.
 
         Raises:
             WaitTimeoutError: if that takes longer than `timeout` seconds, 60 by default.
         """
         count = None if members is None else as_count("members", members)
-        return wait_until_ready(lambda: self, count, service, choose_timeout(timeout, timeout_s))
+        return wait_until_ready(lambda: self, count, service, choose_timeout(timeout, timeout_s), datacenter)
 
     def _wait(self, path: str, params: list[tuple[str, str]], index: int | None, wait_s: float, answer: type[T]) -> T:
         if index is None:

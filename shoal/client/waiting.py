@@ -5,9 +5,11 @@ from collections.abc import Callable
 from http import HTTPStatus
 from typing import TypedDict
 
+import msgspec
+
 from shoal.client.error import ClientError, RefusedError, UnreachableError, WaitTimeoutError
 from shoal.client.exchange import HttpClient, segment
-from shoal.client.members import MEMBERS_PATH, read_members
+from shoal.client.members import MEMBERS_PATH, MemberRow, read_members
 from shoal.client.response import expect
 
 POLL_S = 0.25
@@ -22,7 +24,14 @@ class WaitResult(TypedDict):
     """The number of alive members, or None if the wait was not for members."""
     instances: int | None
     """The number of passing instances, or None if the wait was not for a service."""
+    datacenters: list[str]
+    """The datacenters of those instances, sorted. An older agent may not report them."""
     waited_s: float
+
+
+class _Instance(msgspec.Struct, frozen=True):
+    node_id: str = ""
+    datacenter: str = ""
 
 
 class _NotReadyError(Exception):
@@ -30,14 +39,20 @@ class _NotReadyError(Exception):
 
 
 def wait_until_ready(
-    connect: Callable[[], HttpClient], members: int | None, service: str | None, timeout_s: float
+    connect: Callable[[], HttpClient],
+    members: int | None,
+    service: str | None,
+    timeout_s: float,
+    datacenter: str | None = None,
 ) -> WaitResult:
     """Implement `Client.wait`. Each attempt calls `connect`, because a starting agent may not have a token file yet."""
+    if datacenter is not None and members is None and service is None:
+        members = 1
     started, was_rejected = time.monotonic(), False
     deadline = started + timeout_s
     while True:
         try:
-            alive, passing = _check(connect, members, service, deadline)
+            alive, passing = _check(connect, members, service, datacenter, deadline)
         except (_NotReadyError, UnreachableError) as error:
             reason = str(error)
         except RefusedError as error:
@@ -47,7 +62,12 @@ def wait_until_ready(
                 was_rejected = True  # the token file may have appeared just after `connect` looked for it
             reason = str(error)
         else:
-            return {"members": alive, "instances": passing, "waited_s": round(time.monotonic() - started, 3)}
+            return {
+                "members": alive,
+                "instances": len(passing) or None,
+                "datacenters": sorted(set(passing) - {""}),
+                "waited_s": round(time.monotonic() - started, 3),
+            }
         remaining_s = deadline - time.monotonic()
         if remaining_s <= 0:
             raise WaitTimeoutError(f"timed out after {timeout_s:g} s: {reason}")
@@ -55,24 +75,37 @@ def wait_until_ready(
 
 
 def _check(
-    connect: Callable[[], HttpClient], members: int | None, service: str | None, deadline: float
-) -> tuple[int | None, int | None]:
-    """Return the numbers of alive members and passing instances, or raise if they are not sufficient."""
+    connect: Callable[[], HttpClient], members: int | None, service: str | None, datacenter: str | None, deadline: float
+) -> tuple[int | None, list[str]]:
+    """Return the number of alive members and the datacenter of each passing instance, or raise if there are too few."""
     try:
         client = connect()
     except ClientError as error:
         raise _NotReadyError(error) from None
     timeout_s = max(REQUEST_TIMEOUT_MIN_S, min(client.timeout_s, deadline - time.monotonic()))
-    alive = passing = None
+
+    def list_members(**filters: str) -> list[MemberRow]:
+        return read_members(client.call("GET", MEMBERS_PATH, filters, timeout_s=timeout_s).json())
+
+    def is_wanted(name: str) -> bool:
+        return datacenter is None or name.lower() == datacenter.lower()
+
+    alive, where = None, "" if datacenter is None else f" in {datacenter}"
     if members is None and service is None:
         client.call("GET", "/readyz", timeout_s=timeout_s)
     if members is not None:
-        alive = len(read_members(client.call("GET", MEMBERS_PATH, {"status": "alive"}, timeout_s=timeout_s).json()))
+        alive = sum(is_wanted(member.datacenter) for member in list_members(status="alive"))
         if alive < members:
-            raise _NotReadyError(f"{alive} of {members} members {'is' if alive == 1 else 'are'} alive")
-    if service is not None:
-        found = client.call("GET", f"/v1/cluster/services/{segment(service)}", {"passing": "true"}, timeout_s=timeout_s)
-        passing = len(expect(found.json(), list[object], "a list of instances", "instances"))
-        if not passing:
-            raise _NotReadyError(f"the service {service!r} has no passing instance")
-    return alive, passing
+            raise _NotReadyError(f"{alive} of {members} members {'is' if alive == 1 else 'are'} alive{where}")
+    if service is None:
+        return alive, []
+    found = client.call("GET", f"/v1/cluster/services/{segment(service)}", {"passing": "true"}, timeout_s=timeout_s)
+    instances = expect(found.json(), list[_Instance], "a list of instances", "instances")
+    datacenters = [instance.datacenter for instance in instances]
+    if datacenter is not None and not all(datacenters):  # an older agent reports datacenters only for members
+        by_id = {member.id: member.datacenter for member in list_members()}
+        datacenters = [by_id[instance.node_id] for instance in instances if instance.node_id in by_id]
+    if passing := list(filter(is_wanted, datacenters)):
+        return alive, passing
+    elsewhere = f", only in {', '.join(sorted(set(datacenters)))}" if datacenters else ""
+    raise _NotReadyError(f"the service {service!r} has no passing instance{where}{elsewhere}")

@@ -119,18 +119,26 @@ class Cluster(BaseCluster):
         """
         return self.ask(lambda node: node.force_leave(member, prune=prune))
 
-    def wait(self, *, members: int | None = None, service: str | None = None, timeout: float = WAIT_S) -> None:
+    def wait(
+        self,
+        *,
+        members: int | None = None,
+        service: str | None = None,
+        datacenter: str | None = None,
+        timeout: float = WAIT_S,
+    ) -> None:
         """Wait until the cluster is ready for the program. Without a condition, this is `joined`.
 
         Args:
             members: How many members must be alive, including this one.
             service: A service that must have a passing instance.
+            datacenter: Count only its members and instances. Given alone, it waits for one member.
             timeout: The time limit in seconds.
 
         Raises:
             TimeoutError: a condition did not hold in time; the message says which.
         """
-        self.ask(lambda node: node.wait(members=members, service=service, timeout=timeout))
+        self.ask(lambda node: node.wait(members=members, service=service, datacenter=datacenter, timeout=timeout))
 
     def register(self, /, name: str | Service, port: int = 0, **fields: object) -> None:
         """Register a service, replacing any service with the same ID and its checks. The node runs the checks.
@@ -138,7 +146,7 @@ class Cluster(BaseCluster):
         Args:
             name: The service's name, or a whole `Service`, which can be combined only with `checks`.
             port: The port that it listens on.
-            **fields: `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses` and
+            **fields: `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses`, `socket_path` and
                 `enable_tag_override`, as in a configuration file. A check is a mapping such as `{"ttl": "30s"}`, or a
                 `CheckDefinition`.
 

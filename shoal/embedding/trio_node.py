@@ -35,6 +35,7 @@ from shoal.node.messaging.direct import SEND_TIMEOUT_S
 from shoal.node.node import Node as BaseNode
 from shoal.node.node import NodeEnded
 from shoal.node.runtime.host import run_in_thread
+from shoal.node.services.node_list import datacenter_of
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.startup import run_node
 from shoal.node.view.completeness import CatalogUnavailable
@@ -182,23 +183,33 @@ class Node(BaseNode):
             raise TypeError("force_leave() takes one member")
         return await super().force_leave(identify(member if node is _OMITTED else node), prune=prune)
 
-    async def wait(self, *, members: int | None = None, service: str | None = None, timeout: float = WAIT_S) -> None:  # noqa: ASYNC109
+    async def wait(
+        self,
+        *,
+        members: int | None = None,
+        service: str | None = None,
+        datacenter: str | None = None,
+        timeout: float = WAIT_S,  # noqa: ASYNC109
+    ) -> None:
         """Wait until the cluster is ready for the program. Without a condition, this is `joined`.
 
         Args:
             members: How many members must be alive, including this one.
             service: A service that must have a passing instance.
+            datacenter: Count only its members and instances. Given alone, it waits for one member.
             timeout: The time limit in seconds.
 
         Raises:
             TimeoutError: a condition did not hold in time; the message says which.
         """
         if members is None and service is None:
-            await self.joined(timeout)
-            return
+            if datacenter is None:
+                await self.joined(timeout)
+                return
+            members = 1
         count, reason = as_count("members", members or 0), "the catalog has not synced"
         with trio.move_on_after(max(as_timeout(timeout), POLL_S)):
-            while reason := await self._unmet_condition(count, service):  # noqa: ASYNC110  # no one event covers both
+            while reason := await self._unmet_condition(count, service, datacenter):  # noqa: ASYNC110  # no one event covers both
                 await trio.sleep(POLL_S)
             return
         raise TimeoutError(f"timed out after {timeout:g} s: {reason}")
@@ -209,7 +220,7 @@ class Node(BaseNode):
         Args:
             name: The service's name, or a whole `Service`, which can be combined only with `checks`.
             port: The port that it listens on.
-            **fields: `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses` and
+            **fields: `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses`, `socket_path` and
                 `enable_tag_override`, as in a configuration file. A check is a mapping such as `{"ttl": "30s"}`, or a
                 `CheckDefinition`.
 
@@ -298,13 +309,19 @@ class Node(BaseNode):
         parameters = {"name": identify(name), "since": since, "until": until, "limit": limit, "cursor": cursor}
         return await search_journal(self.facade, kinds, parameters)
 
-    async def _unmet_condition(self, members: int, service: str | None) -> str:
-        if (alive := sum(member.status is Status.ALIVE for member in self.membership)) < members:
-            return f"{alive} of {members} members {'is' if alive == 1 else 'are'} alive"
+    async def _unmet_condition(self, members: int, service: str | None, datacenter: str | None) -> str:
+        def is_wanted(name: str) -> bool:
+            return datacenter is None or name.lower() == datacenter.lower()
+
+        where = "" if datacenter is None else f" in {datacenter}"
+        alive = sum(member.status is Status.ALIVE and is_wanted(datacenter_of(member)) for member in self.membership)
+        if alive < members:
+            return f"{alive} of {members} members {'is' if alive == 1 else 'are'} alive{where}"
         with suppress(CatalogUnavailable):
-            if service is None or await self.instances(service, passing=True):
+            instances = [] if service is None else await self.instances(service, passing=True)
+            if service is None or any(is_wanted(one.member.datacenter) for one in instances):
                 return ""
-        return f"the service {service!r} has no passing instance"
+        return f"the service {service!r} has no passing instance{where}"
 
     @overload
     def publish(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None: ...

@@ -2,7 +2,7 @@
 
 import pytest
 
-from shoal.client import Client
+from shoal.client import Client, WaitTimeoutError
 from shoal.protocol.catalog.bounds import FACT_SIZE_MAX
 from shoal.protocol.catalog.service import Service, service_key
 from shoal.simulations.processes.agent_process import COMMAND
@@ -91,5 +91,52 @@ def test_released_agent_reads_the_largest_service(released, tmp_path):
             return [(one["Service"]["Tags"], len(one["Checks"])) for one in found]
 
         wait_until("all list it", lambda: all(listed(agent) == [(tags, 3)] for agent in cluster.agents), 60)
+    finally:
+        cluster.take_down()
+
+
+@pytest.mark.parametrize("released", ["602bdcf9"], indirect=True)
+def test_socket_path_spreads_and_survives_a_restart(released, tmp_path):
+    """A released agent lists the same services, without their paths."""
+    cluster = Cluster(tmp_path, ("--profile", "lan", "--consul-http", "127.0.0.1:0"))
+    try:
+        for name, command in (("old", released), ("new", COMMAND), ("other", COMMAND)):
+            cluster.make(name).command = command
+        cluster.start_made()
+        old, new, _ = cluster.agents
+        service = {"Name": "web", "SocketPath": "/a", "Check": {"TTL": "1h", "Status": "passing"}}
+        external = {"Node": "outside", "Address": "127.0.0.1", "Service": {"Service": "web", "SocketPath": "/b"}}
+        assert consul(new).exchange("PUT", "/v1/agent/service/register", {}, service).status == 200
+        assert consul(new).exchange("PUT", "/v1/catalog/register", {}, external).status == 200
+
+        def lists_both(agent):
+            found = consul(agent).get("/v1/health/service/web", {"passing": "1"})
+            paths = {one["Node"]["Node"]: one["Service"].get("SocketPath") for one in found}
+            return paths == ({"new": None, "outside": None} if agent is old else {"new": "/a", "outside": "/b"})
+
+        wait_until("all list both", lambda: all(map(lists_both, cluster.agents)), 30)
+        new.kill()
+        new.start(join=[old.gossip])
+        assert consul(new).get("/v1/agent/service/web")["SocketPath"] == "/a"
+        assert consul(new).exchange("PUT", "/v1/agent/check/pass/service:web").status == 200
+        wait_until("all list both again", lambda: all(map(lists_both, cluster.agents)), 30)
+    finally:
+        cluster.take_down()
+
+
+@pytest.mark.parametrize("released", ["602bdcf9"], indirect=True)
+def test_wait_tells_datacenters_apart_on_either_version(released, tmp_path):
+    cluster = Cluster(tmp_path, ("--profile", "lan"))
+    try:
+        cluster.make("old").command = released
+        cluster.make("new", "--datacenter", "west")
+        cluster.start_made()
+        clients = [Client(agent.listening["http"], agent.token) for agent in cluster.agents]
+        clients[1].register("db", 5432)
+        for client in clients:
+            found = client.wait(members=1, service="db", datacenter="west", timeout=30)
+            assert (found["members"], found["instances"], found["datacenters"]) == (1, 1, ["west"])
+            with pytest.raises(WaitTimeoutError, match="dc1"):
+                client.wait(service="db", datacenter="dc1", timeout=0)
     finally:
         cluster.take_down()

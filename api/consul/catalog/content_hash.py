@@ -37,6 +37,8 @@ def content_hash(shape: ConsulService) -> str:
         "Proxy": _NONE,
         "Connect": _NONE,
     }
+    if path := shape.get("SocketPath"):  # Consul 1.8 lacks the field, so an empty one must not change the hash
+        fields["SocketPath"] = _text(path)
     return f"{_struct('AgentService', fields):x}"
 
 

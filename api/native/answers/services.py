@@ -60,6 +60,8 @@ class InstanceAnswer(TypedDict):
     """The name of the service. Older agents omit it, as they do `maintenance`."""
     maintenance: NotRequired[InMaintenanceAnswer | None]
     """Null unless the instance or its node is in maintenance, in which case `status` is critical."""
+    datacenter: NotRequired[str]
+    """The datacenter of its node. Older agents omit it."""
 
 
 class FailingCheckAnswer(TypedDict):

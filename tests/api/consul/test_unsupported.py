@@ -151,7 +151,7 @@ async def test_service_that_cannot_be_represented_is_rejected(path, body, keys):
         {"ProxyDestination": "db"},
         {"Connect": {"Native": True}},
         {"connect": {"sidecar_service": {}}},
-        {"SocketPath": "/run/web.sock"},
+        {"SocketPath": ["/run/web.sock"]},
         {"Ports": [{"Name": "http", "Port": 80, "Default": True}]},
     ],
     ids=str,

@@ -103,6 +103,7 @@ async def test_instances_come_with_their_checks(view: MemoryNode) -> None:
         "status": "warning",
         "service": "web",
         "maintenance": None,
+        "datacenter": "dc1",
         "checks": [
             {
                 "id": id,

@@ -46,7 +46,6 @@ def test_definitions_have_the_fields_of_the_routes() -> None:
     [
         {"kind": "connect-proxy"},
         {"proxy": {"destination_service_name": "db"}},
-        {"socket_path": "/run/web.sock"},
         {"ports": [{"port": 80}]},
         {"partition": "team"},
         {"checks": [{"ttl": "5s", "namespace": "team"}]},
@@ -61,6 +60,18 @@ def test_unsupported_field_is_dropped_with_a_warning(
     assert [(service.name, service.port) for service in defined.services] == [("web", 80)]
     assert len(defined.checks) == len(extra.keys() & {"check", "checks"})
     assert [record.levelname for record in caplog.records] == ["WARNING"]
+
+
+@pytest.mark.parametrize(
+    ("text", "suffix"),
+    [
+        ('{"service": {"Name": "web", "SocketPath": "/run/web.sock"}}', "json"),
+        ('[[service]]\nname = "web"\nsocket_path = "/run/web.sock"', "toml"),
+    ],
+)
+def test_socket_path_is_kept(tmp_path, caplog, text, suffix):
+    assert [service.socket_path for service in load_text(tmp_path, text, suffix).services] == ["/run/web.sock"]
+    assert not caplog.messages
 
 
 def test_unsupported_check_type_is_named_in_the_error(tmp_path: Path) -> None:

@@ -90,7 +90,10 @@ async def test_reboot_discards_the_result(autojump_clock, fixture, monkeypatch, 
     assert (await restart(fixture))[0] is CRITICAL
 
 
-@pytest.mark.parametrize(("service", "check"), [(WEB, replace(TCP, tcp="db:2")), (replace(WEB, port=2), TCP)])
+@pytest.mark.parametrize(
+    ("service", "check"),
+    [(WEB, replace(TCP, tcp="db:2")), (replace(WEB, port=2), TCP), (replace(WEB, socket_path="/a"), TCP)],
+)
 async def test_changed_file_starts_afresh(autojump_clock, fixture, service, check):
     await run_for_a_while(fixture, TCP, is_configured=True)
     fixture.definitions = Definitions((service,), (check,))

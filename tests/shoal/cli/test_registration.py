@@ -16,9 +16,9 @@ from tests.api.memory_node import ADMIN_TOKEN, MemoryNode
 
 
 @asynccontextmanager
-async def agent():
+async def agent(node=None):
     """Yield a client of a served node, and a function that runs a command against it and checks the exit code."""
-    async with serving(make_app(MemoryNode())) as address:
+    async with serving(make_app(node or MemoryNode())) as address:
         url = f"http://{address}"
 
         async def run(line, code=0):
@@ -167,3 +167,25 @@ async def test_wait_outlasts_a_missing_token_file_and_agent(monkeypatch):
         assert (await trio.to_thread.run_sync(waiting.wait_until_ready, connect, 1, None, 60))["members"] >= 1
         with pytest.raises(WaitTimeoutError):
             await client.wait(members=99, timeout_s=0.01)
+
+
+async def test_wait_counts_only_the_given_datacenter():
+    async with agent() as (client, run):
+        await client.register("db", 5432)
+        assert "dc1" in await run("wait --service db")
+        assert (await run("wait --service db --datacenter DC1 --json"))["datacenters"] == ["dc1"]
+        for condition in ("--service db", "--members 1", ""):
+            assert "dc1" in await run(f"wait {condition} --datacenter dc1 --timeout 0")
+            assert "west" in await run(f"wait {condition} --datacenter west --timeout 0", 1)
+        await run("wait --service db --datacenter=", 2)
+        with pytest.raises(WaitTimeoutError, match=r"west.*dc1"):
+            await client.wait(service="db", datacenter="west", timeout=0)
+
+
+async def test_socket_path_is_registered_from_a_file_and_by_the_client(tmp_path):
+    (tmp_path / "a.json").write_text('{"name": "web", "socket_path": "/a"}')
+    node = MemoryNode()
+    async with agent(node) as (client, run):
+        await run(f"services register --file {tmp_path / 'a.json'}")
+        await client.register("db", socket_path="/b")
+    assert {id: one.socket_path for id, one in node.services.services().items()} == {"web": "/a", "db": "/b"}

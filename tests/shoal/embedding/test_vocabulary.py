@@ -102,6 +102,10 @@ def test_services_status_and_journal(call):
         assert not call("instances", "web", passing=True)
         switch(False)
         call("wait", members=1, service="web", timeout=20)
+        for condition in ({"service": "web"}, {"members": 1}, {}):
+            call("wait", **condition, datacenter="DC1", timeout=20)
+            with pytest.raises((TimeoutError, WaitTimeoutError), match="west"):
+                call("wait", **condition, datacenter="west", timeout=0)
     assert call("deregister", "web")
     assert not call("instances", "web")
     page = call("search_journal", kinds="agent", since="1h", limit=1)
