@@ -71,14 +71,18 @@ class Port:
             while not attempt.reply:
                 await trio.lowlevel.wait_readable(self.socket)
                 await yield_if_busy()
-                try:
-                    reply = self.socket.recv(TCP_SIZE_MAX)
-                except BlockingIOError:
-                    continue
-                if (owner := self.attempts.get(reply[:2])) and owner.accept(reply) and owner is not attempt:
-                    owner.scope.cancel()
+                self._read_replies(attempt)
         finally:
             self._reading.release()
+
+    def _read_replies(self, reader: Attempt) -> None:
+        for _ in self.attempts:
+            try:
+                reply = self.socket.recv(TCP_SIZE_MAX)
+            except BlockingIOError:
+                return
+            if (owner := self.attempts.get(reply[:2])) and owner.accept(reply) and owner is not reader:
+                owner.scope.cancel()
 
 
 async def exchange_over_tcp(server: Address, attempt: Attempt) -> None:

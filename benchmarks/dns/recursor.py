@@ -28,6 +28,7 @@ def running_recursor() -> Iterator[str]:
 
     with socket.socket(type=socket.SOCK_DGRAM) as udp:
         udp.bind(("127.0.0.1", 0))
+        udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)  # a loss here would count against the forwarder
         udp.settimeout(0.2)
         (thread := Thread(target=serve)).start()
         try:
