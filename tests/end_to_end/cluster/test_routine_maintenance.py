@@ -3,13 +3,14 @@
 import shutil
 import signal
 import time
+from contextlib import ExitStack
 from datetime import UTC, datetime
+from functools import partial
 
-import dns.message
-import dns.query
 import pytest
 
 from shoal.simulations.processes.cluster import Cluster
+from tests.support.activation import hold_sockets, instance_count, polling
 from tests.support.polling import hold_for, wait_until
 from tests.support.webhook_receiver import receiving_webhooks
 
@@ -35,12 +36,6 @@ name = "web"
 port = {port}
 check = {{ tcp = "{receiver}", interval = "20s" }}
 """
-
-
-def instance_count(agent):
-    host, _, port = agent.listening["dns"].rpartition(":")
-    query = dns.message.make_query("web.service.consul", "SRV")
-    return sum(map(len, dns.query.tcp(query, host, TIMEOUT_S, int(port)).answer))
 
 
 def lines(agent, suffix):
@@ -84,23 +79,25 @@ def wait_for_servers(agents, disk):
 
 @pytest.fixture
 def cluster(tmp_path):
-    cluster = Cluster(tmp_path, ("--profile", "lan", "--dns", "127.0.0.1:0"))
+    cluster = Cluster(tmp_path, ("--profile", "lan"))
     yield cluster
     cluster.take_down()
 
 
 def test_restarts_and_replacements_cause_no_outage_or_lasting_alert(cluster, tmp_path):
     agents, fired = cluster.agents, []
-    with receiving_webhooks() as (receiver, received):
+    with receiving_webhooks() as (receiver, received), ExitStack() as stack:
         for port, name in enumerate(NAMES, 8001):
             config = tmp_path / f"{name}.toml"
             config.write_text(CONFIG.format(prefix=tmp_path / name, receiver=receiver, port=port))
             seeds = [agent.gossip for agent in agents[:1]]
-            start(cluster.make(name, "--config", str(config)), disk=0, join=seeds)
+            hold_sockets(cluster.make(name, "--config", str(config)), stack)
+            start(agents[-1], disk=0, join=seeds)
         wait_until("all instances pass", lambda: all(instance_count(agent) == 5 for agent in agents), TIMEOUT_S)
 
-        for agent in agents:
-            restart_under_load(agent, [other for other in agents if other is not agent], fired)
+        with polling(5, *(partial(instance_count, agent) for agent in agents)):
+            for agent in agents:
+                restart_under_load(agent, [other for other in agents if other is not agent], fired)
         wait_until("all handlers ran", lambda: all({*lines(one, "events")} == {*fired} for one in agents), TIMEOUT_S)
         wait_for_servers(agents, disk=0)
         assert [lines(agent, "events") for agent in agents] == [sorted(fired)] * 5
