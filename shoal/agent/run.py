@@ -37,6 +37,8 @@ EXIT_DONE = 0
 EXIT_FAILED = 1
 RESPONSE_GRACE_S = 0.3
 """Delays the exit, so that the response to a leave request can still be sent."""
+FIRST_SYNC_S = 3.0
+"""With inherited sockets, a stop this soon after startup waits for the first sync, as accepted requests do."""
 LAST_FLUSH_S = 0.2
 """How long an immediate exit waits for the log."""
 
@@ -90,6 +92,7 @@ class _Agent:
         self._reloader = Reloader(node, config, reload, self._notifier)
         self._facade = Facade(node, self._reloader.reload)
         self._shutdown = trio.Event()
+        self._has_started = trio.Event()
         self._is_restarting = False
         self._load_apps: Callable[[], Awaitable[None]] | None = None
         self._url: str | None = None
@@ -199,11 +202,14 @@ class _Agent:
 
     async def _become_ready(self) -> None:
         """Load the HTTP apps, then notify the service manager."""
-        node = self._node
+        node, sync_deadline = self._node, trio.current_time() + FIRST_SYNC_S
         if self._load_apps is not None:
             await self._load_apps()
         if not node.ending.is_set():
             self._notifier.ready(f"{node.config.name} at {node.address}")
+        with trio.move_on_at(sync_deadline):
+            await node.completeness.wait_readable()
+        self._has_started.set()
 
     def _start_seeds(self, nursery: trio.Nursery) -> None:
         node = self._node
@@ -247,6 +253,8 @@ class _Agent:
                 nursery.start_soon(self._stop, signal.Signals(number))
 
     async def _stop(self, received: signal.Signals) -> None:
+        if self._inherited:
+            await self._has_started.wait()
         if received is signal.SIGINT or self._config.leave_on_terminate:
             if self._inherited:  # reads fail during a leave, so they are left for the next process
                 self._shutdown.set()

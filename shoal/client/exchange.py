@@ -193,7 +193,16 @@ class HttpClient:
         if token := self._choose_token(connection):
             headers["Authorization"] = f"Bearer {token}"
         connection.request(method, f"{path}?{query}" if query else path, encoded, headers)
-        return connection.getresponse()
+        if token or self._tls or not isinstance(self.token, DirectoryToken):
+            return connection.getresponse()
+        # A socket unit accepts connections before the agent runs. A TLS handshake would have waited for it.
+        with connection.sock.dup() as peer:
+            response = connection.getresponse()
+            if response.status not in (401, 403) or not self.token.belongs_to(peer):
+                return response
+        response.close()
+        connection.close()
+        return self._request(connection, method, path, params, body, accept)
 
     def _choose_token(self, connection: http.client.HTTPConnection) -> str:
         """Return the token, unless it came from a data directory and the server is not that directory's agent."""

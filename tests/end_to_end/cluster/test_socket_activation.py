@@ -47,7 +47,9 @@ def stop(agent):
     assert agent.wait_end() == 0
 
 
-@pytest.mark.parametrize(("restarts", "scheme", "more"), [(5, "http", ()), (2, "https", ("--http-server", "hypercorn"))])
+@pytest.mark.parametrize(
+    ("restarts", "scheme", "more"), [(5, "http", ()), (2, "https", ("--http-server", "hypercorn"))]
+)
 def test_restarts_lose_no_local_query(cluster, agent, tmp_path, restarts, scheme, more):
     peer, trust = cluster.make("n2"), {}
     for port, one in enumerate(cluster.agents, 8001):
