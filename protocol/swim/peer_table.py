@@ -104,6 +104,8 @@ class PeerTable:
 
     def __init__(self, settings: Settings) -> None:
         self.first_sync = FirstSync.DONE
+        self.needs_sync = False
+        """Whether a sync can change the view. It is kept up to date because every ack reads it."""
         self.doubted_since = -inf
         """When the current doubt began."""
         self._settings = settings
@@ -130,11 +132,6 @@ class PeerTable:
     def doubted_count(self) -> int:
         """The number of peers in doubt."""
         return len(self._ids[AWAITED]) + len(self._ids[SILENT])
-
-    @property
-    def needs_sync(self) -> bool:
-        """Whether a sync can change the view."""
-        return self.first_sync is not FirstSync.DONE or self.doubted_count > 0
 
     def view(self, now: float) -> View:
         """Return the view that follows from the states."""
@@ -177,6 +174,7 @@ class PeerTable:
             self.doubted_since, self._settle_at = now, inf
         if not self._ids[AWAITED] and self.first_sync is not FirstSync.JOINING:
             self._wait_until = -inf
+        self.needs_sync = self.first_sync is not FirstSync.DONE or self.doubted_count > 0
 
     def handle_timeout(self, now: float, id: MemberId, *, is_witnessed: bool) -> None:
         """Handle a failure by silence. It is witnessed if another member responded during the suspicion.

@@ -194,16 +194,17 @@ class Prober:
 
     def _handle_direct(self, now: float, sender: MemberId, result: PathResult) -> bool:
         probe = self._probe
-        if probe is None or sender != probe.subject or result is PathResult.NACK:
+        if probe is None or sender != probe.subject:
             return False
-        if result is PathResult.SILENCE:
-            self.handle_timeout(now)
-        else:
+        if result is PathResult.ACK:
             self._record_rtt(now, probe)
             if self._context.traces:  # hot path: skip building the arguments
                 self._context.trace("probe", sender, result="answered", rtt_s=now - probe.began_at)
             self._succeed(probe, -1 if not probe.timed_out else 0)
-        return True
+            return True
+        if result is PathResult.SILENCE:
+            self.handle_timeout(now)
+        return False
 
     def _handle_fallback(self, now: float, probe: Probe, result: PathResult, relay: MemberId | None) -> None:
         if result is not PathResult.ACK:

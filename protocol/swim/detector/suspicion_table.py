@@ -90,10 +90,10 @@ class SuspicionTable:
 
         They are not on a path that loses them, or if the accusation may come from the far side of a healing split.
         """
-        context, get = self._context, self._context.membership.get
-        if (member := get(id)) is None or not self.is_in_mass_failure(id, GROUP_MIN):
+        context = self._context
+        if not self.is_in_mass_failure(id, GROUP_MIN) or (member := context.membership.get(id)) is None:
             return False
-        accusers = filter(None, (get(one.accuser) for one in member.entry.accusations))
+        accusers = filter(None, (context.membership.get(one.accuser) for one in member.entry.accusations))
         is_fresh = member.since - member.gone_at < LATE_INTERVALS * context.settings.probe_interval_s
         is_reliable = id not in context.paths and not context.times.of(id).is_relayed
         return is_fresh and is_reliable and any(one.status is Status.ALIVE for one in accusers)

@@ -148,7 +148,8 @@ class Streams:
         if view_hash == context.membership.hash.hint:
             times.agreed_at = self._agreed_at = now
             times.differs = False
-            self._report_synced(peer)  # gossip brought everything, so no sync will start
+            if context.peers.needs_sync:  # gossip brought everything, so no sync will start
+                context.emit(Synced(peer))
             return
         self._disagreed_at = now
         if not self.limiter.is_due(now):
@@ -405,12 +406,8 @@ class Streams:
             self._close(stream)
         if exchange.knows_members and not state.has_joined:
             self._count_join(now, stream, state)
-        if exchange.is_done and state.peer is not None:
-            self._report_synced(state.peer)
-
-    def _report_synced(self, peer: MemberId) -> None:
-        if self._context.peers.needs_sync:
-            self._context.emit(Synced(peer))
+        if exchange.is_done and state.peer is not None and self._context.peers.needs_sync:
+            self._context.emit(Synced(state.peer))
 
     def _count_join(self, now: float, stream: int, state: StreamState) -> None:
         """Complete a join once the members are known. Their facts may still be in transit."""
