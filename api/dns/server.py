@@ -29,11 +29,11 @@ BATCH_S: Final = 0.002
 RECEIVE_BUFFER_SIZE: Final = 1 << 20
 """Holds a burst of about 2,000 queries, if the system allows this size."""
 PENDING_MAX: Final = WAITING_MAX + 256
-"""UDP queries that wait for a recursor or the catalog. Further cache misses are dropped, and their clients retry."""
+"""Queries that wait for a recursor or the catalog. A further cache miss is dropped (UDP) or pauses reading (TCP)."""
 CONNECTIONS_MAX: Final = 128
 """Further connections are closed as soon as they are accepted."""
 IDLE_S: Final = 8.0
-"""The time that a TCP client has to send a whole query and read its response."""
+"""The time that a TCP client has after each query to read the response and send another."""
 LAST_QUERY_S: Final = 0.25
 """At shutdown, how long open connections are still read."""
 DRAIN_S: Final = 5.0
@@ -195,11 +195,10 @@ class Server:
             return
         self._connections += 1
         try:
-            with suppress(trio.BrokenResourceError, EOFError), trio.CancelScope() as timeout:
-                while True:
-                    timeout.deadline = trio.current_time() + IDLE_S
-                    await self._exchange(stream, client)
-        except Exception:  # as for UDP
+            await self._read_queries(stream, client)
+        except* trio.BrokenResourceError:
+            pass
+        except* Exception:  # as for UDP
             _log.exception("cannot respond to a DNS query")
         finally:
             self._connections -= 1
@@ -213,12 +212,28 @@ class Server:
                 self._reads.remove(read)
         raise EOFError
 
-    async def _exchange(self, stream: trio.SocketStream, client: str) -> None:
-        """Respond to one query."""
-        packet = await self._read_message(stream)
-        await yield_now()
-        if (query := parse_query(packet)) is None:
-            self._stats.dropped += 1
-            raise EOFError
-        response = await self._responder.respond(query, is_tcp=True, client=client)
-        await stream.send_all(len(response).to_bytes(2) + response)
+    async def _read_queries(self, stream: trio.SocketStream, client: str) -> None:
+        """Send each response when it is ready (RFC 7766), so that a slow lookup does not delay those behind it."""
+        sending = trio.Lock()
+
+        async def respond(query: Query) -> None:
+            try:
+                response = await self._responder.respond(query, is_tcp=True, client=client)
+            finally:
+                self._pending -= 1
+            async with sending:
+                await stream.send_all(len(response).to_bytes(2) + response)
+
+        async with trio.open_nursery() as nursery:
+            nursery.cancel_scope.deadline = trio.current_time() + IDLE_S
+            with suppress(EOFError):
+                while query := parse_query(await self._read_message(stream)):
+                    nursery.cancel_scope.deadline = trio.current_time() + IDLE_S
+                    async with sending:  # stops reading from a client that does not read its responses
+                        await yield_now()
+                    self._pending += 1
+                    if self._pending <= PENDING_MAX:
+                        nursery.start_soon(respond, query)
+                    else:
+                        await respond(query)
+                self._stats.dropped += 1

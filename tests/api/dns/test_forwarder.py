@@ -10,6 +10,7 @@ import dns.message
 import dns.rrset
 import pytest
 import trio
+import trio.testing
 from dns.rcode import Rcode
 
 from shoal.agent.dns import check_recursors, read_options, start_dns
@@ -216,6 +217,52 @@ async def test_many_lookups_share_few_sockets_and_delay_no_other(nursery, raw, m
         for query, packet, peer in reversed(held):
             await udp.sendto(reply_to(packet), peer)
             assert await program.recv(512) == reply_to(query)
+
+
+@pytest.fixture
+async def connection(nursery, mock_clock):
+    """A TCP connection to a node, and an event. Until it is set, the node's recursor holds its reply for slow.test."""
+    mock_clock.rate, release = 0.2, trio.Event()
+
+    async def serve(stream):
+        if b"slow" in (packet := await receive_message(stream)):
+            await release.wait()
+        await stream.send_all(len(reply := reply_to(packet)).to_bytes(2) + reply)
+
+    [listener] = await nursery.start(partial(trio.serve_tcp, serve, 0, host="127.0.0.1"))
+    node = MemoryNode(dns="127.0.0.1:0", dns_recursors=[f"127.0.0.1:{listener.socket.getsockname()[1]}"])
+    async with await trio.open_tcp_stream(*await start_dns(nursery, node, node.config, node.config.dns)) as stream:
+        yield stream, release
+
+
+async def send_queries(stream, *names):
+    await stream.send_all(b"".join(dns.message.make_query(name, "A").to_wire(prepend_length=True) for name in names))
+
+
+async def receive_name(stream):
+    [record] = dns.message.from_wire(await receive_message(stream)).answer
+    return record.name.to_text(omit_final_dot=True)
+
+
+async def test_slow_lookup_delays_no_other_on_its_connection(connection):
+    stream, release = connection
+    await send_queries(stream, "slow.test", "fast.test", "n1.node.consul")
+    await stream.send_eof()
+    assert {await receive_name(stream) for _ in range(2)} == {"fast.test", "n1.node.consul"}
+    release.set()
+    assert await receive_name(stream) == "slow.test"
+    assert await stream.receive_some() == b""
+
+
+async def test_lookup_outlasts_the_idle_time_of_its_connection(connection, mock_clock):
+    stream, release = connection
+    await trio.testing.wait_all_tasks_blocked(0.05)
+    mock_clock.jump(server.IDLE_S - 1)
+    await send_queries(stream, "slow.test")
+    await trio.testing.wait_all_tasks_blocked(0.05)
+    mock_clock.jump(1)
+    release.set()
+    assert await receive_name(stream) == "slow.test"
 
 
 async def test_many_lookups_of_one_name_resolve(client):
