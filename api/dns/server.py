@@ -19,7 +19,7 @@ from typing import Any, Final
 import trio
 
 from shoal.api.dns.query import QUERY_SIZE_MAX, Query, parse_query, receive_message
-from shoal.api.dns.recursors import WAITING_MAX
+from shoal.api.dns.recursors import ATTEMPT_S, WAITING_MAX
 from shoal.api.dns.responder import Responder
 from shoal.node.runtime.scheduler import yield_if_busy, yield_now
 from shoal.node.runtime.sockets import bind_dual_stack, bound_address, listen_tcp, socket_address
@@ -36,8 +36,8 @@ IDLE_S: Final = 8.0
 """The time that a TCP client has after each query to read the response and send another."""
 LAST_QUERY_S: Final = 0.25
 """At shutdown, how long open connections are still read."""
-DRAIN_S: Final = 5.0
-"""At shutdown, the time to finish accepted queries; longer than a forwarded lookup can take."""
+DRAIN_S: Final = ATTEMPT_S + 0.5
+"""At shutdown, the time to finish accepted queries. It allows only one failover, because new queries wait meanwhile."""
 BIND_ATTEMPTS: Final = 16
 """For port 0: the port that the kernel picks for TCP may be in use for UDP."""
 IP_PKTINFO: Final = {"linux": 8, "darwin": 26}.get(sys.platform)

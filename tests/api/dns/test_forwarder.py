@@ -265,6 +265,18 @@ async def test_lookup_outlasts_the_idle_time_of_its_connection(connection, mock_
     assert await receive_name(stream) == "slow.test"
 
 
+async def test_shutdown_does_not_wait_until_a_silent_lookup_fails(raw, mock_clock):
+    (udp, client), shutdown = raw, trio.Event()
+    with socket.socket(type=socket.SOCK_DGRAM) as program:
+        async with trio.open_nursery() as nursery:
+            address = await start_dns(nursery, client.node, client.node.config, client.node.config.dns, shutdown)
+            program.sendto(dns.message.make_query("silent.test", "A").to_wire(), address)
+            await udp.recv(512)
+            shutdown.set()
+            mock_clock.autojump_threshold, start = 0, trio.current_time()
+    assert recursors.ATTEMPT_S < trio.current_time() - start < 2 * recursors.ATTEMPT_S
+
+
 async def test_many_lookups_of_one_name_resolve(client):
     async def ask():
         assert await client.lookup("a.test") == ["192.0.2.1"]
