@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim import effects
 from shoal.protocol.swim.effects import Effect, Send
-from shoal.protocol.swim.messaging import delivery, event
+from shoal.protocol.swim.values import delivery, event
 from shoal.simulations.pool import compute_all
 from shoal.simulations.run import Run
 from shoal.simulations.scenario import Scenario

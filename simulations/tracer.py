@@ -39,7 +39,7 @@ from shoal.protocol.swim.effects import (
     Synced,
     Traced,
 )
-from shoal.protocol.swim.messaging.delivery import (
+from shoal.protocol.swim.values.delivery import (
     MessageEnded,
     MessageReceived,
     QueryAcked,
@@ -47,7 +47,7 @@ from shoal.protocol.swim.messaging.delivery import (
     QueryReceived,
     QueryResponded,
 )
-from shoal.protocol.swim.messaging.event import CursorDropped, EventsDelivered, EventsLost
+from shoal.protocol.swim.values.event import CursorDropped, EventsDelivered, EventsLost
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.key_change import KeyChange

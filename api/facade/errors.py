@@ -11,7 +11,7 @@ from shoal.node.storage.error import StoreError
 from shoal.node.storage.tokens import LastAdminToken
 from shoal.protocol.error import Backpressure, InvalidRequest
 from shoal.protocol.refusal import Refusal
-from shoal.protocol.swim.keys.rotation import RotationIncomplete
+from shoal.protocol.rekey.rotation import RotationIncomplete
 
 __all__ = [
     "AccessDenied",

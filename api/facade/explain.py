@@ -8,8 +8,8 @@ from shoal.node.view.entry import MISSING, REPORTED, ListEntry
 from shoal.protocol.address import Address
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import GONE, HOST_SILENT, Evidence, PathKind, PathResult, PathTried
 from shoal.protocol.swim.detector.suspicion import host_timeout_s, restart_grace_s
+from shoal.protocol.swim.values.evidence import GONE, HOST_SILENT, Evidence, PathKind, PathResult, PathTried
 from shoal.protocol.ulid import MemberId, format_ulid
 
 _TEXTS = {

@@ -14,8 +14,8 @@ from shoal.benchmarks.micro.subjects.sync import SyncSide, make_side
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.security.datagram import PAYLOAD_MAX
 from shoal.protocol.swim.effects import Effect
-from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_TOTAL_MAX
 from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.members.fact_store import FACTS_MAX, FACTS_TOTAL_MAX
 from shoal.protocol.wire.claim import encoded_claim_size
 from shoal.protocol.wire.fact import WATERMARK_KEY, Fact, encode_fact
 from shoal.protocol.wire.key_change import KeyChange, KeyStep, encode_key_change

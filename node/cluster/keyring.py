@@ -16,8 +16,8 @@ from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
+from shoal.protocol.rekey.rotation import ASK_PAUSE_S, RotationDone, Step, choose_batch, rotate
 from shoal.protocol.swim.keys.keyring import Keyring
-from shoal.protocol.swim.keys.rotation import ASK_PAUSE_S, RotationDone, Step, choose_batch, rotate
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KeyChange, KeyStep
 

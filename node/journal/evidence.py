@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Iterator
 
-from shoal.protocol.swim.detector.evidence import Evidence, PathKind, PathResult
 from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.values.evidence import Evidence, PathKind, PathResult
 from shoal.protocol.ulid import MemberId
 
 NameOf = Callable[[MemberId | None], str]

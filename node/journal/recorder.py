@@ -22,8 +22,8 @@ from shoal.node.view.member_list import MemberList
 from shoal.protocol.address import format_host_port
 from shoal.protocol.catalog.check import SERF_HEALTH_ID, is_pending_id, maintenance_reason
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import LISTED_ACCUSED, REPLACED
 from shoal.protocol.swim.effects import Change, ChangeKind, OthersDropped
+from shoal.protocol.swim.values.evidence import LISTED_ACCUSED, REPLACED
 from shoal.protocol.ulid import MemberId, format_ulid
 
 REPORT_S = 0.25

@@ -20,7 +20,7 @@ from shoal.node.messaging.values import (
 from shoal.node.runtime.regexp import SlowRegexp
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.swim.messaging.delivery import QueryAcked, QueryEnded, QueryResponded
+from shoal.protocol.swim.values.delivery import QueryAcked, QueryEnded, QueryResponded
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import CAN_TRANSFERS
 from shoal.protocol.wire.transfer import TIMEOUT_S_MAX

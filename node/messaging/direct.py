@@ -24,7 +24,7 @@ from shoal.node.messaging.values import (
 from shoal.node.runtime.host import new_rng
 from shoal.node.transport.driver import Driver
 from shoal.protocol.catalog.text import quote
-from shoal.protocol.swim.messaging.delivery import DeliveryError, MessageEnded, MessageReceived
+from shoal.protocol.swim.values.delivery import DeliveryError, MessageEnded, MessageReceived
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.transfer import TIMEOUT_S_MAX
 

@@ -10,7 +10,7 @@ from typing import Self
 from shoal.node.messaging.mailbox import Mailbox
 from shoal.node.messaging.values import QueryClosed, TooManyQueries, as_payload, identify
 from shoal.node.transport.driver import Driver
-from shoal.protocol.swim.messaging.delivery import QueryReceived
+from shoal.protocol.swim.values.delivery import QueryReceived
 
 RESERVED_QUERY_PREFIX = "_serf_"
 """Serf's internal queries, such as `_serf_ping`, are acknowledged but not shown to responders for all names."""

@@ -32,7 +32,7 @@ from shoal.node.storage.state import State
 from shoal.node.storage.store import RunKey
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import Backpressure, InvalidRequest
-from shoal.protocol.swim.messaging import event as engine
+from shoal.protocol.swim.values import event as engine
 from shoal.protocol.ulid import MemberId, parse_ulid
 from shoal.protocol.wire.user_event import NO_FILTER, EventFilter
 

@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 
 from shoal.node.process.log_queue import Handoff, StandardStreamHandler
 from shoal.protocol.escape import escape, escape_json, quote
-from shoal.protocol.swim.detector.evidence import LISTED_ACCUSED
 from shoal.protocol.swim.effects import Change, ChangeKind, Traced
+from shoal.protocol.swim.values.evidence import LISTED_ACCUSED
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.statement import Revocation
 

@@ -12,8 +12,8 @@ import msgspec
 from shoal.node.clock import boot_id
 from shoal.node.runtime.host import current_host, wall_time
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import Evidence
 from shoal.protocol.swim.peer_table import GONE, LIVE, SILENT, PeerState
+from shoal.protocol.swim.values.evidence import Evidence
 from shoal.protocol.ulid import MemberId
 
 

@@ -37,8 +37,8 @@ from shoal.protocol.swim.effects import (
     RevocationMerged,
 )
 from shoal.protocol.swim.keys.keyring import Keyring
-from shoal.protocol.swim.messaging.event import Cursor, CursorDropped
 from shoal.protocol.swim.own_record import RESERVE_STEP
+from shoal.protocol.swim.values.event import Cursor, CursorDropped
 from shoal.protocol.ulid import ClusterId, MemberId, format_ulid
 
 PersistEffect = (

@@ -20,7 +20,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Contact, RevocationMerged
 from shoal.protocol.swim.members.address_book import CONTACTS_MAX
-from shoal.protocol.swim.messaging.event import Cursor
+from shoal.protocol.swim.values.event import Cursor
 from shoal.protocol.ulid import MemberId, format_ulid, parse_ulid
 
 ADDRESSES_MAX = 256

@@ -10,13 +10,13 @@ from shoal.protocol.address import Address
 from shoal.protocol.error import BadSignature, MalformedMessage
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
+from shoal.protocol.rekey.updater import tag_key_changes
 from shoal.protocol.security.channel import Channel
 from shoal.protocol.security.datagram import MUTE_S
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.handshake_failure import HandshakeFailed, HandshakeRefused, SelfConnection
 from shoal.protocol.security.handshake_state import HandshakeState
 from shoal.protocol.security.hello import PeerHello
-from shoal.protocol.swim.keys.updater import tag_key_changes
 from shoal.protocol.swim.sync.join_check import Candidate
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import StreamMessage

@@ -18,6 +18,7 @@ from shoal.node.transport.peer_names import PeerNames
 from shoal.node.transport.udp import DatagramSocket
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
+from shoal.protocol.rekey.updater import KeyUpdater, tag_key_changes
 from shoal.protocol.security.datagram import MUTE_S, DatagramCipher, sealing_key_id
 from shoal.protocol.security.opened import Dropped, DropReason
 from shoal.protocol.security.verifier import Verifier
@@ -30,7 +31,6 @@ from shoal.protocol.swim.effects import (
 )
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.keys.keyring import Keyring
-from shoal.protocol.swim.keys.updater import KeyUpdater, tag_key_changes
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.statement import Record

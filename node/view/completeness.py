@@ -18,11 +18,11 @@ from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.view.member_list import MemberList
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import PathResult, dial_result
 from shoal.protocol.swim.detector.suspicion import host_timeout_s
 from shoal.protocol.swim.effects import Changed, ChangeKind, Synced
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.peer_table import AWAITED, LIVE, SILENT, STRAGGLER_WAIT_S, FirstSync, Input, View
+from shoal.protocol.swim.values.evidence import PathResult, dial_result
 from shoal.protocol.ulid import MemberId, ulid_time_ms
 
 SPREAD_S: Final = 1.0

@@ -7,11 +7,11 @@ from typing import Final, Self
 from shoal.node.storage.members import StoredMember
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import Evidence
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.members.member import EVIDENCE_MAX, Member
 from shoal.protocol.swim.members.merge import MemberState
 from shoal.protocol.swim.peer_table import PeerState
+from shoal.protocol.swim.values.evidence import Evidence
 from shoal.protocol.wire.statement import Record, decode_statement
 
 MISSING: Final = "missing"

@@ -17,13 +17,13 @@ from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.node.view.entry import MISSING, REPORTED, ListEntry, combine
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import GONE as EXITED
-from shoal.protocol.swim.detector.evidence import LISTED_ACCUSED, REPLACED, Evidence
 from shoal.protocol.swim.effects import Change, Changed, ChangeKind, RevocationMerged
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.name_index import NameIndex, suffixed_name
 from shoal.protocol.swim.peer_table import AWAITED, GONE, LIVE, SILENT, FirstSync, Input, PeerState
 from shoal.protocol.swim.reconnect import ALONE_PACE
+from shoal.protocol.swim.values.evidence import GONE as EXITED
+from shoal.protocol.swim.values.evidence import LISTED_ACCUSED, REPLACED, Evidence
 from shoal.protocol.ulid import MemberId, format_ulid
 
 SAVE_DELAY_S: Final = 5.0

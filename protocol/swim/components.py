@@ -11,7 +11,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.detector.corroboration import Corroborator
-from shoal.protocol.swim.detector.datagram_check import DatagramCheck
+from shoal.protocol.swim.detector.late_accusations import LateAccusations
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.planned_restart import PlannedRestarts
 from shoal.protocol.swim.detector.probe import Prober
@@ -28,13 +28,12 @@ from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.gossip.gossiper import Gossiper, Room, default_capacity
 from shoal.protocol.swim.keys.repair import KeyRepair
 from shoal.protocol.swim.keys.sharing import KeySharing
-from shoal.protocol.swim.late_accusations import LateAccusations
 from shoal.protocol.swim.leave import LeaveSequence
 from shoal.protocol.swim.member_events import Publish
 from shoal.protocol.swim.members.address_proof import Credit
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.shared_view import SharedView
-from shoal.protocol.swim.messaging.delivery import AdmitMessage, DeliveryError
+from shoal.protocol.swim.messaging.datagram_check import DatagramCheck
 from shoal.protocol.swim.messaging.event_log import EventLog
 from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.messaging.unicast import Unicast
@@ -48,6 +47,7 @@ from shoal.protocol.swim.stop import StopSequence
 from shoal.protocol.swim.sync.join_check import JoinCheck
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.protocol.swim.updates import UpdateHandler
+from shoal.protocol.swim.values.delivery import AdmitMessage, DeliveryError
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.transfer import Fragment, FragmentAck
 

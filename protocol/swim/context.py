@@ -9,9 +9,6 @@ from shoal.protocol.address import Address
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.awareness import Awareness
-from shoal.protocol.swim.detector.evidence import Evidence
-from shoal.protocol.swim.detector.peer_times import TimesTable
 from shoal.protocol.swim.effects import (
     Change,
     Changed,
@@ -23,14 +20,17 @@ from shoal.protocol.swim.effects import (
 )
 from shoal.protocol.swim.member_events import Publish
 from shoal.protocol.swim.members.address_book import AddressBook
+from shoal.protocol.swim.members.awareness import Awareness
 from shoal.protocol.swim.members.long_lived_peers import LongLivedPeers
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
+from shoal.protocol.swim.members.peer_times import TimesTable
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
-from shoal.protocol.swim.messaging.delivery import UnicastCounters
 from shoal.protocol.swim.peer_table import PeerTable
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.timers import TimerQueue
+from shoal.protocol.swim.values.delivery import UnicastCounters
+from shoal.protocol.swim.values.evidence import Evidence
 from shoal.protocol.ulid import MemberId
 
 Sign = Callable[[bytes], bytes]

@@ -5,17 +5,17 @@ from typing import assert_never
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.datagram_check import DatagramCheck
-from shoal.protocol.swim.detector.evidence import PathResult
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.keys.sharing import KeySharing
+from shoal.protocol.swim.messaging.datagram_check import DatagramCheck
 from shoal.protocol.swim.messaging.event_log import EventLog
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.seat_conflict import SeatConflict
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.protocol.swim.updates import UpdateHandler
+from shoal.protocol.swim.values.evidence import PathResult
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import (
     Ack,

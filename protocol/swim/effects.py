@@ -8,9 +8,9 @@ from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import Evidence
-from shoal.protocol.swim.messaging.delivery import UnicastEffect
-from shoal.protocol.swim.messaging.event import CursorDropped, EventsDelivered, EventsLost
+from shoal.protocol.swim.values.delivery import UnicastEffect
+from shoal.protocol.swim.values.event import CursorDropped, EventsDelivered, EventsLost
+from shoal.protocol.swim.values.evidence import Evidence
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.key_change import KeyChange

@@ -17,7 +17,6 @@ from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim import lifecycle
 from shoal.protocol.swim.components import Components
 from shoal.protocol.swim.context import Sign
-from shoal.protocol.swim.detector.evidence import PathResult
 from shoal.protocol.swim.effects import ChangeKind, Contact, Effect, StreamClose
 from shoal.protocol.swim.gossip.gossiper import Room
 from shoal.protocol.swim.member_events import MemberEvent, Reactions
@@ -25,12 +24,13 @@ from shoal.protocol.swim.members.address_proof import Credit
 from shoal.protocol.swim.members.admission import Terms
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
-from shoal.protocol.swim.messaging.event import NO_FILTER, Cursor, EventFilter, UserEvent
 from shoal.protocol.swim.messaging.unicast import TIMERS
 from shoal.protocol.swim.own_record import Profile
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.event import NO_FILTER, Cursor, EventFilter, UserEvent
+from shoal.protocol.swim.values.evidence import PathResult
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import KeyChange, KeyStep
 from shoal.protocol.wire.message import Claim, Packet, StreamMessage

@@ -15,10 +15,10 @@ from shoal.protocol.budget import Budget
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.effects import Cloned, DuplicateFound, PersistReserve, Refuted, Send, StartRaised
-from shoal.protocol.swim.facts.tags import RECORD_ONLY_TAGS, encode_tags
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.members.large_values import require_large_values
 from shoal.protocol.swim.members.membership import MergeOutcome
+from shoal.protocol.swim.members.tags import RECORD_ONLY_TAGS, encode_tags
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.version import PROTOCOL, ProtocolRange

@@ -9,7 +9,6 @@ decides this from its own list. Unlike a prune, it keeps the contact, so a membe
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.evidence import REPLACED
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.facts.publisher import FactPublisher
@@ -19,6 +18,7 @@ from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.peer_table import GONE
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.evidence import REPLACED
 from shoal.protocol.ulid import MemberId
 
 PREDECESSORS_MAX = 8

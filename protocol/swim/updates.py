@@ -9,12 +9,12 @@ from collections.abc import Sequence
 from shoal.protocol.budget import Budget
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.detector.late_accusations import LateAccusations
 from shoal.protocol.swim.detector.planned_restart import PlannedRestarts
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.effects import ChangeKind, KeyChangeReceived
 from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.late_accusations import LateAccusations
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import NEVER, Member
 from shoal.protocol.swim.members.membership import MergeOutcome, MergeResult

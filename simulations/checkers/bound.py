@@ -4,21 +4,21 @@ from collections.abc import Iterator
 
 from shoal.protocol.budget import HOLDERS_MAX, Budget
 from shoal.protocol.swim.detector.corroboration import CORROBORATIONS_MAX
-from shoal.protocol.swim.detector.datagram_check import CHECKS_MAX as DATAGRAM_CHECKS_MAX
+from shoal.protocol.swim.detector.late_accusations import SUBJECTS_MAX
 from shoal.protocol.swim.detector.ping import PINGS_MAX, RELAYS_EACH_MAX, RELAYS_MAX
 from shoal.protocol.swim.detector.relayed_ack import ROUNDS as RELAYED_ACK_ROUNDS
 from shoal.protocol.swim.facts.coordinate_tracker import PEERS_MAX
-from shoal.protocol.swim.facts.overflow import OVERFLOW_SIZE_MAX, OVERFLOW_TOTAL_MAX
-from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FACTS_TOTAL_SIZE_MAX
 from shoal.protocol.swim.gossip.broadcast_queue import BROADCASTS_MAX
 from shoal.protocol.swim.gossip.gossiper import FACT_BROADCASTS_MAX, FORMER_KEYS_MAX
-from shoal.protocol.swim.late_accusations import SUBJECTS_MAX
 from shoal.protocol.swim.members.address_book import CONTACTS_MAX
 from shoal.protocol.swim.members.admission import RECENT_MAX
+from shoal.protocol.swim.members.fact_overflow import OVERFLOW_SIZE_MAX, OVERFLOW_TOTAL_MAX
+from shoal.protocol.swim.members.fact_store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FACTS_TOTAL_SIZE_MAX
 from shoal.protocol.swim.members.member import EVIDENCE_MAX
 from shoal.protocol.swim.members.membership import FORGOTTEN_MAX, LIST_FACTOR_MAX
 from shoal.protocol.swim.members.merge import ACCUSATIONS_MAX
 from shoal.protocol.swim.members.revocations import FORMER_MEMBERS_MAX, REVOCATIONS_MAX
+from shoal.protocol.swim.messaging.datagram_check import CHECKS_MAX as DATAGRAM_CHECKS_MAX
 from shoal.protocol.swim.messaging.tunnels import TUNNELS_MAX
 from shoal.protocol.swim.sync.streams import PEER_STREAMS_MAX, STREAMS_MAX
 from shoal.protocol.swim.sync.sync_limiter import BACKOFFS_MAX, SETTLED_MAX

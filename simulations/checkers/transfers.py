@@ -1,6 +1,6 @@
 """Direct messages and queries: each arrives intact and at most once, and its sender learns the true outcome."""
 
-from shoal.protocol.swim.messaging.delivery import (
+from shoal.protocol.swim.values.delivery import (
     MessageEnded,
     MessageReceived,
     QueryEnded,

@@ -1,6 +1,6 @@
 """User events: each is genuine, is delivered at most once and in order, and none is skipped silently."""
 
-from shoal.protocol.swim.messaging.event import EventsDelivered, EventsLost, UserEvent
+from shoal.protocol.swim.values.event import EventsDelivered, EventsLost, UserEvent
 from shoal.protocol.ulid import MemberId
 from shoal.simulations.checkers.checker import Checker, Report
 from shoal.simulations.world import Step, World

@@ -6,10 +6,10 @@ from math import log10
 
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import Evidence, PathKind, PathResult
 from shoal.protocol.swim.effects import Change, ChangeKind, Dial, Send
 from shoal.protocol.swim.members.long_lived_peers import LONG_LIVED_MAX
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.values.evidence import Evidence, PathKind, PathResult
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ping, PingReq
 from shoal.protocol.wire.statement import Accusation, Record

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, ClassVar
 
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.swim.keys.rotation import FOLLOW_LONGEST_S
+from shoal.protocol.rekey.rotation import FOLLOW_LONGEST_S
 from shoal.protocol.swim.keys.sharing import CLOSED_S
 from shoal.simulations.faults.process import NodeFault
 from shoal.simulations.world import World

@@ -10,7 +10,7 @@ from hashlib import shake_128
 from typing import Protocol
 
 from shoal.protocol.swim.effects import Effect
-from shoal.protocol.swim.messaging.delivery import (
+from shoal.protocol.swim.values.delivery import (
     MessageEnded,
     MessageReceived,
     QueryAcked,
@@ -18,7 +18,7 @@ from shoal.protocol.swim.messaging.delivery import (
     QueryReceived,
     QueryResponded,
 )
-from shoal.protocol.swim.messaging.event import CursorDropped, EventsDelivered, EventsLost, UserEvent
+from shoal.protocol.swim.values.event import CursorDropped, EventsDelivered, EventsLost, UserEvent
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import CAN_EVENTS
 from shoal.simulations.world.node import Node

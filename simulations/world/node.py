@@ -9,9 +9,9 @@ from shoal.protocol.address import Address
 from shoal.protocol.swim.effects import Change, Contact, Effect, Expelled, JoinEnded, SteppedDown
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.keys.keyring import Keyring
-from shoal.protocol.swim.messaging.event import Cursor
 from shoal.protocol.swim.own_record import Profile
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.values.event import Cursor
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Revocation
 

@@ -35,7 +35,7 @@ from shoal.protocol.swim.effects import (
     Synced,
     Traced,
 )
-from shoal.protocol.swim.messaging.delivery import (
+from shoal.protocol.swim.values.delivery import (
     MessageEnded,
     MessageReceived,
     QueryAcked,
@@ -43,7 +43,7 @@ from shoal.protocol.swim.messaging.delivery import (
     QueryReceived,
     QueryResponded,
 )
-from shoal.protocol.swim.messaging.event import CursorDropped, EventsDelivered, EventsLost
+from shoal.protocol.swim.values.event import CursorDropped, EventsDelivered, EventsLost
 from shoal.simulations.world.node import Disk, Node
 
 

@@ -2,11 +2,11 @@
 
 from functools import lru_cache
 
+from shoal.protocol.rekey.updater import KeyUpdater
 from shoal.protocol.security.datagram import DatagramCipher
 from shoal.protocol.security.identity import Entropy, Identity
 from shoal.protocol.security.verifier import Verifier, is_signed
 from shoal.protocol.swim.keys.keyring import Keyring
-from shoal.protocol.swim.keys.updater import KeyUpdater
 from shoal.protocol.ulid import MemberId
 from shoal.simulations.world.node import Node
 

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from shoal.node.cluster.keyring import ASK_ROUNDS_MAX
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.rekey.rotation import ASK_PAUSE_S, Rotation, RotationDone, choose_batch, rotate
 from shoal.protocol.security.identity import Entropy
 from shoal.protocol.swim.effects import KeyChangeReceived
 from shoal.protocol.swim.keys.keyring import Keyring
-from shoal.protocol.swim.keys.rotation import ASK_PAUSE_S, Rotation, RotationDone, choose_batch, rotate
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KeyChange, KeyStep
 from shoal.simulations.world.node import Node

@@ -17,6 +17,7 @@ from shoal.node.transport.tcp import DIALED_MAX, KEEPALIVE_S, STREAM_LONGEST_S
 from shoal.protocol.error import BadSignature, MalformedMessage
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
+from shoal.protocol.rekey.updater import tag_key_changes
 from shoal.protocol.security.datagram import MUTE_S
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.handshake_failure import HandshakeFailed, HandshakeRefused, SelfConnection
@@ -24,7 +25,6 @@ from shoal.protocol.security.hello import OwnHello
 from shoal.protocol.security.identity import Entropy
 from shoal.protocol.swim.effects import Dial, StreamClose, StreamSend, StreamVerdict
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.keys.updater import tag_key_changes
 from shoal.protocol.swim.sync.join_check import Candidate
 from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 from shoal.simulations.world.node import Node

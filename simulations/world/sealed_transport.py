@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from shoal.protocol.address import Address
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
+from shoal.protocol.rekey.updater import tag_key_changes
 from shoal.protocol.security.datagram import MUTE_S, sealing_key_id
 from shoal.protocol.security.identity import Identity, StatementSigner
 from shoal.protocol.security.opened import Dropped, DropReason
@@ -17,7 +18,6 @@ from shoal.protocol.swim.context import Sign
 from shoal.protocol.swim.effects import KeyChangeReceived, Send
 from shoal.protocol.swim.gossip.gossiper import Room
 from shoal.protocol.swim.keys.keyring import Keyring
-from shoal.protocol.swim.keys.updater import tag_key_changes
 from shoal.protocol.swim.members.address_proof import Credit
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim, Packet

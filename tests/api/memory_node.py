@@ -50,10 +50,10 @@ from shoal.protocol.swim.effects import Dial
 from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.keys.keyring import Keyring
-from shoal.protocol.swim.messaging.delivery import QueryReceived
-from shoal.protocol.swim.messaging.event import NO_FILTER, Cursor, EventFilter, EventsDelivered, EventsLost, UserEvent
 from shoal.protocol.swim.messaging.transfer_sender import unreachable
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.delivery import QueryReceived
+from shoal.protocol.swim.values.event import NO_FILTER, Cursor, EventFilter, EventsDelivered, EventsLost, UserEvent
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.fact import encode_fact
 from shoal.protocol.wire.message import Claim, Packet

@@ -12,8 +12,8 @@ from shoal.benchmarks.micro.insider import Insider, Turn
 from shoal.benchmarks.micro.material import Author, make_authors, make_keyring
 from shoal.benchmarks.micro.subjects.turn import TURNS
 from shoal.protocol.swim.effects import Effect, Send, StreamSend
-from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_TOTAL_MAX
 from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.members.fact_store import FACTS_MAX, FACTS_TOTAL_MAX
 from shoal.protocol.swim.timers import DUE_AT_ONCE
 from shoal.protocol.wire.statement import SIGNATURE_SIZE
 from shoal.protocol.wire.sync import CLAIMS_SIZE_MAX

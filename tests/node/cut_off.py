@@ -4,7 +4,7 @@ from unittest import mock
 
 from shoal.node.storage.members import ClockReading
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import PathKind, PathResult, PathTried
+from shoal.protocol.swim.values.evidence import PathKind, PathResult, PathTried
 from tests.api import memory_node
 from tests.api.memory_node import MemoryNode, identity
 

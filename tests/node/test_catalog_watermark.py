@@ -10,7 +10,7 @@ from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, External
 from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.swim.effects import Changed, FactDropped, FactMerged
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.facts import store as facts_module
+from shoal.protocol.swim.members import fact_store as facts_module
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.statement import Statement

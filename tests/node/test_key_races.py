@@ -11,7 +11,7 @@ import trio
 from shoal import Config, open_node
 from shoal.node.node import Node
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.swim.keys.rotation import RotationDone
+from shoal.protocol.rekey.rotation import RotationDone
 from tests.support.polling import until
 
 pytestmark = pytest.mark.end_to_end

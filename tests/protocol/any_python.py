@@ -74,8 +74,8 @@ def move_coordinate() -> list[str]:
     """Return a member's exact coordinate after two hundred round trips."""
     from random import Random
 
-    from shoal.protocol.swim.detector.peer_times import PeerTimes
     from shoal.protocol.swim.facts.vivaldi import ORIGIN, Vivaldi
+    from shoal.protocol.swim.members.peer_times import PeerTimes
 
     rng = Random(1)
     member, times = Vivaldi(rng), PeerTimes()

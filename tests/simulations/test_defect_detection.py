@@ -5,9 +5,9 @@ from random import Random
 import pytest
 
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import PathKind, PathResult
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.values.evidence import PathKind, PathResult
 from shoal.protocol.wire.message import Claim
 from shoal.simulations.world import World
 from shoal.simulations.world.object_transport import ObjectTransport

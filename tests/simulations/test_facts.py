@@ -7,7 +7,7 @@ import pytest
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import FactMerged, Send
 from shoal.protocol.swim.facts import publisher as publisher_module
-from shoal.protocol.swim.facts import store as facts_module
+from shoal.protocol.swim.members import fact_store as facts_module
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.fact import WATERMARK_KEY
 from shoal.simulations.world import Node, Step, World

@@ -5,8 +5,8 @@ from itertools import count, islice, product
 
 import pytest
 
-from shoal.protocol.swim.facts.store import Facts
 from shoal.protocol.swim.members import view_hash
+from shoal.protocol.swim.members.fact_store import Facts
 from shoal.protocol.swim.members.view_hash import DIGEST_SIZE, ViewHash, bucket_digest
 from shoal.protocol.wire.fact import Fact, fact_id
 from shoal.simulations.attackers.signer import own_signer

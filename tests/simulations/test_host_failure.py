@@ -6,9 +6,9 @@ from contextlib import contextmanager
 import pytest
 
 from shoal.protocol.swim.detector.corroboration import Reason
-from shoal.protocol.swim.detector.evidence import HOST_SILENT, is_host_silent
 from shoal.protocol.swim.effects import Change, ChangeKind
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.values.evidence import HOST_SILENT, is_host_silent
 from shoal.protocol.wire.message import Claim
 from shoal.simulations.checkers import Watch
 from shoal.simulations.checkers.verdict import VerdictInTime

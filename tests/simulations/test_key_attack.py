@@ -2,8 +2,8 @@
 
 import pytest
 
-from shoal.protocol.swim.facts import store as facts
-from shoal.protocol.swim.keys.rotation import RotationDone
+from shoal.protocol.rekey.rotation import RotationDone
+from shoal.protocol.swim.members import fact_store as facts
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_VERSION_MAX, KeyStep, derive_key_id
 from shoal.protocol.wire.message import Claim, KeysShown, Packet, Ping
 from shoal.simulations.attackers.signer import made_up_signer, own_signer

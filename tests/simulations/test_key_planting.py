@@ -2,9 +2,9 @@
 
 import pytest
 
+from shoal.protocol.rekey.rotation import RotationDone
 from shoal.protocol.swim.keys.key_file import encode_key_file, parse_key_file
 from shoal.protocol.swim.keys.keyring import FORMER_MAX, RETIRED_MAX, Keyring
-from shoal.protocol.swim.keys.rotation import RotationDone
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_VERSION_MAX, KeyChange, KeyStep, derive_key_id
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.simulations.attackers.signer import own_signer

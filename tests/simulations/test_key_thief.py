@@ -5,7 +5,7 @@ from collections.abc import Iterable
 import pytest
 
 from shoal.protocol.refusal import Refusal
-from shoal.protocol.swim.keys.rotation import RotationDone
+from shoal.protocol.rekey.rotation import RotationDone
 from shoal.protocol.swim.keys.sharing import CLOSED_S, KeySharing
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KeyStep
 from shoal.protocol.wire.message import Claim, Packet

@@ -7,8 +7,8 @@ from typing import Final
 from shoal.node.events.bus import STATUS_CHANGES
 from shoal.node.node import Node
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import PathResult, dial_result
 from shoal.protocol.swim.effects import Change, ChangeKind
+from shoal.protocol.swim.values.evidence import PathResult, dial_result
 from shoal.protocol.ulid import MemberId, format_ulid
 
 FLAP_WINDOW_S: Final = 600.0

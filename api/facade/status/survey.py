@@ -19,7 +19,7 @@ from shoal.node.node import Node
 from shoal.node.runtime.host import wall_time
 from shoal.node.transport.path_check import PathCheck
 from shoal.protocol.error import MalformedMessage
-from shoal.protocol.swim.messaging.delivery import QueryReceived
+from shoal.protocol.swim.values.delivery import QueryReceived
 from shoal.protocol.ulid import MemberId, parse_ulid
 
 QUERY_NAME: Final = f"{RESERVED_QUERY_PREFIX}shoal_status"

@@ -11,8 +11,8 @@ from shoal.benchmarks.micro.scale import Scale, time_call, time_each
 from shoal.benchmarks.micro.subjects.sync import Cost, make_side, sync_sides
 from shoal.benchmarks.progress import Progress
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.facts.store import Facts
 from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.members.fact_store import Facts
 from shoal.protocol.swim.members.view_hash import ViewHash
 from shoal.protocol.wire.fact import Fact, encode_fact
 from shoal.protocol.wire.message import Claim

@@ -14,11 +14,11 @@ from shoal.benchmarks.micro.roster import make_engine, receive_claims
 from shoal.benchmarks.micro.scale import Scale
 from shoal.benchmarks.micro.subjects.handshake import Shaken, shake_hands
 from shoal.benchmarks.progress import Progress
+from shoal.protocol.rekey.updater import KeyUpdater
 from shoal.protocol.security.channel import Channel
 from shoal.protocol.security.verifier import REMEMBERED_MAX, Verifier
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.keys.keyring import Keyring
-from shoal.protocol.swim.keys.updater import KeyUpdater
 from shoal.protocol.swim.sync.push_pull import PushPullSync, SyncStage
 from shoal.protocol.wire.message import StreamMessage
 from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message

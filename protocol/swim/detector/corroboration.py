@@ -24,7 +24,6 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.evidence import PathResult, is_gone, is_host_silent
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.detector.probe_attempt import ProbeAttempt
@@ -32,6 +31,7 @@ from shoal.protocol.swim.detector.suspicion import Finding, gone_timeout_s, grac
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.evidence import PathResult, is_gone, is_host_silent
 from shoal.protocol.ulid import MemberId
 
 CORROBORATORS = 64

@@ -9,10 +9,10 @@ from shoal.protocol.address import Address
 from shoal.protocol.budget import Budget
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.evidence import PathResult
 from shoal.protocol.swim.effects import Dial, Send, StreamClose
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.evidence import PathResult
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ack, Claim, Message, Nack, Packet, Padding, Ping, PingReq, RecordReq
 

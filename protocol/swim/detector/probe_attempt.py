@@ -10,9 +10,9 @@ from typing import Self
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.evidence import RELAY_BUSY, PathKind, PathResult, PathTried
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.values.evidence import RELAY_BUSY, PathKind, PathResult, PathTried
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import PingReq
 

@@ -20,8 +20,8 @@ from dataclasses import dataclass, field
 from enum import IntEnum, auto
 from math import log, log10
 
-from shoal.protocol.swim.detector.evidence import PathTried
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.values.evidence import PathTried
 from shoal.protocol.ulid import MemberId
 
 GRACE_INTERVALS_MIN, GRACE_INTERVALS_MAX = 2, 3

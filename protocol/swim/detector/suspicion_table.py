@@ -10,7 +10,20 @@ from math import inf
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context, Sign
-from shoal.protocol.swim.detector.evidence import (
+from shoal.protocol.swim.detector.late_accusations import LATE_INTERVALS, LateAccusations
+from shoal.protocol.swim.detector.ping import Pinger
+from shoal.protocol.swim.detector.suspicion import (
+    Finding,
+    Suspicion,
+    confirmations_expected,
+    grace_margin_s,
+)
+from shoal.protocol.swim.effects import ChangeKind
+from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.member_events import MemberEvent
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.evidence import (
     GONE,
     HOST_SILENT,
     LISTED_ACCUSED,
@@ -21,19 +34,6 @@ from shoal.protocol.swim.detector.evidence import (
     is_gone,
     is_host_silent,
 )
-from shoal.protocol.swim.detector.ping import Pinger
-from shoal.protocol.swim.detector.suspicion import (
-    Finding,
-    Suspicion,
-    confirmations_expected,
-    grace_margin_s,
-)
-from shoal.protocol.swim.effects import ChangeKind
-from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.late_accusations import LATE_INTERVALS, LateAccusations
-from shoal.protocol.swim.member_events import MemberEvent
-from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import (

@@ -7,9 +7,9 @@ from shoal.protocol.budget import Budget
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.effects import ChangeKind, FactDropped, FactMerged
-from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FactOutcome
-from shoal.protocol.swim.facts.tags import TAGS_KEY
 from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.members.fact_store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FactOutcome
+from shoal.protocol.swim.members.tags import TAGS_KEY
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId

@@ -29,7 +29,7 @@ from operator import add, sub
 from random import Random
 
 from shoal.protocol.error import MalformedMessage
-from shoal.protocol.swim.detector.peer_times import PeerTimes
+from shoal.protocol.swim.members.peer_times import PeerTimes
 from shoal.protocol.wire.field import expect_tuple, pack, unpack
 
 DIMENSIONS = 8

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field, replace
 
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import Evidence
 from shoal.protocol.swim.members.merge import MemberState
+from shoal.protocol.swim.values.evidence import Evidence
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.claim import AGE_S_MAX
 from shoal.protocol.wire.message import Claim

@@ -15,9 +15,8 @@ from random import Random
 
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
-from shoal.protocol.swim.facts.store import Facts
-from shoal.protocol.swim.facts.tags import TAGS_KEY, with_tags
 from shoal.protocol.swim.members.admission import Admission
+from shoal.protocol.swim.members.fact_store import Facts
 from shoal.protocol.swim.members.live_set import LiveSet
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.merge import MemberState, add_statement, record_rank
@@ -25,6 +24,7 @@ from shoal.protocol.swim.members.name_index import NameIndex, suffixed_name
 from shoal.protocol.swim.members.overlay_dict import copy_on_write
 from shoal.protocol.swim.members.revocations import Revocations
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
+from shoal.protocol.swim.members.tags import TAGS_KEY, with_tags
 from shoal.protocol.swim.members.view_hash import NO_FINGERPRINT, ViewHash, entry_fingerprint
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId

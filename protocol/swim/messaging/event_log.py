@@ -18,7 +18,6 @@ from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.effects import PersistJoinTime
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.messaging.event import Cursor, EventFilter, UserEvent
 from shoal.protocol.swim.messaging.event_peers import EventPeers
 from shoal.protocol.swim.messaging.event_reader import HEADS_KEPT_S, EventReader
 from shoal.protocol.swim.messaging.event_repair import EventRepair
@@ -27,6 +26,7 @@ from shoal.protocol.swim.messaging.event_writer import EventWriter
 from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.event import Cursor, EventFilter, UserEvent
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.segment import HEADS_MAX, LogHash, LogHeads, SegmentMessage, SegmentPush, SegmentRequest
 from shoal.protocol.wire.statement import CAN_EVENTS

@@ -2,8 +2,8 @@
 
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.messaging.event import Cursor, EventsDelivered, EventsLost, UserEvent
 from shoal.protocol.swim.messaging.run_log import LONG_AGO, Floor, RunLog
+from shoal.protocol.swim.values.event import Cursor, EventsDelivered, EventsLost, UserEvent
 from shoal.protocol.wire.segment import Segment
 from shoal.protocol.wire.user_event import decode_events
 

@@ -12,10 +12,10 @@ from dataclasses import dataclass, field
 from hashlib import blake2b
 
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.messaging.event import Cursor, CursorDropped, UserEvent
 from shoal.protocol.swim.messaging.event_reader import HEADS_KEPT_S, EventReader, events_of
 from shoal.protocol.swim.messaging.run_log import LONG_AGO, Floor, RunKey, RunLog, Stored
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.event import Cursor, CursorDropped, UserEvent
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.field import U63_MAX, pack
 from shoal.protocol.wire.segment import SEGMENT_SIZE_MAX, Head, Segment

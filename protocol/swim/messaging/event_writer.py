@@ -11,12 +11,12 @@ from typing import NamedTuple
 from shoal.protocol.budget import Budget
 from shoal.protocol.error import Backpressure, InvalidRequest, MalformedMessage
 from shoal.protocol.swim.context import Context, Sign
-from shoal.protocol.swim.messaging.event import EventFilter, UserEvent
 from shoal.protocol.swim.messaging.event_peers import EventPeers
 from shoal.protocol.swim.messaging.event_reader import EventReader
 from shoal.protocol.swim.messaging.event_window import EventWindow, run_of
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.event import EventFilter, UserEvent
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.field import U63_MAX
 from shoal.protocol.wire.segment import SEGMENT_EVENTS_MAX, Head, Segment, encode_segment

@@ -16,9 +16,9 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.messaging.delivery import DeliveryError, QueryAcked, QueryEnded, QueryReceived, QueryResponded
 from shoal.protocol.swim.messaging.transfer_sender import Done, Transfer, TransferSender, unreachable
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.delivery import DeliveryError, QueryAcked, QueryEnded, QueryReceived, QueryResponded
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.field import U63_MAX
 from shoal.protocol.wire.transfer import Lane, decode_query, decode_response, encode_query, encode_response

@@ -10,11 +10,11 @@ from dataclasses import dataclass, field
 
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.messaging.delivery import OUTCOMES, DeliveryError
 from shoal.protocol.swim.messaging.transfer_sender import WINDOW_BYTES_MAX
 from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.delivery import OUTCOMES, DeliveryError
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.transfer import ACK_OVERHEAD, BLOCK_SIZE, Fragment, FragmentAck, Lane, block_count

@@ -16,10 +16,10 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import Send
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.messaging.delivery import OUTCOMES, DeliveryError
 from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.delivery import OUTCOMES, DeliveryError
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.protocol.wire.statement import CAN_TRANSFERS

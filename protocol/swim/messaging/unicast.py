@@ -9,13 +9,13 @@ from functools import partial
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.messaging.delivery import AdmitMessage, DeliveryError, MessageEnded, MessageReceived
 from shoal.protocol.swim.messaging.queries import Queries
 from shoal.protocol.swim.messaging.transfer_receiver import TransferReceiver
 from shoal.protocol.swim.messaging.transfer_sender import Done, Transfer, TransferSender
 from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.delivery import AdmitMessage, DeliveryError, MessageEnded, MessageReceived
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.field import U32_MAX
 from shoal.protocol.wire.transfer import (

@@ -9,7 +9,6 @@ from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.evidence import REPLACED, PathResult
 from shoal.protocol.swim.detector.ping import Pinger, ignore_answer
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.duplicate_identity import ASKS, DuplicateCheck, Holder
@@ -19,6 +18,7 @@ from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.own_record import ANNOUNCE_FANOUT
 from shoal.protocol.swim.updates import UpdateHandler
+from shoal.protocol.swim.values.evidence import REPLACED, PathResult
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ack, Claim, Message
 from shoal.protocol.wire.statement import Process, Record

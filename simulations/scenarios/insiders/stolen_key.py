@@ -7,7 +7,7 @@ new key.
 
 from collections.abc import Iterator
 
-from shoal.protocol.swim.keys.rotation import RotationDone
+from shoal.protocol.rekey.rotation import RotationDone
 from shoal.simulations.checkers.false_positives import FalsePositivePolicy
 from shoal.simulations.faults import Crash, Join, ReplaceKey, Restart, Revoke
 from shoal.simulations.run import Run

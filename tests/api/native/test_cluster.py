@@ -11,8 +11,8 @@ from shoal.api.facade.metrics import measure
 from shoal.node.version import VERSION
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import PathKind, PathResult, PathTried
 from shoal.protocol.swim.effects import Dial
+from shoal.protocol.swim.values.evidence import PathKind, PathResult, PathTried
 from shoal.protocol.ulid import format_ulid
 from tests.api.http_client import ADMIN, fetch, fetch_app, make_app
 from tests.api.memory_node import (

@@ -12,8 +12,8 @@ import trio
 from shoal.api.native.revocation import STATEMENT_TEXT_MAX
 from shoal.node.clock import unix_ms
 from shoal.protocol.license.signing_key import format_public_key
+from shoal.protocol.rekey.rotation import RotationIncomplete
 from shoal.protocol.status import Status
-from shoal.protocol.swim.keys.rotation import RotationIncomplete
 from shoal.protocol.wire.statement import encode_revocation
 from tests.api.http_client import ADMIN, fetch, fetch_app, make_app
 from tests.api.memory_node import (

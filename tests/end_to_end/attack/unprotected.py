@@ -11,7 +11,7 @@ from pathlib import Path
 from shoal.cli import main
 from shoal.node.transport import connection
 from shoal.node.transport.stream_slots import StreamSlots
-from shoal.protocol.swim.keys import rotation as key_rotation
+from shoal.protocol.rekey import rotation as key_rotation
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.simulations.processes.cluster import Cluster

@@ -10,7 +10,7 @@ from shoal import Config, open_node
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.operator_signature import operator_id
 from shoal.protocol.license.signing_key import SigningKey, format_public_key
-from shoal.protocol.swim.keys.rotation import (
+from shoal.protocol.rekey.rotation import (
     ASK_BATCH,
     ASK_PAUSE_S,
     FOLLOW_LONGEST_S,

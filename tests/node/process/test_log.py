@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from shoal.node.process import log
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import LISTED_ACCUSED, Evidence
 from shoal.protocol.swim.effects import Change, ChangeKind
+from shoal.protocol.swim.values.evidence import LISTED_ACCUSED, Evidence
 from shoal.protocol.ulid import MemberId
 
 SUBJECT = MemberId(bytes(16))

@@ -20,8 +20,8 @@ from shoal.protocol.security.handshake import Initiator
 from shoal.protocol.security.handshake_failure import HandshakeRefused
 from shoal.protocol.security.handshake_state import HandshakeState
 from shoal.protocol.security.hello import OwnHello
-from shoal.protocol.swim.detector.evidence import PathResult
 from shoal.protocol.swim.effects import Contact, Dial, JoinEnded, StreamClose, StreamSend, StreamVerdict
+from shoal.protocol.swim.values.evidence import PathResult
 from shoal.protocol.wire.message import StreamPing
 from shoal.protocol.wire.statement import Revocation
 from shoal.protocol.wire.stream import encode_stream_message

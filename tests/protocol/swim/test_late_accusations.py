@@ -1,8 +1,8 @@
 """An outdated accusation of an alive member is deferred while the member is asked to refute it."""
 
 from shoal.protocol.status import Status
+from shoal.protocol.swim.detector.late_accusations import WAIT_INTERVALS_MAX
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.late_accusations import WAIT_INTERVALS_MAX
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.updates import ACCUSATIONS_BURST
 from shoal.protocol.wire.message import Ack, Claim, Forgotten, Packet, Ping

@@ -10,8 +10,14 @@ from shoal.protocol.catalog.manifest import Manifest
 from shoal.protocol.security.datagram import DATAGRAM_SIZE_MAX
 from shoal.protocol.security.hello import HELLO_SIZE_MAX
 from shoal.protocol.security.identity import StatementSigner
-from shoal.protocol.swim.facts.store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FACTS_TOTAL_SIZE_MAX, Facts
 from shoal.protocol.swim.gossip.gossiper import FACT_BROADCAST_SIZE_MAX
+from shoal.protocol.swim.members.fact_store import (
+    FACTS_MAX,
+    FACTS_SIZE_MAX,
+    FACTS_TOTAL_MAX,
+    FACTS_TOTAL_SIZE_MAX,
+    Facts,
+)
 from shoal.protocol.swim.members.view_hash import ViewHash
 from shoal.protocol.wire.fact import FACT_KEY_SIZE_MAX, FACT_SIZE_MAX, Fact, encode_fact, fact_id
 from shoal.protocol.wire.framing import FRAME_SIZE_MAX

@@ -2,9 +2,9 @@
 
 import pytest
 
-from shoal.protocol.swim.facts import store as facts_module
-from shoal.protocol.swim.facts.overflow import KnownS
-from shoal.protocol.swim.facts.store import FACTS_MAX, FactOutcome, Facts
+from shoal.protocol.swim.members import fact_store as facts_module
+from shoal.protocol.swim.members.fact_overflow import KnownS
+from shoal.protocol.swim.members.fact_store import FACTS_MAX, FactOutcome, Facts
 from shoal.protocol.wire.fact import Fact
 from shoal.simulations.attackers.fact_flooder import FactFlooder
 from shoal.simulations.world import Node, World

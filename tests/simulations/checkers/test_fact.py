@@ -5,10 +5,10 @@ from collections.abc import Callable
 import pytest
 
 from shoal.protocol.swim.facts import publisher as publisher_module
-from shoal.protocol.swim.facts.overflow import KnownS
 from shoal.protocol.swim.facts.publisher import FactPublisher
-from shoal.protocol.swim.facts.store import FactOutcome, Facts
 from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.members.fact_overflow import KnownS
+from shoal.protocol.swim.members.fact_store import FactOutcome, Facts
 from shoal.protocol.swim.members.view_hash import ViewHash
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact, encode_fact

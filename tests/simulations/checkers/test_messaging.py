@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.messaging.delivery import MessageEnded, MessageReceived, QueryEnded, QueryResponded
-from shoal.protocol.swim.messaging.event import EventsDelivered, EventsLost
 from shoal.protocol.swim.messaging.event_log import EventLog
 from shoal.protocol.swim.messaging.event_repair import EventRepair
 from shoal.protocol.swim.messaging.event_window import EventWindow
+from shoal.protocol.swim.values.delivery import MessageEnded, MessageReceived, QueryEnded, QueryResponded
+from shoal.protocol.swim.values.event import EventsDelivered, EventsLost
 from shoal.simulations.faults import Ask, Crash, Cut, Fire, ForgeEvents, Restart, SendMessage, Start
 from shoal.simulations.plan import Plan, Planned
 from shoal.simulations.run import Run

@@ -2,12 +2,12 @@
 
 import pytest
 
-from shoal.protocol.swim.detector.evidence import PathResult
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.detector.stall import StallDetector
 from shoal.protocol.swim.detector.suspicion import Suspicion
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.evidence import PathResult
 from shoal.protocol.ulid import MemberId
 from tests.simulations.checkers.checker_harness import CheckerHarness
 

@@ -3,7 +3,7 @@
 import pytest
 
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.swim.keys.rotation import RotationDone
+from shoal.protocol.rekey.rotation import RotationDone
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.key_change import derive_key_id
 from shoal.simulations.world import Node, World

@@ -2,7 +2,7 @@
 
 import pytest
 
-from shoal.protocol.swim.detector.peer_times import TimesTable
+from shoal.protocol.swim.members.peer_times import TimesTable
 from tests.protocol.wire.sample import author
 
 A, B = (author(index).id for index in range(1, 3))

@@ -3,10 +3,10 @@
 import pytest
 
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.evidence import PathKind, PathResult
 from shoal.protocol.swim.effects import Dial, Effect, Send
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.values.evidence import PathKind, PathResult
 from shoal.protocol.wire.message import Ack, Nack, Packet, Ping, PingReq
 from shoal.protocol.wire.statement import Accusation
 from tests.protocol.swim.bench import (

@@ -7,8 +7,8 @@ import pytest
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.awareness import Awareness
 from shoal.protocol.swim.detector.stall import StallDetector
+from shoal.protocol.swim.members.awareness import Awareness
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 from tests.protocol.swim.bench import FIRST, ME, SUBJECT, advance, deliver_claim, started

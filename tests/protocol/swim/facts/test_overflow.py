@@ -2,8 +2,8 @@
 
 import pytest
 
-from shoal.protocol.swim.facts import overflow as beside
-from shoal.protocol.swim.facts.overflow import OverflowStore
+from shoal.protocol.swim.members import fact_overflow as beside
+from shoal.protocol.swim.members.fact_overflow import OverflowStore
 from shoal.protocol.ulid import MemberId
 from tests.protocol.wire.fact_sample import sign_fact
 from tests.protocol.wire.sample import author

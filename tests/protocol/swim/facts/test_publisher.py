@@ -8,7 +8,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Effect, FactDropped, FactMerged
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.facts import publisher
-from shoal.protocol.swim.facts.store import FactOutcome, Facts
+from shoal.protocol.swim.members.fact_store import FactOutcome, Facts
 from shoal.protocol.swim.members.view_hash import ViewHash
 from shoal.protocol.wire.fact import FACT_KEY_SIZE_MAX, FACT_SIZE_MAX, WATERMARK_KEY, Fact
 from shoal.protocol.wire.message import Claim, Packet
@@ -207,7 +207,7 @@ def test_compaction_removes_no_current_fact_at_an_observer() -> None:
 def test_put_succeeds_when_tombstones_fill_the_quota(monkeypatch: pytest.MonkeyPatch) -> None:
     """A fact that is set within the bounds is held, although long keys leave large tombstones."""
     monkeypatch.setattr(publisher, "OWN_FACTS_SIZE_MAX", 20_000)
-    monkeypatch.setattr("shoal.protocol.swim.facts.store.FACTS_SIZE_MAX", 40_000)
+    monkeypatch.setattr("shoal.protocol.swim.members.fact_store.FACTS_SIZE_MAX", 40_000)
     engine = engine_with(*((b"s%d" % n, bytes(130)) for n in range(80)))
     for n in range(79):
         key = b"%03d" % n + bytes(500)
@@ -342,7 +342,7 @@ def test_tombstones_of_lost_facts_are_compacted() -> None:
 
 def test_put_succeeds_after_disk_loss(monkeypatch: pytest.MonkeyPatch) -> None:
     """New facts are held although others still hold the largest count of facts of an earlier start."""
-    monkeypatch.setattr("shoal.protocol.swim.facts.store.FACTS_MAX", 300)
+    monkeypatch.setattr("shoal.protocol.swim.members.fact_store.FACTS_MAX", 300)
     engine = engine_with()
     for n in range(299):
         deliver_claim(engine, 1.0, sign_fact(ME, b"%d" % n, T - 1_000 + n, b"v"))
@@ -352,7 +352,7 @@ def test_put_succeeds_after_disk_loss(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_put_succeeds_when_other_owners_fill_the_store(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("shoal.protocol.swim.facts.store.FACTS_TOTAL_MAX", 50)
+    monkeypatch.setattr("shoal.protocol.swim.members.fact_store.FACTS_TOTAL_MAX", 50)
     engine = engine_with()
     for n in range(60):
         deliver_claim(engine, 1.0, sign_fact(PEER, b"%d" % n, T + n, b"v"))

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from shoal.protocol.swim.facts import store as facts_module
-from shoal.protocol.swim.facts.store import FactOutcome, Facts
+from shoal.protocol.swim.members import fact_store as facts_module
+from shoal.protocol.swim.members.fact_store import FactOutcome, Facts
 from shoal.protocol.swim.members.view_hash import ViewHash
 from shoal.protocol.wire.fact import WATERMARK_KEY, Fact, fact_id
 from shoal.protocol.wire.message import Summary, Topic

@@ -3,7 +3,7 @@
 import pytest
 
 from shoal.protocol.swim.effects import Changed, ChangeKind
-from shoal.protocol.swim.facts.tags import TAGS_KEY, TAGS_SIZE_MAX, encode_tags
+from shoal.protocol.swim.members.tags import TAGS_KEY, TAGS_SIZE_MAX, encode_tags
 from shoal.protocol.wire.field import pack
 from shoal.protocol.wire.statement import decode_statement
 from tests.protocol.swim.bench import ME, PEER, deliver_claim, only, started

@@ -12,7 +12,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.error import MalformedMessage
-from shoal.protocol.swim.detector.peer_times import PeerTimes
 from shoal.protocol.swim.facts.vivaldi import (
     COMPONENT_MAX_S,
     COORDINATE_SIZE,
@@ -26,6 +25,7 @@ from shoal.protocol.swim.facts.vivaldi import (
     Coordinate,
     Vivaldi,
 )
+from shoal.protocol.swim.members.peer_times import PeerTimes
 
 RoundTrip = Callable[[int, int], float]
 PEER = 0

@@ -7,9 +7,9 @@ import pytest
 from shoal import Config, open_node
 from shoal.node.node import Node
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.rekey.updater import CHANGES_BURST
 from shoal.protocol.security.identity import Identity, StatementSigner
 from shoal.protocol.swim.effects import Contact, KeyChangeReceived
-from shoal.protocol.swim.keys.updater import CHANGES_BURST
 from shoal.protocol.wire.key_change import KeyChange, KeyStep, derive_key_id
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.protocol.wire.packet import encode_packet

@@ -9,8 +9,8 @@ from random import Random
 from shoal.protocol.error import Backpressure
 from shoal.protocol.swim.effects import Contact, Send
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.messaging.event import EventsDelivered, EventsLost
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.values.event import EventsDelivered, EventsLost
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.segment import SegmentMessage, decode_segment

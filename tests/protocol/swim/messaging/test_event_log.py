@@ -7,9 +7,9 @@ import pytest
 
 from shoal.protocol.error import Backpressure, InvalidRequest
 from shoal.protocol.swim.messaging import event_peers, event_window
-from shoal.protocol.swim.messaging.event import EventFilter
 from shoal.protocol.swim.messaging.event_repair import GIVE_UP_S
 from shoal.protocol.swim.messaging.event_writer import HOLD_S
+from shoal.protocol.swim.values.event import EventFilter
 from shoal.protocol.wire.message import Packet
 from shoal.protocol.wire.segment import LogHeads, SegmentPush
 from tests.protocol.swim.messaging.event_cluster import EventCluster

@@ -13,7 +13,8 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Send
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.messaging import queries, transfer_receiver, transfer_sender
-from shoal.protocol.swim.messaging.delivery import (
+from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.values.delivery import (
     DeliveryError,
     MessageEnded,
     MessageReceived,
@@ -22,7 +23,6 @@ from shoal.protocol.swim.messaging.delivery import (
     QueryReceived,
     QueryResponded,
 )
-from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.statement import CAPABILITIES, decode_statement

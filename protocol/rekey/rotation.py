@@ -19,11 +19,11 @@ from dataclasses import dataclass
 from itertools import count
 
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.rekey.updater import KeyUpdater
 from shoal.protocol.status import Status
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.keys.sharing import CLOSED_S
-from shoal.protocol.swim.keys.updater import KeyUpdater
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import KEY_COUNT_MAX, KeyChange, KeyStep
 

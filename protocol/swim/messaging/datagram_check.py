@@ -28,11 +28,11 @@ from dataclasses import dataclass
 
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.evidence import PathResult
 from shoal.protocol.swim.detector.ping import Pinger, ignore_answer
 from shoal.protocol.swim.effects import DatagramsBlocked, PathChanged
 from shoal.protocol.swim.gossip.gossiper import PAYLOAD_CAPACITY, Gossiper
 from shoal.protocol.swim.member_events import MemberEvent
+from shoal.protocol.swim.values.evidence import PathResult
 from shoal.protocol.ulid import MemberId
 
 PINGS_EACH = 3

@@ -16,7 +16,7 @@ from enum import Enum, auto
 from hashlib import blake2b
 from heapq import heapify, heappop, heappush
 
-from shoal.protocol.swim.facts.overflow import KnownS, OverflowStore
+from shoal.protocol.swim.members.fact_overflow import KnownS, OverflowStore
 from shoal.protocol.swim.members.view_hash import BUCKET_COUNT, DIGEST_SIZE, NO_FINGERPRINT, ViewHash
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import WATERMARK_KEY, Fact, FactId, fact_id
