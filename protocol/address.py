@@ -45,6 +45,14 @@ def pack_host(text: str) -> bytes:
     return ip.packed
 
 
+def is_loopback(host: str) -> bool:
+    """Return whether a host is "localhost" or a loopback IP address. Names are not resolved."""
+    try:
+        return ip_address(canonical_host(host)).is_loopback
+    except ValueError:
+        return host.lower() == "localhost"
+
+
 def format_host_port(host: str, port: int) -> str:
     """Join host and port; an IPv6 address gets brackets unless it has them already."""
     return f"[{host}]:{port}" if ":" in host and not host.startswith("[") else f"{host}:{port}"

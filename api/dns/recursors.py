@@ -19,6 +19,7 @@ from shoal.api.dns.response import rcode_of
 from shoal.api.dns.upstream import Attempt, Port, exchange_over_tcp
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.protocol.address import Address
+from shoal.protocol.bounded import put_bounded
 
 WAITING_MAX: Final = 2_048
 """Queries that wait for a recursor. It is below the server's limit, which leaves capacity for local names."""
@@ -90,9 +91,7 @@ class Recursors:
             del self._lookups[key]
             lookup.done.set()
         if lookup.answered_by is None:
-            self._failed_until[key] = trio.current_time() + FAILURE_TTL_S
-            if len(self._failed_until) > FAILURES_MAX:
-                self._failed_until.popitem(last=False)
+            put_bounded(self._failed_until, key, trio.current_time() + FAILURE_TTL_S, FAILURES_MAX)
 
     async def _try_servers(self, lookup: _Lookup, servers: Sequence[Address]) -> None:
         """Try each server, and then once more each that did not respond, in case a datagram was lost."""

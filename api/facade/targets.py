@@ -12,7 +12,7 @@ from shoal.api.facade.catalog import CatalogNode
 from shoal.api.facade.facade import Facade
 from shoal.api.facade.service_health import Instance, read_instances
 from shoal.node.runtime.scheduler import Steps, gather
-from shoal.protocol.address import format_host_port, pack_host
+from shoal.protocol.address import format_host_port, is_loopback, pack_host
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
 
 
@@ -29,13 +29,6 @@ class AgentTargets:
 
     targets: list[Target]
     omitted: list[str]
-
-
-def is_loopback(host: str) -> bool:
-    """Return whether an IP address or a host name always refers to the host that uses it."""
-    if packed := pack_host(host):
-        return ip_address(packed).is_loopback
-    return host.lower().removesuffix(".").rpartition(".")[2] == "localhost"
 
 
 def incomplete_reason(facade: Facade) -> str:
@@ -87,7 +80,8 @@ def _locate(facade: Facade, instances: Iterable[Instance], client: str) -> Steps
         host = service.address.strip("[]")
         if not host or ((packed := pack_host(host)) and ip_address(packed).is_unspecified):
             host = instance.node.address.host
-        if service.port and (not is_loopback(host) or is_clients_host(instance.node)):
+        is_local = is_loopback(host) or f".{host.lower()}".endswith((".localhost", ".localhost."))
+        if service.port and (not is_local or is_clients_host(instance.node)):
             targets.append(Target(format_host_port(host, service.port), instance))
         yield
     return targets

@@ -19,6 +19,7 @@ from shoal.api.http.responses import Problem, Response
 from shoal.api.native.answers import CodeAnswer, SignedInAnswer
 from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.parameters import PRETTY
+from shoal.protocol.bounded import put_bounded
 
 CODE_LASTS_S: Final = 60.0
 """Short, so that a code found later in a browser history or a log is useless."""
@@ -44,9 +45,7 @@ class SignInRoutes(Handlers):
     async def create_code(self, request: Request) -> Response:
         """Create a single-use sign-in code for the dashboard. It expires after a minute."""
         code = secrets.token_urlsafe(16)
-        while len(self._codes) >= CODES_MAX:
-            del self._codes[next(iter(self._codes))]
-        self._codes[_hash(code)] = time.monotonic() + CODE_LASTS_S
+        put_bounded(self._codes, _hash(code), time.monotonic() + CODE_LASTS_S, CODES_MAX)
         return secret_response(request, {"code": code, "expires_in_s": CODE_LASTS_S})
 
     @operation(None, PRETTY, body=CodeExchange, answer=SignedInAnswer, status=201)

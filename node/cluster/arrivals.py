@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Record
 
@@ -72,7 +73,6 @@ class Arrivals:
         return True
 
     def _touch(self, id: MemberId) -> _Peer:
-        peer = self._peers[id] = self._peers.pop(id, _Peer())
-        if len(self._peers) > ARRIVALS_MAX:
-            del self._peers[next(iter(self._peers))]
+        peer = self._peers.pop(id, _Peer())
+        put_bounded(self._peers, id, peer, ARRIVALS_MAX)
         return peer

@@ -18,6 +18,7 @@ from shoal.node.transport.driver import Driver
 from shoal.node.transport.resolver import is_own_host
 from shoal.node.transport.tcp import StreamServer
 from shoal.protocol.address import Address
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.refusal import Finality
 from shoal.protocol.swim.effects import Effect, JoinEnded
@@ -123,10 +124,7 @@ class Dialer:
 
     def record_attempt(self, address: Address) -> None:
         """Record that an address is being tried now."""
-        self._tried_at.pop(address, None)
-        self._tried_at[address] = trio.current_time()
-        if len(self._tried_at) > TRIED_MAX:
-            self._tried_at.popitem(last=False)
+        put_bounded(self._tried_at, address, trio.current_time(), TRIED_MAX, refresh=True)
 
     async def try_seed(self, seed: str) -> Attempt:
         """Resolve a name and join through it. A cleartext rejection may be forged, so it is retried twice."""

@@ -22,7 +22,8 @@ from shoal.node.cluster.dialer import Dialer
 from shoal.node.cluster.seeds import RETRY_LONGEST_S, Seeds
 from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.transport.resolver import default_route_host, ip_versions, is_own_host, is_wildcard
-from shoal.protocol.address import Address
+from shoal.protocol.address import Address, is_loopback
+from shoal.protocol.bounded import back_off
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.refusal import IN_CLEAR, Refusal
 from shoal.protocol.ulid import format_ulid
@@ -61,17 +62,13 @@ def require_mdns() -> None:
 
 def choose_interface(bound: Address, advertised: Address) -> str:
     """Return the IP address of the interface to use. A loopback address is announced only on the loopback interface."""
-    if _is_loopback(bound) or _is_loopback(advertised):
+    if is_loopback(bound.host) or is_loopback(advertised.host):
         return "127.0.0.1"
     if not is_wildcard(bound):
         return bound.host
     if is_own_host(advertised.host):
         return advertised.host
     return default_route_host(ip_address(advertised.host).version) or advertised.host
-
-
-def _is_loopback(address: Address) -> bool:
-    return ip_address(address.host).is_loopback
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,7 +146,7 @@ class Discovery:
         instance = format_ulid(self._driver.engine.membership.own_id)
         try:
             async with open_mdns(host, self._name, instance, address, self._wake) as mdns, trio.open_nursery() as tasks:
-                scope = "this machine only" if ip_address(host).is_loopback else f"the network of {host}"
+                scope = "this machine only" if is_loopback(host) else f"the network of {host}"
                 _log.info("discovering nodes named %s by mDNS on %s", self._name, scope)
                 tasks.start_soon(mdns.run_queries)
                 search_ends_at = trio.current_time() + SEARCH_S
@@ -199,15 +196,15 @@ class Discovery:
 
     def _can_reach(self, address: Address) -> bool:
         """Return False for the wrong IP version, and for a loopback address that comes from another host."""
-        is_local = _is_loopback(self._driver.engine.local.profile.address)
+        is_local = is_loopback(self._driver.engine.local.profile.address.host)
         has_version = ip_address(address.host).version in ip_versions(self._driver.datagrams.address)
-        return has_version and _is_loopback(address) == is_local
+        return has_version and is_loopback(address.host) == is_local
 
     async def _try_address(self, address: Address) -> Attempt:
         attempt = await self._join(address)
         longest_s = FOREIGN_RETRY_LONGEST_S if attempt.refusal in _FOREIGN else RETRY_LONGEST_S
         last = self._retries.get(address)
-        backoff_s = min(longest_s, 2 * (ALONE_PAUSE_S if last is None else last.backoff_s))
+        backoff_s = back_off(ALONE_PAUSE_S if last is None else last.backoff_s, longest_s)
         self._retries[address] = _Retry(attempt, backoff_s, trio.current_time() + backoff_s)
         return attempt
 

@@ -26,6 +26,7 @@ from shoal.node.config.seed_source import mask_seed
 from shoal.node.process.periodic import until_due_s
 from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.address import Address
+from shoal.protocol.bounded import back_off
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.refusal import Finality, Refusal
 
@@ -184,7 +185,7 @@ class Seeds:
                 if seed in self._final - known:
                     _log.error("join permanently rejected: %s", self._refused[seed].reason)
             wait_s = until_due_s(WATCH_INTERVAL_S) if is_settled else min(pause_s, self._until_final_s())
-            pause_s = RETRY_FIRST_S if is_settled else min(RETRY_LONGEST_S, pause_s * 2)
+            pause_s = RETRY_FIRST_S if is_settled else back_off(pause_s, RETRY_LONGEST_S)
             with trio.move_on_after(wait_s):
                 await changed.wait()  # already set if the seeds were replaced during the round
                 pause_s = RETRY_FIRST_S

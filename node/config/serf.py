@@ -9,7 +9,6 @@ import json
 import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from ipaddress import ip_address
 from pathlib import Path
 from textwrap import wrap
 from typing import Any
@@ -20,7 +19,7 @@ from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, Kind, show_value
 from shoal.node.config.seed_source import parse_source, split_seeds
 from shoal.node.config.suggestion import suggest
 from shoal.node.config.text import quote_value
-from shoal.protocol.address import split_host_port
+from shoal.protocol.address import is_loopback, split_host_port
 from shoal.protocol.catalog.fields import kind_of, replace_surrogates
 
 SERF_RPC = "127.0.0.1:7373"
@@ -266,7 +265,7 @@ class Translation:
             return
         if "rpc_auth" in self._serf:
             reason = "rpc_auth is a secret and was not copied. Write it"
-        elif not ip_address(read_value(BY_KEY["rpc"], self.settings["rpc"], "rpc_addr").host).is_loopback:
+        elif not is_loopback(read_value(BY_KEY["rpc"], self.settings["rpc"], "rpc_addr").host):
             reason = "rpc_addr is not a loopback address, so Shoal requires a secret. Write one"
         else:
             return

@@ -23,6 +23,7 @@ from shoal.node.messaging.values import (
 )
 from shoal.node.runtime.host import new_rng
 from shoal.node.transport.driver import Driver
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.swim.values.delivery import DeliveryError, MessageEnded, MessageReceived
 from shoal.protocol.ulid import MemberId
@@ -151,9 +152,7 @@ class Inbox:
     def acknowledge(self, id: int) -> bool:
         """Remove a message in a way that `requeue` can undo. Return False if it is not in the inbox."""
         if message := self.remove(id):
-            self._acknowledged[id] = message
-            if len(self._acknowledged) > REQUEUEABLE_MAX:
-                del self._acknowledged[next(iter(self._acknowledged))]
+            put_bounded(self._acknowledged, id, message, REQUEUEABLE_MAX)
         return message is not None
 
     def requeue(self, id: int) -> bool:

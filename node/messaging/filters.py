@@ -89,5 +89,5 @@ def _compile_without_re2(what: str, pattern: str, spent: TimeSpent) -> Callable[
     except BadRegexp as error:
         raise InvalidRequest(
             f"cannot evaluate the {what} filter {quote(pattern)}: {error}. If it is valid in Go, "
-            "simplify it, or pip install 'shoal[matches]' on every member"
+            "simplify it, or pip install google-re2 on every member"
         ) from None

@@ -22,7 +22,7 @@ MEMORY_MAX: Final = 256 << 10
 LISTING_S_MAX: Final = 0.25
 """Seconds that the expressions of one filter may take in total: half of the shortest probe timeout."""
 
-PACKAGE_MISSING: Final = "the matches operator needs google-re2, which is not installed: pip install 'shoal[matches]'"
+PACKAGE_MISSING: Final = "the matches operator needs google-re2, which is not installed: pip install google-re2"
 TOO_LARGE: Final = "error parsing regexp: expression too large"
 TOO_SLOW: Final = (
     f"the matches operator took more than {LISTING_S_MAX} s on this list: use a shorter expression or `contains`"

@@ -29,6 +29,8 @@ from typing import Any, Final, TypeAlias, TypeVar, cast
 
 import trio
 
+from shoal.protocol.bounded import put_bounded
+
 BUDGET_S: Final = 0.05
 """An iteration admits no more work after this long. The goal is 100 ms, a tenth of the probe interval."""
 SLICE_S: Final = 0.02
@@ -263,9 +265,7 @@ class Backoff:
         if now - began > EXPENSIVE_S:
             _, until = self._expensive.pop(key, (version, now))
             until = max(until, now) + BACKOFF_FACTOR * (now - began)
-            self._expensive[key] = (version, min(until, now + BACKOFF_MAX_S))
-            if len(self._expensive) > BACKOFF_KEYS_MAX:
-                self._expensive.popitem(last=False)
+            put_bounded(self._expensive, key, (version, min(until, now + BACKOFF_MAX_S)), BACKOFF_KEYS_MAX)
         return result
 
 

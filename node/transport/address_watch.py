@@ -15,7 +15,7 @@ import trio
 from shoal.node.process.periodic import sleep_until_due
 from shoal.node.transport.driver import Driver
 from shoal.node.transport.resolver import advertise_address, ip_versions, is_own_host, is_wildcard, source_host
-from shoal.protocol.address import Address
+from shoal.protocol.address import Address, is_loopback
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Refuted
 
@@ -94,7 +94,7 @@ class AddressWatch:
         contacts = filter(None, map(book.get, book.ids()[-ROUTES_MAX:]))
         sources = Counter(filter(None, (source_host(contact.address.host) for contact in contacts)))
         for host, _ in sources.most_common():
-            if ip_address(host).version in versions and not ip_address(host).is_loopback:
+            if ip_address(host).version in versions and not is_loopback(host):
                 return Address(host, self._bound.port)
         try:
             return advertise_address(self._bound, None)

@@ -2,6 +2,7 @@
 
 import logging
 
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.ulid import MemberId
 
 REFUSALS_MAX = 64
@@ -35,10 +36,7 @@ class ContactRefusals:
 
     def record(self, id: MemberId, reason: str) -> None:
         """Store and log a contact's rejection."""
-        self._reasons.pop(id, None)
-        self._reasons[id] = reason
-        if len(self._reasons) > REFUSALS_MAX:
-            del self._reasons[next(iter(self._reasons))]
+        put_bounded(self._reasons, id, reason, REFUSALS_MAX, refresh=True)
         _log.warning("this node is alone and was rejected: %s", reason)
 
     def clear(self) -> None:

@@ -34,6 +34,7 @@ from zeroconf import (  # type: ignore[attr-defined]  # the DNS classes are expo
 )
 
 from shoal.protocol.address import Address, pack_host, parse_address
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.wire.field import expect_host
 
@@ -116,10 +117,7 @@ class Announcements(RecordUpdateListener):
             was_alone, until, _ = self._peers.get(address, (False, float("-inf"), ""))
             if until <= now < until + GOODBYE_HOLD_S:
                 return
-            self._peers[address] = (is_alone, now + ttl_s, instance)
-            self._peers.move_to_end(address)
-            if len(self._peers) > PEERS_MAX:
-                self._peers.popitem(last=False)
+            put_bounded(self._peers, address, (is_alone, now + ttl_s, instance), PEERS_MAX, refresh=True)
         if not ttl_s or until <= now or was_alone != is_alone:
             self._on_change()
 

@@ -2,6 +2,7 @@
 
 from collections import OrderedDict
 
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import Changed
 from shoal.protocol.ulid import MemberId, format_ulid
@@ -22,10 +23,7 @@ class PeerNames:
 
     def handle_changed(self, effect: Changed) -> None:
         """Remember a member's name. At the limit, forget the member that changed least recently."""
-        self._recent[effect.change.id] = effect.change.name
-        self._recent.move_to_end(effect.change.id)
-        if len(self._recent) > NAMES_MAX:
-            self._recent.popitem(last=False)
+        put_bounded(self._recent, effect.change.id, effect.change.name, NAMES_MAX, refresh=True)
 
     def find(self, id: MemberId) -> str:
         """Return the name of a current or former member, or an empty string if it is unknown."""

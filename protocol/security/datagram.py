@@ -22,6 +22,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from hashlib import blake2b
 
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.budget import Budget
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
 from shoal.protocol.security.aead import NONCE_SIZE, TAG_SIZE, open_sealed, seal
@@ -408,9 +409,7 @@ class DatagramCipher:
             self._sessions.move_to_end(peer_id)
             return session
         session = PeerSession(self._identity, self._keyring, peer_id, public_key)
-        self._sessions[peer_id] = session
-        if len(self._sessions) > SESSIONS_MAX:
-            self._sessions.popitem(last=False)
+        put_bounded(self._sessions, peer_id, session, SESSIONS_MAX)
         return session
 
     def _introduction_key(self, key_id: bytes, peer_id: MemberId) -> bytes | None:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from nacl.bindings import crypto_sign_open
 from nacl.exceptions import CryptoError
 
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.error import BadSignature, MalformedMessage
 from shoal.protocol.security.identity import commits, derive_member_id, exchange_key
 from shoal.protocol.ulid import ClusterId, MemberId, format_ulid
@@ -143,9 +144,7 @@ class Verifier:
             self._dispute(author)
             return None
         if held is None and isinstance(statement, Record):
-            self._shown[author] = key
-            if len(self._shown) > SHOWN_MAX:
-                self._shown.popitem(last=False)
+            put_bounded(self._shown, author, key, SHOWN_MAX)
         self.remember(statement)
         return statement
 
@@ -171,15 +170,10 @@ class Verifier:
 
     def remember(self, statement: Statement) -> None:
         """Cache a statement without verifying it. Use this for statements that this node signed or stored."""
-        self._remembered[statement.raw] = statement
-        self._remembered.move_to_end(statement.raw)
-        if len(self._remembered) > self._remembered_max:
-            self._remembered.popitem(last=False)
+        put_bounded(self._remembered, statement.raw, statement, self._remembered_max, refresh=True)
 
     def _dispute(self, id: MemberId) -> None:
-        self._disputed[id] = None
-        if len(self._disputed) > DISPUTED_MAX:
-            self._disputed.popitem(last=False)
+        put_bounded(self._disputed, id, None, DISPUTED_MAX)
 
     def _issuer_key(self, statement: Revocation | KeyChange) -> bytes | None:
         """Return the issuer key embedded in a statement, or None if the statement must be ignored."""

@@ -15,13 +15,13 @@ from shoal.node.config.config import Config
 from shoal.node.config.parse import split_service_ttl
 from shoal.node.runtime.sockets import bound_address, explain_listen_error
 from shoal.node.transport.resolver import ip_versions, is_own_host, is_wildcard
-from shoal.protocol.address import Address, parse_address
+from shoal.protocol.address import Address, is_loopback, parse_address
 from shoal.protocol.error import InvalidRequest
 
 
 def check_dns_exposure(config: Config, address: Address) -> None:
     """Raise InvalidRequest if the address is not a loopback address and the settings do not allow that."""
-    if not (ip_address(address.host).is_loopback or config.dns_allow_open):
+    if not (is_loopback(address.host) or config.dns_allow_open):
         raise InvalidRequest(
             f"--dns {address} would let anyone on the network look up nodes and services without a token: "
             "use a loopback address, or allow this with --dns-allow-open"

@@ -10,7 +10,6 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
 from importlib import import_module
-from ipaddress import ip_address
 from math import inf
 from socket import SOCK_STREAM
 from typing import Any
@@ -28,7 +27,7 @@ from shoal.api.http.responses import Problem
 from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, ListenFailed, TlsSlot, serve
 from shoal.node.config.config import Config
 from shoal.node.runtime.scheduler import Trigger, cancel_when, yield_if_busy
-from shoal.protocol.address import Address
+from shoal.protocol.address import Address, is_loopback
 from shoal.protocol.error import InvalidRequest
 
 JOIN_HEAD_START_S = 1.0
@@ -159,7 +158,7 @@ async def open_listeners(
                 inherited=inherited.get((address, SOCK_STREAM)),
             )
             bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))
-            if tls is None and config.acl and not ip_address(bound.host).is_loopback:
+            if tls is None and config.acl and not is_loopback(bound.host):
                 _log.warning(
                     "HTTP is listening on %s without TLS, so tokens are sent in cleartext: set http_tls_cert", bound
                 )

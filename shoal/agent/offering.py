@@ -5,10 +5,9 @@ from ipaddress import ip_address
 from typing import Final
 
 from shoal.api.facade import Facade
-from shoal.api.facade.targets import is_loopback
 from shoal.node.config.config import Config
 from shoal.node.storage.error import StoreError
-from shoal.protocol.address import Address
+from shoal.protocol.address import Address, is_loopback
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest

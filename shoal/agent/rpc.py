@@ -1,7 +1,6 @@
 """Starts the listener for Serf's RPC. Imported only if it is enabled."""
 
 import logging
-from ipaddress import ip_address
 
 import trio
 
@@ -15,7 +14,7 @@ from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.file import decode_secret
 from shoal.node.storage.secret_file import read_secret
-from shoal.protocol.address import Address
+from shoal.protocol.address import Address, is_loopback
 from shoal.protocol.error import InvalidRequest
 
 _log = logging.getLogger("shoal.rpc")
@@ -29,7 +28,7 @@ def read_rpc_secret(config: Config, address: Address) -> bytes:
     """
     path = config.rpc_auth_file
     if path is None:
-        if not ip_address(address.host).is_loopback:
+        if not is_loopback(address.host):
             raise InvalidRequest(
                 f"--rpc {address} would let anyone on the network control this node: "
                 "use a loopback address, or require a secret with --rpc-auth-file"
@@ -67,6 +66,6 @@ async def start_rpc(nursery: trio.Nursery, facade: Facade, config: Config, addre
         ) from None
     bound = bound_address(listening, address)
     await nursery.start(serve, shared, listening)
-    if not ip_address(bound.host).is_loopback:
+    if not is_loopback(bound.host):
         _log.warning("the RPC listener on %s is not encrypted: anyone on the network path can read its secret", bound)
     return bound

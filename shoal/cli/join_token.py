@@ -1,6 +1,5 @@
 """Commands for join tokens: join-token create, list, revoke."""
 
-from ipaddress import ip_address
 from typing import Any
 
 import click
@@ -12,7 +11,7 @@ from shoal.cli.session import Session, agent_command
 from shoal.client.exchange import segment
 from shoal.client.response import expect
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
-from shoal.protocol.address import split_host_port
+from shoal.protocol.address import is_loopback
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.escape import escape
 
@@ -59,7 +58,7 @@ def create(session: Session, uses: int, expires: float, address: str | None) -> 
         f"reach {address}, run `shoal agent --join-token TOKEN`"
     )
     print_text(escape(note), err=True)
-    if _is_loopback(address):
+    if is_loopback(address.rpartition(":")[0].strip("[]")):
         print_text("shoal: warning: other hosts cannot reach this agent's loopback address: see --bind", err=True)
 
 
@@ -97,13 +96,6 @@ def revoke(session: Session, token_id: str) -> None:
             raise click.BadParameter(str(error), param_hint="ID") from None
     response = session.client.send("DELETE", f"{JOIN_TOKENS_PATH}/{segment(token_id)}")
     session.report(response, f"join token {token_id} is revoked")
-
-
-def _is_loopback(address: str) -> bool:
-    try:
-        return ip_address(split_host_port(address)[0]).is_loopback
-    except ValueError:
-        return False
 
 
 def _cells(row: dict[str, Any]) -> list[str]:

@@ -22,6 +22,7 @@ from shoal.client.exchange import segment
 from shoal.client.members import Maintenance
 from shoal.client.response import expect
 from shoal.protocol.address import format_host_port
+from shoal.protocol.bounded import back_off
 from shoal.protocol.escape import escape
 
 SERVICES_PATH = "/v1/cluster/services"
@@ -336,7 +337,7 @@ def _follow(fetch: Fetch, warn: Callable[[str], None]) -> Iterator[Listing]:
                 raise
             warn(f"shoal: {escape(str(error))}; trying again in {pause_s:g} s")
             sleep(pause_s)
-            is_connected, pause_s = False, min(2 * pause_s, RETRY_PAUSE_MAX_S)
+            is_connected, pause_s = False, back_off(pause_s, RETRY_PAUSE_MAX_S)
             continue
         has_changed = listing.index != index
         if has_changed:

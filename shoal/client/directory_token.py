@@ -3,13 +3,12 @@
 import fcntl
 import os
 import socket
-from ipaddress import ip_address
 from pathlib import Path
 
 from shoal.node.process.regular_file import open_file
 from shoal.node.storage.file_access import LOCK_FILE_NAME, PID_LENGTH_MAX
 from shoal.node.storage.http_url import read_url
-from shoal.protocol.address import Address, canonical_host
+from shoal.protocol.address import Address, canonical_host, is_loopback
 
 
 class DirectoryToken(str):
@@ -26,7 +25,7 @@ class DirectoryToken(str):
             peer = Address(canonical_host(host), port)
             if read_url(self.file.parent, trusts_owner=True, holder=pid) in (f"http://{peer}", f"https://{peer}"):
                 return True
-            is_local = ip_address(peer.host).is_loopback or host == connection.getsockname()[0]
+            is_local = is_loopback(peer.host) or host == connection.getsockname()[0]
             return is_local and _is_listening(pid, peer)
         except (OSError, ValueError):
             return False

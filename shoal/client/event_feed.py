@@ -9,6 +9,7 @@ from shoal.client.deadline import Deadline
 from shoal.client.error import StreamBrokenError, UnreachableError
 from shoal.client.exchange import HttpClient
 from shoal.client.server_event import ServerEvent
+from shoal.protocol.bounded import back_off
 
 EVENTS_PATH = "/v1/cluster/events"
 RETRY_PAUSE_S = 1.0
@@ -91,7 +92,7 @@ class EventFeed(Iterator[ServerEvent]):
                 if self.when_broken is not None:
                     self.when_broken(reason, pause_s)
                 self._pause(pause_s)
-                pause_s = min(2 * pause_s, RETRY_PAUSE_MAX_S)
+                pause_s = back_off(pause_s, RETRY_PAUSE_MAX_S)
 
     def _connect(self) -> Iterator[ServerEvent]:
         self._deadline = Deadline(self._client.timeout_s)

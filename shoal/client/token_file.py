@@ -2,7 +2,6 @@
 
 import os
 import re
-from ipaddress import ip_address
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -19,6 +18,7 @@ from shoal.node.storage.file_access import (
     explain_exposure,
 )
 from shoal.node.storage.http_url import read_url
+from shoal.protocol.address import is_loopback
 
 SERVICE_DATA_DIR = Path("/var/lib/shoal")
 """The data directory of the systemd unit."""
@@ -66,7 +66,7 @@ def find_token_file(url: str, data_dir: Path | None) -> Path | None:
     for directory in candidate_directories(data_dir):
         if read_url(directory, trusts_owner=True) == url and os.access(directory / ADMIN_TOKEN_FILE_NAME, os.F_OK):
             return directory / ADMIN_TOKEN_FILE_NAME
-    if data_dir is None and not _is_loopback(urlsplit(url).hostname or ""):
+    if data_dir is None and not is_loopback(urlsplit(url).hostname or ""):
         return None
     return find_in_data_dir(ADMIN_TOKEN_FILE_NAME, data_dir)
 
@@ -122,12 +122,3 @@ def default_data_dir() -> Path | None:
         return of_agent(os.environ)
     except ConfigError:
         return None
-
-
-def _is_loopback(host: str) -> bool:
-    if host == "localhost":
-        return True
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return False

@@ -16,6 +16,7 @@ from shoal.node.config.config import Config as ShoalConfig
 from shoal.node.config.config import default_name
 from shoal.node.config.parse import ConfigError as ShoalConfigError
 from shoal.node.storage.file import write_new_file
+from shoal.protocol.address import is_loopback, split_host_port
 from shoal.protocol.swim.keys.key_file import encode_key_file
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.settings import Settings
@@ -265,7 +266,7 @@ class Config:
         Raises:
             ConfigError: the node would be reachable from other machines without a key.
         """
-        if not (self.keys or self.insecure_plaintext or values.is_loopback(self.bind)):
+        if not (self.keys or self.insecure_plaintext or is_loopback(split_host_port(self.bind, 0)[0])):
             raise ConfigError.about(
                 "keys",
                 "a key is required, unless bind is a loopback address: create one with "

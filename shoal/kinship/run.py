@@ -19,9 +19,10 @@ from shoal.kinship.messages import Messenger
 from shoal.kinship.meta import encoded_size, from_tags, read_meta, to_tags
 from shoal.kinship.names import choose_holder, group_by_name, name_of
 from shoal.kinship.stats import Stats, read_stats
-from shoal.kinship.values import Timeout, is_loopback, read_address, read_key, read_list, read_timeout
+from shoal.kinship.values import Timeout, read_address, read_key, read_list, read_timeout
 from shoal.node.config.config import Config as ShoalConfig
 from shoal.node.node import Node
+from shoal.protocol.address import is_loopback, split_host_port
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.wire.key_change import KeyStep, derive_key_id
@@ -119,7 +120,7 @@ class Base:
         engine.view.held_max = self._config.event_buffer
         started = engine.start()
         self._engine = engine
-        if not self._config.keys and not is_loopback(self._config.bind):
+        if not self._config.keys and not is_loopback(split_host_port(self._config.bind, 0)[0]):
             LOGGER.warning("insecure_plaintext is set: anyone who can reach %s can join", self._config.bind)
         return started
 

@@ -3,12 +3,11 @@
 from base64 import b64decode
 from collections.abc import Callable, Iterable
 from datetime import timedelta
-from ipaddress import ip_address
 from math import inf
 from typing import TypeVar
 
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
-from shoal.protocol.address import canonical_host, split_host_port
+from shoal.protocol.address import split_host_port
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE
 
 T = TypeVar("T")
@@ -74,11 +73,3 @@ def read_address(value: object) -> str:
     text = read_text(value)
     split_host_port(text, DEFAULT_GOSSIP_PORT)
     return text
-
-
-def is_loopback(address: str) -> bool:
-    """Return whether a valid bind address can only be reached from this machine."""
-    host, _ = split_host_port(address, DEFAULT_GOSSIP_PORT)
-    if host.lower() == "localhost":
-        return True
-    return ip_address(canonical_host(host)).is_loopback

@@ -11,7 +11,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.simulations.campaign.pool import Placed
 from shoal.simulations.campaign.trial import LOST, Trial, describe, failed_result, run_trial
 
-MISSING = "a scheduler needs dask.distributed: pip install 'shoal[dask]'"
+MISSING = "a scheduler needs dask.distributed: pip install distributed"
 ADDRESS = re.compile(r"(?:tcp|tls)://[^/\s]+:\d{1,5}")
 CONNECT_S = 10
 """The timeout for connecting to the scheduler, and then again for the first worker to appear."""

@@ -15,7 +15,7 @@ from shoal.simulations.campaign.pool import Placed
 from shoal.simulations.campaign.trial import LOST, Trial, failed_result, run_trial
 from shoal.simulations.result import Result
 
-MISSING = "worker processes need loky: pip install 'shoal[simulations]', or use --jobs 0"
+MISSING = "worker processes need loky: pip install loky, or use --jobs 0"
 HANDED_OUT_PER_WORKER = 3
 """One running, one queued to keep the worker busy, and a spare for while this process writes results."""
 EXITS = re.compile(r"\{(\w+)")

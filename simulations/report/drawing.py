@@ -50,7 +50,7 @@ def open_drawing() -> Iterator[None]:
     try:
         import matplotlib
     except ImportError as error:
-        raise InvalidRequest("plots need matplotlib: pip install 'shoal[simulations]'") from error
+        raise InvalidRequest("plots need matplotlib: pip install matplotlib") from error
     with matplotlib.rc_context():
         matplotlib.rcdefaults()
         matplotlib.rcParams.update(

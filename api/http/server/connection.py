@@ -26,6 +26,7 @@ from shoal.api.http.server.transport import Disconnected, Transport
 from shoal.api.http.server.wire import encode_head, escape_target, http_date, make_scope, reason_of, wire_headers
 from shoal.node.runtime.http_parser import h11, make_server_parser
 from shoal.node.runtime.scheduler import yield_if_busy, yield_now
+from shoal.protocol.bounded import put_bounded
 
 HEAD_SIZE_MAX: Final = 64 << 10
 """The request line and headers. A query that the app rejects as too long still fits."""
@@ -286,9 +287,7 @@ class Connection:
         self._limit.mark_idle(self)
         # Blocking queries would only churn the cache, because their index changes.
         if is_cacheable and replays and not self._has_waited and 0 < len(head) <= CACHED_HEAD_SIZE_MAX:
-            listener.heads[self._server[0], head] = _CachedHead(replays[0])
-            if len(listener.heads) > CACHED_HEADS_MAX:
-                del listener.heads[next(iter(listener.heads))]
+            put_bounded(listener.heads, (self._server[0], head), _CachedHead(replays[0]), CACHED_HEADS_MAX)
         return not self.is_ending
 
     async def _reject(self, error: h11.RemoteProtocolError, start: bytes) -> None:

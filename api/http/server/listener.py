@@ -2,12 +2,11 @@
 
 import ssl
 from dataclasses import dataclass
-from ipaddress import ip_address
 from socket import socket
 
 from shoal.api.http.server.connection_limit import CONNECTIONS_MAX
 from shoal.node.runtime.sockets import explain_listen_error, listen_tcp, tls_context
-from shoal.protocol.address import Address
+from shoal.protocol.address import Address, is_loopback
 
 
 class ListenFailed(Exception):
@@ -82,7 +81,7 @@ def check_exposure(address: Address, beyond_loopback: bool) -> None:
     Raises:
         ListenFailed: it is not.
     """
-    if not ip_address(address.host).is_loopback and not beyond_loopback:
+    if not is_loopback(address.host) and not beyond_loopback:
         raise ListenFailed(
             f"HTTP will not listen on {address}, where anyone who can reach it could control this node: "
             "use a loopback address, require tokens with --acl, or allow it with --http-allow-open"

@@ -23,6 +23,7 @@ from itertools import islice
 from operator import itemgetter
 
 from shoal.protocol.address import Address
+from shoal.protocol.bounded import back_off
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.corroboration import Corroborator
@@ -192,7 +193,7 @@ class Watches:
         longest_s = BACKOFF_MAX_INTERVALS * interval_s
         if opened_at is not None and now - opened_at >= longest_s:
             watch.backoff_s = 0.0
-        watch.backoff_s = min(longest_s, max(interval_s, 2 * watch.backoff_s))
+        watch.backoff_s = back_off(max(interval_s / 2, watch.backoff_s), longest_s)
         watch.dial_at = now + watch.backoff_s * (1 + context.rng.random()) / 2
         watch.stream = watch.opened_at = None
         if context.silent:

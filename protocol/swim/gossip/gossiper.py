@@ -14,6 +14,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Sequence
 
 from shoal.protocol.address import Address
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.budget import Budget
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
@@ -211,9 +212,7 @@ class Gossiper:
 
     def send_to_former(self, id: MemberId, public_key: bytes, address: Address, claim: Claim) -> None:
         """Send a claim to a peer that is not a member. Its public key is kept so that the driver can encrypt it."""
-        self._former_keys[id] = public_key
-        if len(self._former_keys) > FORMER_KEYS_MAX:
-            self._former_keys.popitem(last=False)
+        put_bounded(self._former_keys, id, public_key, FORMER_KEYS_MAX)
         self._context.emit(Send(id, address, Packet((), (claim,))))
 
     # --- accusations to refute ------------------------------------------------------------------

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from math import inf
 
+from shoal.protocol.bounded import back_off
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.keys.sharing import ANSWER_LONGEST_S, KeySharing
 from shoal.protocol.ulid import MemberId
@@ -76,7 +77,7 @@ class KeyRepair:
             self._checks[peer] = check
             self._keys.may_differ = True
             check.asked_at, check.due_at = now, now + check.backoff_s
-            check.backoff_s = min(2 * check.backoff_s, BACKOFF_LONGEST_S)
+            check.backoff_s = back_off(check.backoff_s, BACKOFF_LONGEST_S)
             self._keys.ask(now, peer)
 
     def _handle_answer(self, now: float, peer: MemberId, check: _Check) -> None:

@@ -7,6 +7,7 @@ contact.
 from collections.abc import Callable, Mapping
 from math import inf
 
+from shoal.protocol.bounded import back_off
 from shoal.protocol.swim.effects import Contact
 from shoal.protocol.swim.members.overlay_dict import copy_on_write
 from shoal.protocol.swim.timers import Timer, TimerQueue
@@ -167,5 +168,5 @@ class AddressBook:
         attempts = self._attempts.get(id, 0) + 1
         self._attempts[id] = attempts
         longest = RETRY_LONGEST_ON_LIST_INTERVALS if on_list else RETRY_LONGEST_INTERVALS
-        intervals = min(float(longest), RETRY_FIRST_INTERVALS * 2.0 ** min(attempts, 16))
+        intervals = back_off(RETRY_FIRST_INTERVALS, longest, attempts)
         self._due.arm(now + intervals * probe_interval_s, Timer.RETRY, id)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from random import Random
 
 from shoal.protocol.address import Address
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.swim.effects import Contact
 from shoal.protocol.ulid import MemberId
 
@@ -71,10 +72,7 @@ class AddressProofs:
 
     def record_challenge(self, id: MemberId, number: int, address: Address) -> None:
         """Record that a number was sent to an address."""
-        self.asked.pop(id, None)
-        self.asked[id] = (number, address)
-        if len(self.asked) > ASKED_MAX:
-            del self.asked[next(iter(self.asked))]
+        put_bounded(self.asked, id, (number, address), ASKED_MAX, refresh=True)
 
     def record_response(self, id: MemberId, number: int) -> None:
         """Mark an address as proven if its member echoed the pending challenge."""

@@ -16,6 +16,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf
 
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
@@ -75,9 +76,7 @@ class Admission:
         """Remember a recent newcomer as a possible rival."""
         if self.terms.seats is None:
             return
-        self._recent[id] = now
-        if len(self._recent) > RECENT_MAX:
-            self._recent.popitem(last=False)
+        put_bounded(self._recent, id, now, RECENT_MAX)
 
     def record_in_cluster(self, now: float) -> None:
         """Record that this node has other members. Only the first call counts."""
@@ -112,9 +111,7 @@ class Admission:
         """Remember a peer that passed the handshake. If its seat is taken first, it becomes a rival."""
         if self.terms.seats is None:
             return
-        self._promised[id] = now
-        if len(self._promised) > RECENT_MAX:
-            self._promised.popitem(last=False)
+        put_bounded(self._promised, id, now, RECENT_MAX)
 
     def change_terms(self, terms: Terms) -> None:
         """Apply new terms. If the number of seats changes, earlier joins no longer count as conflicts."""

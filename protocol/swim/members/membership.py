@@ -13,6 +13,7 @@ from enum import Enum, auto
 from itertools import islice
 from random import Random
 
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.admission import Admission
@@ -334,10 +335,7 @@ class Membership:
         """Remove a member, leaving a tombstone with its incarnation and the time it went away."""
         id = member.id
         self.drop(member)
-        self._forgotten.pop(id, None)
-        self._forgotten[id] = (member.record.incarnation, gone_at)
-        if len(self._forgotten) > FORGOTTEN_MAX:
-            self._forgotten.popitem(last=False)
+        put_bounded(self._forgotten, id, (member.record.incarnation, gone_at), FORGOTTEN_MAX, refresh=True)
 
     def drop(self, member: Member) -> None:
         """Remove a member with all its facts, as if it had never been listed."""

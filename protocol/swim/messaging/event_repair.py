@@ -11,6 +11,7 @@ segment responds with its head, which counts as a denial. A gap is given up, and
 from dataclasses import dataclass, field
 from itertools import islice
 
+from shoal.protocol.bounded import back_off
 from shoal.protocol.budget import Budget
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.messaging.event_peers import EventPeers
@@ -146,7 +147,7 @@ class EventRepair:
 
     def _request(self, now: float, log: RunLog, gap: Gap, count: int) -> int:
         peer = self._choose_peer(log, gap)
-        backoff = min(1 << min(gap.attempts // ATTEMPTS_PER_STEP, BACKOFF_MAX), BACKOFF_MAX)
+        backoff = back_off(1, BACKOFF_MAX, gap.attempts // ATTEMPTS_PER_STEP)
         round_trip_s = None if peer is None else self._context.times.rtt_s(peer)
         gap.due = now + max(self._round_s * backoff, 1.5 * (round_trip_s or 0.0))
         gap.attempts += 1

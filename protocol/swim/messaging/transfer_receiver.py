@@ -8,6 +8,7 @@ fragment names the process that it is meant for.
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.messaging.transfer_sender import WINDOW_BYTES_MAX
@@ -115,9 +116,7 @@ class TransferReceiver:
         channel = self._channels.pop(key, None)
         if channel is None or channel.start != fragment.sender_start:
             channel = _Channel(fragment.sender_start, fragment.floor)
-        self._channels[key] = channel
-        if len(self._channels) > CHANNELS_MAX:
-            del self._channels[next(iter(self._channels))]
+        put_bounded(self._channels, key, channel, CHANNELS_MAX)
         return channel
 
     def _store(self, now: float, channel: _Channel, fragment: Fragment) -> bool:

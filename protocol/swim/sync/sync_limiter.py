@@ -7,6 +7,7 @@ limited, slow peers get a backoff, and the periodic sync is exempt from both.
 from collections import OrderedDict
 from dataclasses import dataclass
 
+from shoal.protocol.bounded import back_off, put_bounded
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.ulid import MemberId
@@ -119,26 +120,19 @@ class SyncLimiter:
 
     def settle(self, pair: Pair) -> None:
         """Record that a sync did not reconcile two views."""
-        self.settled[pair] = None
-        if len(self.settled) > SETTLED_MAX:
-            self.settled.popitem(last=False)
+        put_bounded(self.settled, pair, None, SETTLED_MAX)
 
     def end(self, now: float, stream: int, *, finished: bool) -> OwnSync | None:
         """Record the end of a sync and return it. A slow or unfinished one puts the peer in backoff."""
         sync = self._under_way.pop(stream, None)
         if sync is None:
             return None
-        self._ended.pop(sync.peer, None)
-        self._ended[sync.peer] = now
-        if len(self._ended) > RECENT_MAX:
-            self._ended.popitem(last=False)
+        put_bounded(self._ended, sync.peer, now, RECENT_MAX, refresh=True)
         count, _ = self.backoffs.pop(sync.peer, (0, 0.0))
         count, took_s = 0 if finished else count + 1, now - sync.began_at
-        wait_s = 2.0 ** min(count, 16) * SYNC_PAUSE_S if count else 0.0
+        wait_s = back_off(SYNC_PAUSE_S, BACKOFF_LONGEST_S, count) if count else 0.0
         if took_s >= SLOW_MIN_S:
             wait_s = max(wait_s, BACKOFF_FACTOR * took_s)
         if wait_s:
-            self.backoffs[sync.peer] = (count, now + min(wait_s, BACKOFF_LONGEST_S))
-            if len(self.backoffs) > BACKOFFS_MAX:
-                self.backoffs.popitem(last=False)
+            put_bounded(self.backoffs, sync.peer, (count, now + min(wait_s, BACKOFF_LONGEST_S)), BACKOFFS_MAX)
         return sync

@@ -12,6 +12,7 @@ from shoal.agent.handlers.webhook_queue import DiskQueue
 from shoal.agent.handlers.webhook_sender import DeliveryFailed, post
 from shoal.api.facade import Facade
 from shoal.node.config.handlers import HandlerSpec
+from shoal.protocol.bounded import back_off
 
 DIRECTORY_NAME = "webhooks"
 BACKOFF_S_MIN = 0.5
@@ -107,7 +108,7 @@ class Courier:
             if self._backoff_s in (0, BACKOFF_S_MAX) or requested_s >= BACKOFF_S_MAX:
                 when = f" in {requested_s:.0f} s" if requested_s > self._backoff_s else ""
                 _log.warning("handler %s failed and will retry%s (%d queued): %s", name, when, stats.queued, error)
-            self._backoff_s = min(max(2 * self._backoff_s, BACKOFF_S_MIN), BACKOFF_S_MAX)
+            self._backoff_s = back_off(self._backoff_s, BACKOFF_S_MAX) or BACKOFF_S_MIN
             await trio.sleep(max(requested_s, self._backoff_s * random.uniform(0.5, 1)))
             return False
         if self._backoff_s:

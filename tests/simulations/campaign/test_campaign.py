@@ -59,7 +59,7 @@ def test_campaign_has_the_same_results_on_a_dask_cluster(alone: tuple[list[Resul
 
 def test_campaign_without_dask_names_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "distributed", None)
-    with pytest.raises(InvalidRequest, match=r"pip install 'shoal\[dask\]'"):
+    with pytest.raises(InvalidRequest, match=r"pip install distributed"):
         open_pool(0, "tcp://127.0.0.1:8786")
 
 
@@ -128,7 +128,7 @@ def test_run_submitted_after_a_worker_died_uses_new_workers() -> None:
 
 def test_campaign_without_loky_names_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "loky", None)
-    with pytest.raises(InvalidRequest, match=r"pip install 'shoal\[simulations\]'"):
+    with pytest.raises(InvalidRequest, match=r"pip install loky"):
         open_pool(2)
 
 

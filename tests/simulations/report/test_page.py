@@ -15,7 +15,7 @@ from shoal.simulations.report.page import PER_RUN_MAX
 from shoal.simulations.result import Moment, Result, Violation
 from tests.simulations.report.invented import invent_campaign, invent_long_partition, invent_result
 
-pytest.importorskip("matplotlib", reason="the plots are an extra: shoal[simulations]")
+pytest.importorskip("matplotlib", reason="the plots need matplotlib")
 
 VOID = {"meta", "br", "link", "img", "hr", "input"}
 ABOUT = {
@@ -261,6 +261,6 @@ def test_report_without_matplotlib_names_its_package(tmp_path: Path, monkeypatch
         return genuine(name, *args, **more)  # type: ignore[arg-type]
 
     monkeypatch.setattr(builtins, "__import__", refuse)
-    with pytest.raises(InvalidRequest, match=r"shoal\[simulations\]"):
+    with pytest.raises(InvalidRequest, match=r"pip install matplotlib"):
         write_report(tmp_path / "report.html", [invent_result("crash", 1)], title="Simulations", about={})
     assert not (tmp_path / "report.html").exists()

@@ -1,0 +1,23 @@
+"""Growth with a limit: dicts that evict their oldest entry, and delays that double."""
+
+from typing import TypeVar
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+def put_bounded(entries: dict[K, V], key: K, value: V, size_max: int, *, refresh: bool = False) -> None:
+    """Store an entry, and evict the oldest if there are too many. An existing key keeps its age unless `refresh`.
+
+    Use an OrderedDict if evictions are frequent: a plain dict scans its deleted slots to find the oldest entry.
+    """
+    if refresh:
+        entries.pop(key, None)
+    entries[key] = value
+    if len(entries) > size_max:
+        del entries[next(iter(entries))]
+
+
+def back_off(delay: float, longest: float, doublings: int = 1) -> float:
+    """Return a delay doubled some number of times, but no more than `longest`."""
+    return min(delay * 2.0 ** min(doublings, 64), longest)  # a larger power could overflow
