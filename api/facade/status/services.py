@@ -1,7 +1,8 @@
 """Services with failing instances.
 
 Instances in maintenance do not count. An instance that fails because of its node, which has failed or has a failing
-check, is a consequence of the node's finding and does not get another one.
+check, is a consequence of the node's finding and does not get another one. The agent's own metrics service on such a
+node does not count either, because it would only repeat that finding.
 """
 
 from collections import Counter, defaultdict
@@ -14,6 +15,7 @@ from shoal.api.facade.service_health import NodeChecks, worst_status
 from shoal.api.facade.status.finding import Finding, Kind, list_names
 from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
 
 ServiceState = Literal["passing", "degraded", "down", "maintenance"]
 NODE_CAUSES = (Kind.MEMBER_FAILED, Kind.MEMBER_FLAPPING, Kind.ADDRESS_UNREACHABLE, Kind.NODE_CHECK_FAILING)
@@ -62,6 +64,8 @@ class ServiceHealth:
             yield
             for service in (listed.value for listed in services):
                 self._providers.add(node.name)
+                if failing and service.id == METRICS_ID:
+                    continue
                 tally = self._tallies[service.name]
                 if not checks.maintenance(service):
                     tally.statuses[checks.status(service)] += 1
@@ -76,7 +80,7 @@ class ServiceHealth:
     def add_lost(self, node: str, services: Iterable[str]) -> None:
         """Count a failed node's instances from before this node started, unless the catalog has its instances."""
         if node not in self._providers:
-            for name in services:
+            for name in (name for name in services if name != AGENT_SERVICE):
                 self._tallies[name].statuses[CheckStatus.CRITICAL] += 1
                 self._affected[node].add(name)
 

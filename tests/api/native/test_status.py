@@ -12,6 +12,8 @@ from shoal.api.facade.status.report import Problem, Report, decode_report
 from shoal.api.facade.status.survey import CACHE_S, QUERY_NAME
 from shoal.api.facade.tokens import Scope
 from shoal.protocol.catalog.check import Check, CheckStatus, maintenance_check
+from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
+from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
 from shoal.protocol.swim.peer_table import FirstSync
@@ -67,6 +69,23 @@ async def test_maintenance_is_a_note(view, service_id):
     assert "n2" in status["notes"][0]
     offer(view, "n3", "critical")
     assert await findings(view) == [("service-down", "critical", "n3", "web")]
+
+
+@pytest.mark.parametrize("cause", ["failure", "failure before a restart", "node check"])
+async def test_metrics_service_is_not_a_consequence(view, cause):
+    metrics = Service(METRICS_ID, AGENT_SERVICE)
+    view.add_remote("n3", metrics)
+    if cause == "failure before a restart":
+        view.node.history.earlier_services = {"n2": [AGENT_SERVICE]}
+    else:
+        view.add_remote("n2", metrics)
+    if cause == "node check":
+        view.add_remote("n2", None, Check("disk", "disk", CheckStatus.CRITICAL))
+    else:
+        view.set_status(2, Status.FAILED)
+    status = (await fetch(view, "GET", PATH)).json
+    assert [(one["members"], one["services"]) for one in status["findings"]] == [(["n2"], [])]
+    assert (status["services"]["passing"], status["services"]["degraded"]) == (1, 0)
 
 
 async def test_dead_rack_is_one_finding_with_its_services(view):
