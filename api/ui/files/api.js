@@ -12,13 +12,20 @@ export async function useCode() {
   const code = new URLSearchParams(location.hash.slice(1)).get("code");
   if (!code) return;
   history.replaceState(null, "", location.pathname);
-  useToken((await (await send("/v1/cluster/sign-in", { method: "POST", body: JSON.stringify({ code }) })).json()).token);
+  const answer = await change("POST", "/v1/cluster/sign-in", { code }).catch((error) => {
+    error.signInReason = "This sign-in link has expired or has already been used.";
+    throw error;
+  });
+  useToken(answer.token);
 }
 
 export class Refused extends Error {
   constructor(status, message) {
     super(message);
     this.status = status;
+    const rejection = status === 403 ? `This token lacks the ${/\w+:read/.exec(message) ?? "required"} scope.` : "This token is not valid. It may have expired or been revoked.";
+    /** For the sign-in prompt. The node's own message is written for API clients. */
+    this.signInReason = token ? rejection : "This cluster requires a token.";
   }
   /** Whether another token could help. */
   get needsToken() {

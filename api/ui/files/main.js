@@ -204,7 +204,7 @@ for (;;) {
     await cluster.run();
     break;
   } catch (error) {
-    if (error.needsToken) await logIn(error.message);
+    if (error.needsToken) await logIn(error.signInReason);
     else {
       place("live").textContent = "cannot reach the node; retrying";
       await new Promise((resolve) => setTimeout(resolve, 2000));

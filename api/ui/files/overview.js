@@ -27,9 +27,9 @@ export class OverviewView {
     this.#banner.dataset.verdict = report?.verdict ?? "unknown";
     if (!report) {
       this.#verdict.replaceChildren(statusMark("unknown", error ? "The cluster's status is unknown" : "Checking the cluster…"));
-      this.#checked.textContent = error?.message ?? "Waiting for the members to report.";
+      this.#checked.textContent = error?.needsToken ? error.signInReason : error?.message ?? "Waiting for the members to report.";
       redraw(this.#body, !!error?.needsToken, () => [error?.needsToken && make(
-        "p", {}, make("button", { class: "offer", onclick: () => this.#logIn(error.message) }, "Sign in with another token"),
+        "p", {}, make("button", { class: "offer", onclick: () => this.#logIn(error.signInReason) }, "Sign in with another token"),
       )]);
       return;
     }

@@ -94,6 +94,10 @@ def test_dashboard_requires_a_token_with_acl(page: Page, tmp_path: Path) -> None
         page.open(f"{agent.url}/ui/#members")
         page.wait("document.getElementById('login').open")
         assert page.evaluate(f"{ROWS}.length") == 0
+        assert page.evaluate("document.getElementById('login-why').innerText") == "This cluster requires a token."
+        page.evaluate("document.getElementById('token').value = 'wrong'")
+        page.evaluate("document.querySelector('#login button').click()")
+        page.wait("document.getElementById('login-why').innerText.includes('not valid')")
         page.evaluate(f"document.getElementById('token').value = '{agent.token}'")
         page.evaluate("document.querySelector('#login button').click()")
         page.wait(f"{ROWS}.length === 1")
