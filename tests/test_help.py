@@ -1,5 +1,6 @@
 """Every command of `shoal`, `python -m simulations` and `python -m benchmarks` loads and prints its help."""
 
+import re
 from collections.abc import Iterator
 
 import click
@@ -22,6 +23,7 @@ def _commands(command: click.Command, *words: str) -> Iterator[tuple[str, ...]]:
 
 
 PROGRAMS = {"shoal": shoal, "simulations": simulations, "benchmarks": benchmarks}
+SUMMARIZED = [(), ("agent",)]
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
@@ -29,4 +31,15 @@ def test_every_command_has_help(program):
     for words in _commands(PROGRAMS[program]):
         long, short = (CliRunner().invoke(PROGRAMS[program], [*words, flag]) for flag in ("--help", "-h"))
         assert (long.exit_code, short.exit_code) == (0, 0), words
-        assert long.stdout == short.stdout != ""
+        assert "" not in (long.stdout, short.stdout)
+        assert (long.stdout != short.stdout) == (program == "shoal" and words in SUMMARIZED)
+
+
+@pytest.mark.parametrize("words", SUMMARIZED)
+def test_summary_fits_on_one_screen_and_agrees_with_the_full_help(words):
+    long, short = (CliRunner().invoke(shoal, [*words, flag]).stdout for flag in ("--help", "-h"))
+    assert len(short.splitlines()) < 24  # the prompt takes a line
+    assert max(map(len, short.splitlines())) < 80
+    terms = re.findall(r"(?m)^  ([a-z-]+(?: \S+)?)  ", short)
+    assert len(terms) >= 10
+    assert [term for term in terms if f"\n  {term}  " not in long] == []

@@ -63,20 +63,18 @@ MANY = frozenset(
 """Kinds whose flag is repeatable, and whose environment variable is a list: of lines for handlers, else with commas."""
 
 GROUPS = {
-    "Identity": ("name", "display_name", "region", "datacenter", "tags", "data_dir"),
-    "Network": ("bind", "advertise", "join", "discover", "protocol"),
-    "HTTP": ("http", "consul_http", "offer_metrics", "metrics"),
-    "Serf's RPC": ("rpc",),
-    "DNS": ("dns",),
-    "Security": ("key", "license", "revocation", "acl", "cluster_tokens", "enable_script_checks"),
-    "Leaving and rejoining": ("leave", "rejoin", "stay_out", "reap"),
-    "Failure detection": (
+    "Identify the node": ("name", "display_name", "region", "datacenter", "tags", "data_dir"),
+    "Join a cluster": ("bind", "advertise", "join", "discover", "protocol"),
+    "Secure the cluster": ("key", "license", "revocation", "acl", "cluster_tokens", "enable_script_checks"),
+    "Serve HTTP": ("http", "consul_http"),
+    "Serve DNS": ("dns",),
+    "Serve Serf's RPC": ("rpc",),
+    "Monitor and handle events": ("log", "journal", "offer_metrics", "metrics", "event_handlers"),
+    "Stop and restart": ("leave", "rejoin", "stay_out", "reap", "stop_grace"),
+    "Tune failure detection": (
         "profile", "lha", "buddy", "stream_fallback", "coordinates", "final_probe", "corroborate", "piggyback_probe",
-        "watch_connections", "restart_grace", "host_timeout", "stop_grace",
+        "watch_connections", "restart_grace", "host_timeout",
     ),
-    "Events": ("event_handlers",),
-    "History": ("journal",),
-    "Logging": ("log",),
 }  # fmt: skip
 """The sections of --help, with the key prefixes of their settings."""
 UNGROUPED = "More"

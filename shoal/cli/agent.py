@@ -2,20 +2,42 @@
 
 import os
 import sys
-from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import click
 
+from shoal.cli.lazy_group import print_option
 from shoal.cli.parameter import PathParam
 from shoal.cli.root import Failure
-from shoal.node.config.config import Config
 from shoal.node.config.flags import SettingsCommand, config_flags
 from shoal.node.config.load import load, load_config
 from shoal.node.config.parse import ConfigError
 from shoal.node.process import parent_death
 from shoal.node.process.early_hangup import defer_hangup
 from shoal.node.process.init import fork_if_init
+
+SUMMARY = """Usage: shoal agent [OPTIONS]
+
+Run a node in the foreground. Ctrl-C leaves the cluster.
+  First host:   shoal init cluster && shoal agent --config cluster/shoal.toml
+  Other hosts:  shoal agent --join-token TOKEN
+
+Common options:
+  --config FILE           TOML file with settings, services and checks.
+  --join-token TOKEN      Join with a token from `shoal join-token create`.
+  --join ADDR             Member to join through, if this node has the key.
+  --name NAME             Unique name of this node (default: the host name).
+  --tag KEY=VALUE         Tag that all members can see. Repeatable.
+  --data-dir PATH         Directory for keys and state, one for each node.
+  --bind ADDR             Gossip address, UDP and TCP (default: 0.0.0.0:7946).
+  --advertise ADDR        Address that other members use, as behind NAT.
+  --http ADDR|off         HTTP API and dashboard (default: 127.0.0.1:4646).
+  --consul-http ADDR|off  Serve Consul's API, for example on 127.0.0.1:8500.
+  --dns ADDR|off          Serve DNS, for example on 127.0.0.1:8600.
+  --log-level LEVEL       debug, info (the default), warning or error.
+
+`shoal agent --help` lists all options and their environment variables."""
 
 
 class BadSetting(Failure):
@@ -26,6 +48,7 @@ class BadSetting(Failure):
 
 @click.command(cls=SettingsCommand)
 @config_flags
+@print_option("-h", SUMMARY, "Show the common options and exit.")
 def agent(**flags: object) -> None:
     """Run a node in the foreground.
 
@@ -37,18 +60,16 @@ def agent(**flags: object) -> None:
     checks, event handlers, log level, license and TLS files.
 
     \b
-    Start a node, then a second one on another machine with the same key file:
-      shoal keys new cluster.key
-      shoal agent --name n1 --bind 10.0.0.1:7946 --key-file cluster.key
-      shoal agent --name n2 --bind 10.0.0.2:7946 --key-file cluster.key \\
-        --join 10.0.0.1:7946
+    Start a cluster, and create a token in another terminal:
+      shoal init cluster
+      shoal agent --config cluster/shoal.toml
+      shoal join-token create
+    Then join from another machine:
+      shoal agent --join-token TOKEN
     """
     defer_hangup()
     parent_death.die_with_parent()
     fork_if_init()
-
-    def reload() -> Config:
-        return load_config(flags, os.environ)
 
     try:
         config = load(flags, os.environ).config  # its warnings are logged once the log is set up
@@ -58,7 +79,7 @@ def agent(**flags: object) -> None:
 
         from shoal.agent import run_agent
 
-        code = trio.run(run_agent, config, reload)
+        code = trio.run(run_agent, config, partial(load_config, flags, os.environ))
     except ConfigError as error:
         raise BadSetting(str(error)) from None
     sys.exit(code)
@@ -92,6 +113,7 @@ def up(node_count: int, profile: str, base_dir: Path | None, keep: bool, once: b
     """
     from shoal.cli.up_screen import open_screen
     from shoal.up.cluster import ClusterPlan, run_up
+    from shoal.up.forked_process import CAN_FORK
 
-    plan = ClusterPlan(node_count, profile, base_dir, keep, once)
-    sys.exit(run_up(replace(plan, is_forked=False) if is_executed else plan, lambda: open_screen(is_silent=once)))
+    plan = ClusterPlan(node_count, profile, base_dir, keep, once, is_forked=CAN_FORK and not is_executed)
+    sys.exit(run_up(plan, lambda: open_screen(is_silent=once)))

@@ -1,8 +1,8 @@
 """Click groups that find the command in a command line, suggest one after a typo, and import it lazily."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from importlib import import_module
-from typing import TYPE_CHECKING, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 import click
 
@@ -15,6 +15,17 @@ Table = Mapping[str, tuple[str, str]]
 LIST_WORDS = ("list", "ls")
 CONNECTION_FLAGS = ("--http", "--token", "--token-file", "--data-dir", "--ca-file", "--client-cert", "--client-key")
 """The options in `shoal.cli.session`, repeated here so that a group imports no HTTP client. Each takes one value."""
+
+
+def print_option(flag: str, text: str, help: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+    """Return an option that prints a text and exits, as --help does."""
+
+    def show(ctx: click.Context, _parameter: click.Parameter, is_given: bool) -> None:
+        if is_given and not ctx.resilient_parsing:
+            click.echo(text)
+            ctx.exit()
+
+    return click.option(flag, is_flag=True, expose_value=False, is_eager=True, callback=show, help=help)
 
 
 def split_shared_options(args: list[str]) -> tuple[list[str], list[str]]:

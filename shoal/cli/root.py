@@ -7,7 +7,7 @@ from typing import Any, NoReturn
 
 import click
 
-from shoal.cli.lazy_group import LIST_WORDS, LazyGroup, split_shared_options
+from shoal.cli.lazy_group import LIST_WORDS, LazyGroup, Table, print_option, split_shared_options
 from shoal.cli.output import json_option, print_json, print_text
 from shoal.node.process.startup_gc import resume_gc
 from shoal.node.process.stop_signal import EXIT_INTERRUPTED
@@ -17,45 +17,60 @@ from shoal.protocol.escape import escape
 
 EXIT_FAILED = 1
 PYTHON_VERSION = sys.version.split()[0]
+VERSION_LINE = f"shoal {VERSION} (Python {PYTHON_VERSION})"
 
-COMMANDS: dict[str, tuple[str, str]] = {
-    "init": ("shoal.cli.init:init", "Create the keys and settings of a secured cluster."),
-    "agent": ("shoal.cli.agent:agent", "Run a node in the foreground."),
-    "config": ("shoal.cli.config:config", "Validate or show the agent's configuration."),
-    "reload": ("shoal.cli.config:reload", "Reload the agent's configuration."),
-    "up": ("shoal.cli.agent:up", "Run a local cluster with a live status table."),
-    "status": ("shoal.cli.status:status", "Check the whole cluster for problems."),
-    "history": ("shoal.cli.history:history", "Show what has happened, from the agent's journal."),
-    "members": ("shoal.cli.members:members", "List the members of the cluster."),
-    "join": ("shoal.cli.membership:join", "Join the agent to a cluster."),
-    "join-token": ("shoal.cli.join_token:join_token", "Create, list and revoke the tokens that new hosts join with."),
-    "leave": ("shoal.cli.membership:leave", "Leave the cluster gracefully and stop the agent."),
-    "force-leave": ("shoal.cli.membership:force_leave", "Mark a failed member as left."),
-    "tags": ("shoal.cli.membership:tags", "Show or change the agent's tags."),
-    "info": ("shoal.cli.info:info", "Show the agent's identity and statistics."),
-    "health": ("shoal.cli.info:health", "Check whether the agent is healthy."),
-    "explain": ("shoal.cli.explain:explain", "Explain a member's status."),
-    "rtt": ("shoal.cli.lookup:rtt", "Estimate the round-trip time between two members."),
-    "owner": ("shoal.cli.lookup:owner", "Show the member that owns a key."),
-    "logs": ("shoal.cli.diagnostics:logs", "Follow the agent's log."),
-    "debug": ("shoal.cli.diagnostics:debug", "Write a support bundle without secrets."),
-    "monitor": ("shoal.cli.monitor:monitor", "Stream member, service, check and user events."),
-    "event": ("shoal.cli.messaging:event", "Fire a user event."),
-    "query": ("shoal.cli.messaging:query", "Send a query and print the responses."),
-    "handlers": ("shoal.cli.handlers:handlers", "List or test event handlers and webhooks."),
-    "ui": ("shoal.cli.ui:ui", "Print the dashboard's URL, or open it."),
-    "services": ("shoal.cli.services:services", "List, register and deregister services."),
-    "maint": ("shoal.cli.maint:maint", "Start or end maintenance for the node or a service."),
-    "wait": ("shoal.cli.wait:wait", "Wait for the agent, for members or for a service."),
-    "peers": ("shoal.cli.peers:peers", "List, invite, rename and revoke peers."),
-    "keys": ("shoal.cli.keys:keys", "Create, list and rotate cluster keys."),
-    "token": ("shoal.cli.token:token", "Create, list and revoke API tokens."),
-    "license": ("shoal.cli.license:license", "Issue, inspect and renew licenses."),
-    "backup": ("shoal.cli.backup:backup", "Back up a node's state and keys."),
-    "restore": ("shoal.cli.backup:restore", "Restore a node from a backup."),
-    "version": ("shoal.cli.root:version", "Print the version."),
+SECTIONS: dict[str, Table] = {
+    "Run a cluster": {
+        "up": ("shoal.cli.agent:up", "Run a local cluster with a live status table."),
+        "init": ("shoal.cli.init:init", "Create the keys and settings of a secured cluster."),
+        "agent": ("shoal.cli.agent:agent", "Run a node in the foreground."),
+        "join-token": ("shoal.cli.join_token:join_token", "Create, list and revoke join tokens for new hosts."),
+        "config": ("shoal.cli.config:config", "Validate or show the agent's configuration."),
+        "reload": ("shoal.cli.config:reload", "Reload the agent's configuration."),
+    },
+    "Manage members": {
+        "members": ("shoal.cli.members:members", "List the members of the cluster."),
+        "join": ("shoal.cli.membership:join", "Join the agent to a cluster."),
+        "leave": ("shoal.cli.membership:leave", "Leave the cluster gracefully and stop the agent."),
+        "force-leave": ("shoal.cli.membership:force_leave", "Mark a failed member as left."),
+        "tags": ("shoal.cli.membership:tags", "Show or change the agent's tags."),
+        "peers": ("shoal.cli.peers:peers", "List, invite, rename and revoke peers."),
+    },
+    "Find services and members": {
+        "services": ("shoal.cli.services:services", "List, register and deregister services."),
+        "maint": ("shoal.cli.maint:maint", "Start or end maintenance for the node or a service."),
+        "wait": ("shoal.cli.wait:wait", "Wait for the agent, for members or for a service."),
+        "owner": ("shoal.cli.lookup:owner", "Show the member that owns a key."),
+        "rtt": ("shoal.cli.lookup:rtt", "Estimate the round-trip time between two members."),
+    },
+    "Send and receive events": {
+        "event": ("shoal.cli.messaging:event", "Fire a user event."),
+        "query": ("shoal.cli.messaging:query", "Send a query and print the responses."),
+        "monitor": ("shoal.cli.monitor:monitor", "Stream member, service, check and user events."),
+        "handlers": ("shoal.cli.handlers:handlers", "List or test event handlers and webhooks."),
+    },
+    "Troubleshoot": {
+        "status": ("shoal.cli.status:status", "Check the whole cluster for problems."),
+        "ui": ("shoal.cli.ui:ui", "Print the dashboard's URL, or open it."),
+        "explain": ("shoal.cli.explain:explain", "Explain a member's status."),
+        "history": ("shoal.cli.history:history", "Show what has happened, from the agent's journal."),
+        "health": ("shoal.cli.info:health", "Check whether the agent is healthy."),
+        "info": ("shoal.cli.info:info", "Show the agent's identity and statistics."),
+        "logs": ("shoal.cli.diagnostics:logs", "Follow the agent's log."),
+        "debug": ("shoal.cli.diagnostics:debug", "Write a support bundle without secrets."),
+        "version": ("shoal.cli.root:version", "Print the version."),
+    },
+    "Secure and back up": {
+        "keys": ("shoal.cli.keys:keys", "Create, list and rotate cluster keys."),
+        "token": ("shoal.cli.token:token", "Create, list and revoke API tokens."),
+        "license": ("shoal.cli.license:license", "Issue, inspect and renew licenses."),
+        "backup": ("shoal.cli.backup:backup", "Back up a node's state and keys."),
+        "restore": ("shoal.cli.backup:restore", "Restore a node from a backup."),
+    },
 }
 """The summaries are repeated here so that `shoal --help` imports no command."""
+COMMANDS = {name: row for section in SECTIONS.values() for name, row in section.items()}
+COMMON = ("up", "init", "agent", "join-token", "members", "leave", "force-leave", "services", "status", "ui", "logs")
 LISTINGS = ("members", "tags", "maint")
 """Commands that list something and take no argument, so that a `list` or `ls` after them can be ignored."""
 
@@ -84,6 +99,17 @@ The exit code is 0 on success, 1 on failure, 2 for a usage error and 130 if the 
 To enable tab completion in bash (for zsh, use zsh_source):
   eval "$(_SHOAL_COMPLETE=bash_source shoal)"
 """
+_COMMON_ROWS = "".join(f"  {name:13}{COMMANDS[name][1]}\n" for name in COMMON)
+SUMMARY = f"""Usage: shoal [OPTIONS] COMMAND [ARGS]...
+
+Cluster membership and service discovery without a central server.
+
+Common commands:
+{_COMMON_ROWS}
+Start with `shoal up`. Most commands connect to the agent on this machine; use
+--http to choose another, and --json for machine-readable output.
+
+`shoal --help` lists all commands, and `shoal COMMAND --help` explains one."""
 
 
 class Failure(click.ClickException):
@@ -99,6 +125,12 @@ class Commands(LazyGroup):
     """The top-level group, which turns exceptions into messages and exit codes."""
 
     table = COMMANDS
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        width = max(map(len, COMMANDS))
+        for title, section in SECTIONS.items():
+            with formatter.section(title):
+                formatter.write_dl([(name.ljust(width), line) for name, (_, line) in section.items()])
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -123,21 +155,11 @@ class Commands(LazyGroup):
             ctx.exit(EXIT_INTERRUPTED)
 
 
-def _version_line() -> str:
-    return f"shoal {VERSION} (Python {PYTHON_VERSION})"
-
-
-def _print_version(ctx: click.Context, _parameter: click.Parameter, is_asked: bool) -> None:
-    if is_asked and not ctx.resilient_parsing:
-        click.echo(_version_line())
-        ctx.exit()
-
-
 @click.group(
     cls=Commands, help=HELP, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110}
 )
-@click.option("--version", is_flag=True, expose_value=False, is_eager=True, callback=_print_version,
-              help="Print the version and exit.")  # fmt: skip
+@print_option("--version", VERSION_LINE, "Print the version and exit.")
+@print_option("-h", SUMMARY, "Show the common commands and exit.")
 @click.pass_context
 def shoal(ctx: click.Context) -> None:
     """The help text is in `HELP`."""
@@ -157,7 +179,7 @@ def version(as_json: bool) -> None:
     if as_json:
         print_json({"version": VERSION, "python": PYTHON_VERSION})
     else:
-        click.echo(_version_line())
+        click.echo(VERSION_LINE)
 
 
 def run(arguments: Sequence[str] | None = None) -> NoReturn:
