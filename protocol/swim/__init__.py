@@ -8,14 +8,15 @@ Read in this order:
     settings, timers    the tunables, and the queue of deadlines
     own_record          this node's record, incarnation and refutations
     updates             merging claims into the member list; dispatch handles the other messages
-    late_accusations    deferring the outdated accusations that arrive when a partition heals
     reaper              removing members; revocation_handler applies revocations
     lifecycle, leave    starting, rejoining and leaving
     stop                announcing a restart
     reconnect           retrying failed members, which heals partitions
+    peer_table          whether this node's view of the cluster is complete
     duplicate_identity  two processes with one identity
     seat_conflict       two new members competing for a license's last seat
 
 The subpackages are `members` (the list), `detector` (probes and suspicion), `gossip` (dissemination), `sync`
-(push-pull), `facts` (replicated key-value pairs) and `keys` (key rotation).
+(push-pull), `facts` (replicated key-value pairs), `keys` (cluster keys), `messaging` (events, queries and direct
+messages) and `values` (what effects carry).
 """

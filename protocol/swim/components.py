@@ -11,6 +11,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.detector.corroboration import Corroborator
+from shoal.protocol.swim.detector.datagram_check import DatagramCheck
 from shoal.protocol.swim.detector.late_accusations import LateAccusations
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.planned_restart import PlannedRestarts
@@ -20,7 +21,6 @@ from shoal.protocol.swim.detector.ring_check import RingCheck
 from shoal.protocol.swim.detector.stall import StallDetector
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.detector.watch import Watches
-from shoal.protocol.swim.dispatch import Dispatcher
 from shoal.protocol.swim.duplicate_identity import DuplicateCheck
 from shoal.protocol.swim.facts.coordinate_tracker import CoordinateTracker
 from shoal.protocol.swim.facts.publisher import FactPublisher
@@ -33,7 +33,6 @@ from shoal.protocol.swim.member_events import Publish
 from shoal.protocol.swim.members.address_proof import Credit
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.shared_view import SharedView
-from shoal.protocol.swim.messaging.datagram_check import DatagramCheck
 from shoal.protocol.swim.messaging.event_log import EventLog
 from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.messaging.unicast import Unicast
@@ -49,7 +48,6 @@ from shoal.protocol.swim.sync.streams import Streams
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.swim.values.delivery import AdmitMessage, DeliveryError
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.transfer import Fragment, FragmentAck
 
 
 class Components:
@@ -103,21 +101,7 @@ class Components:
         self.duplicates = DuplicateCheck(context, pinger)
         self.join_check = JoinCheck(context, gossip, pinger, suspicions, self.duplicates, updates, keys)
         self.seat_conflict = SeatConflict(context, gossip, local, streams, self.leave_sequence)
-        self.events = events = EventLog(context, gossip, self.tunnels, local, prober, sign)
-        self.dispatcher = Dispatcher(
-            context,
-            gossip,
-            local,
-            prober,
-            pinger,
-            streams,
-            updates,
-            self.seat_conflict,
-            check,
-            keys,
-            events,
-            self._handle_transfer,
-        )
+        self.events = EventLog(context, gossip, self.tunnels, local, prober, sign)
         self.public_key = gossip.public_key
         """Returns the public key of any known peer, by ID."""
         self.admit_message: AdmitMessage = lambda _sender, _size: None
@@ -130,9 +114,6 @@ class Components:
 
     def _admit_message(self, sender: MemberId, size: int) -> DeliveryError | None:
         return self.admit_message(sender, size)
-
-    def _handle_transfer(self, now: float, sender: MemberId, message: Fragment | FragmentAck) -> None:
-        self.unicast.handle(now, sender, message)
 
     @property
     def own_member(self) -> Member:

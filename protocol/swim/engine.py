@@ -14,7 +14,7 @@ from types import MappingProxyType
 from shoal.protocol.address import Address
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
-from shoal.protocol.swim import lifecycle
+from shoal.protocol.swim import dispatch, lifecycle
 from shoal.protocol.swim.components import Components
 from shoal.protocol.swim.context import Sign
 from shoal.protocol.swim.effects import ChangeKind, Contact, Effect, StreamClose
@@ -424,9 +424,9 @@ class Engine(Components):
         if packet.claims:
             self.updates.accept_gossip(now, sender, packet.claims)
         if len(packet.messages) > 1:
-            self.dispatcher.handle_several(now, sender, packet.messages)
+            dispatch.handle_several(self, now, sender, packet.messages)
         elif packet.messages:
-            self.dispatcher.handle(now, sender, packet.messages[0])
+            dispatch.handle(self, now, sender, packet.messages[0])
         if replies := self.updates.pop_replies():
             self.gossip.send(now, sender, (), replies, piggyback=False)
         return context.drain()

@@ -13,8 +13,7 @@ from enum import Enum, auto
 from math import inf
 from typing import Final
 
-from shoal.protocol.swim.detector.suspicion import suspicion_shortest_s
-from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.settings import Settings, suspicion_shortest_s
 from shoal.protocol.ulid import MemberId
 
 GIVE_UP_S: Final = 30.0

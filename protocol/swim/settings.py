@@ -1,6 +1,7 @@
 """The engine's tunables. The `lan`, `wan` and `local` profiles use memberlist's values."""
 
 from dataclasses import dataclass, replace
+from math import log10
 from typing import Any, Literal, Self
 
 ProfileName = Literal["lan", "wan", "local"]
@@ -143,3 +144,8 @@ class Settings:
             stream_timeout_s=1.0,
         )
         return replace(base, **changes)
+
+
+def suspicion_shortest_s(alpha: int, live_count: int, probe_interval_s: float) -> float:
+    """Return the shortest wait among `live_count` members (alive or suspect, self included)."""
+    return alpha * max(1.0, log10(max(1, live_count))) * probe_interval_s

@@ -137,7 +137,7 @@ class Record:
     display_name: str
     tags: tuple[tuple[str, str], ...]
     """Sorted by key. The keys `region` and `dc` are set by the node. In the member list, this includes the tags that
-    did not fit in `raw` (`swim.facts.tags`)."""
+    did not fit in `raw` (`swim.members.tags`)."""
     capabilities: int = 0
     """A bit set of the optional message kinds that the member understands. It is 0 if the record lacks the field."""
     stop_grace_s: int = 0

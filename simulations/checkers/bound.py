@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from shoal.protocol.budget import HOLDERS_MAX, Budget
 from shoal.protocol.swim.detector.corroboration import CORROBORATIONS_MAX
+from shoal.protocol.swim.detector.datagram_check import CHECKS_MAX as DATAGRAM_CHECKS_MAX
 from shoal.protocol.swim.detector.late_accusations import SUBJECTS_MAX
 from shoal.protocol.swim.detector.ping import PINGS_MAX, RELAYS_EACH_MAX, RELAYS_MAX
 from shoal.protocol.swim.detector.relayed_ack import ROUNDS as RELAYED_ACK_ROUNDS
@@ -18,7 +19,6 @@ from shoal.protocol.swim.members.member import EVIDENCE_MAX
 from shoal.protocol.swim.members.membership import FORGOTTEN_MAX, LIST_FACTOR_MAX
 from shoal.protocol.swim.members.merge import ACCUSATIONS_MAX
 from shoal.protocol.swim.members.revocations import FORMER_MEMBERS_MAX, REVOCATIONS_MAX
-from shoal.protocol.swim.messaging.datagram_check import CHECKS_MAX as DATAGRAM_CHECKS_MAX
 from shoal.protocol.swim.messaging.tunnels import TUNNELS_MAX
 from shoal.protocol.swim.sync.streams import PEER_STREAMS_MAX, STREAMS_MAX
 from shoal.protocol.swim.sync.sync_limiter import BACKOFFS_MAX, SETTLED_MAX

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from math import ceil, log2
 
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.suspicion import suspicion_shortest_s
 from shoal.protocol.swim.effects import Change, ChangeKind
+from shoal.protocol.swim.settings import suspicion_shortest_s
 from shoal.simulations.faults import AnyFault
 from shoal.simulations.run import Run
 from shoal.simulations.world import Node

@@ -2,17 +2,16 @@
 
 Read in this order:
 
-    probe            the probe cycle; probe_ring chooses its targets, and probe_attempt runs its relays and dial
-    suspicion        the findings about a suspect, and the timeout for each
-    suspicion_table  from accusation to failure
-    awareness        local health, which scales every timeout; stall detects pauses of this process
-    ping             the tables of awaited acks and dials, and the pings relayed for other members
-    corroboration    checking another member's accusation directly
-    watch            idle connections that close when a process exits
-    ring_check       finding the other victims when several hosts fail together
-    planned_restart  waiting for members that announced a restart
-    relayed_ack      checking a member that answers only through relays
-    datagram_check   detecting blocked UDP and small MTUs
-    evidence         the reasons that `shoal explain` shows
-    peer_times       round-trip times
+    probe             the probe cycle; probe_ring chooses its targets, and probe_attempt runs its relays and dial
+    suspicion         the findings about a suspect, and the timeout for each
+    suspicion_table   from accusation to failure
+    stall             detecting pauses of this process
+    ping              the tables of awaited acks and dials, and the pings relayed for other members
+    corroboration     checking another member's accusation directly
+    watch             idle connections that close when a process exits
+    ring_check        finding the other victims when several hosts fail together
+    planned_restart   waiting for members that announced a restart
+    relayed_ack       checking a member that answers only through relays
+    datagram_check    detecting blocked UDP and small MTUs
+    late_accusations  deferring the outdated accusations that arrive when a partition heals
 """

@@ -17,14 +17,14 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.detector.datagram_check import DatagramCheck
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe_attempt import ProbeAttempt
 from shoal.protocol.swim.detector.probe_ring import ProbeRing
 from shoal.protocol.swim.detector.relayed_ack import RelayedAckCheck
-from shoal.protocol.swim.detector.suspicion import suspicion_shortest_s
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.messaging.datagram_check import DatagramCheck
+from shoal.protocol.swim.settings import suspicion_shortest_s
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.swim.values.evidence import PathResult
 from shoal.protocol.ulid import MemberId

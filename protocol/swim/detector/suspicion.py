@@ -18,9 +18,9 @@ confirmations, which a lone survivor would never get.
 
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
-from math import log, log10
+from math import log
 
-from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.settings import Settings, suspicion_shortest_s
 from shoal.protocol.swim.values.evidence import PathTried
 from shoal.protocol.ulid import MemberId
 
@@ -56,11 +56,6 @@ def host_timeout_s(settings: Settings, live_count: int = 1) -> float:
         return settings.host_timeout_s
     shortest_s = suspicion_shortest_s(settings.suspicion_alpha, live_count, settings.probe_interval_s)
     return max(settings.suspicion_alpha * settings.probe_interval_s, min(settings.restart_grace_s or 0.0, shortest_s))
-
-
-def suspicion_shortest_s(alpha: int, live_count: int, probe_interval_s: float) -> float:
-    """Return the shortest wait among `live_count` members (alive or suspect, self included)."""
-    return alpha * max(1.0, log10(max(1, live_count))) * probe_interval_s
 
 
 def confirmations_expected(alpha: int, live_count: int) -> int:

@@ -30,9 +30,7 @@ Read in this order:
     key_file    the text form that operators copy to a new node
     sharing     who may change keys, and who may receive them
     repair      anti-entropy for members that missed a change
-    updater     applies one change to the keyring and the engine
-    rotation    the steps of a whole rotation
 
-The engine owns `sharing` and `repair`. Its driver owns the keyring and the updater, which sit on top of the engine.
+The engine owns `sharing` and `repair`. Its driver owns the keyring and changes it through `protocol.rekey`.
 `node.cluster.keyring` adds the disk and the clock.
 """

@@ -5,6 +5,8 @@ Read in this order:
     merge             how signed statements about one member combine
     member            one row of the list, and its derived status
     membership        the list itself; live_set and name_index are its indexes
+    fact_store        the merge rules and size limits of facts; fact_overflow adds capacity for long-lived peers
+    tags              the fact for tags that do not fit in a record
     view_hash         the digest that nodes compare to detect differences
     admission         license and seat checks for newcomers
     large_values      which members cannot read large tags and services
@@ -12,5 +14,7 @@ Read in this order:
     address_book      every peer ever seen, for reconnecting
     address_proof     which addresses are verified
     long_lived_peers  protection against eclipse attacks
+    peer_times        round-trip times
+    awareness         local health, which scales every timeout
     shared_view       an initial list shared by simulated nodes, through overlay_dict
 """

@@ -15,9 +15,9 @@ from shoal.protocol.budget import Budget
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.detector.datagram_check import DatagramCheck
 from shoal.protocol.swim.effects import Dial, StreamClose, StreamSend
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.messaging.datagram_check import DatagramCheck
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim, Message, Packet, StreamMessage, TunnelPacket, Unknown

@@ -8,6 +8,7 @@ from shoal.protocol.error import MalformedMessage
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.detector.datagram_check import DatagramCheck
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.duplicate_identity import IdRefusal
@@ -16,7 +17,6 @@ from shoal.protocol.swim.gossip.fact_push import FactPush
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
-from shoal.protocol.swim.messaging.datagram_check import DatagramCheck
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.sync.push_pull import PushPullSync, SyncStage
 from shoal.protocol.swim.sync.stream_state import FIRST_MESSAGES, JOINS, Expecting, StreamState, is_own_join

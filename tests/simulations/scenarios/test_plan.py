@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.swim.detector.suspicion import suspicion_shortest_s
+from shoal.protocol.swim.settings import suspicion_shortest_s
 from shoal.simulations.faults import Lose
 from shoal.simulations.plan import decode_plan, encode_plan
 from shoal.simulations.run import Run, profile_settings

@@ -6,10 +6,10 @@ import pytest
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.corroboration import CHECKS_RESERVED, CORROBORATIONS_MAX, CORROBORATORS, LATE_MIN
-from shoal.protocol.swim.detector.suspicion import Suspicion, suspicion_shortest_s
+from shoal.protocol.swim.detector.suspicion import Suspicion
 from shoal.protocol.swim.effects import Dial, Effect, Send, StreamClose
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.settings import Settings, suspicion_shortest_s
 from shoal.protocol.swim.values.evidence import PathKind, PathResult, PathTried, is_gone
 from shoal.protocol.wire.message import Ack, Nack, Ping
 from tests.protocol.swim.bench import FIRST, ME, SUBJECT, advance, deliver_claim, deliver_message, only, started, status

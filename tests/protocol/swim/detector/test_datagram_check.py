@@ -1,8 +1,8 @@
 """Members that answer on streams but not on datagrams: reported when it is certain, and not for a lost datagram."""
 
+from shoal.protocol.swim.detector.datagram_check import CHECKS_MAX, PAUSE_S, PINGS_EACH
 from shoal.protocol.swim.effects import DatagramsBlocked, Dial, Effect, StreamClose
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.messaging.datagram_check import CHECKS_MAX, PAUSE_S, PINGS_EACH
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.message import Ack, Ping
 from tests.protocol.swim.bench import FIRST, ME, PEER, advance, deliver_message, messages_to, only, started

@@ -5,11 +5,10 @@ import pytest
 from shoal.protocol.swim.detector.suspicion import (
     Suspicion,
     confirmations_expected,
-    suspicion_shortest_s,
     suspicion_timeout_s,
 )
 from shoal.protocol.swim.members.awareness import Awareness
-from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.settings import Settings, suspicion_shortest_s
 from shoal.protocol.swim.sync.streams import sync_period_s
 from tests.protocol.wire.sample import author
 
