@@ -9,7 +9,13 @@ from shoal.protocol.address import Address
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.suspicion import host_timeout_s, restart_grace_s
-from shoal.protocol.swim.values.evidence import GONE, HOST_SILENT, Evidence, PathKind, PathResult, PathTried
+from shoal.protocol.swim.values.evidence import (
+    Cause,
+    Evidence,
+    PathKind,
+    PathResult,
+    PathTried,
+)
 from shoal.protocol.ulid import MemberId, format_ulid
 
 _TEXTS = {
@@ -120,12 +126,12 @@ def _entry(node: Node, entry: ListEntry, evidence: Evidence) -> ExplainedChange:
 
 
 def _describe(node: Node, entry: ListEntry, evidence: Evidence) -> str:
-    if evidence.event == "member-failed" and evidence.note == GONE:
+    if evidence.event == "member-failed" and evidence.cause is Cause.EXITED:
         if any(one.event == "overdue" and one.incarnation == evidence.incarnation for one in entry.evidence):
             return "did not return from its announced restart: its port still refuses connections"
         grace = show_value(Kind.GRACE, float(restart_grace_s(node.engine.context.settings)))
         return f"did not refute in time: its port refuses connections, so the restart grace period of {grace} applied"
-    if evidence.event == "member-failed" and evidence.note == HOST_SILENT:
+    if evidence.event == "member-failed" and evidence.cause is Cause.HOST_SILENT:
         timeout_s = host_timeout_s(node.engine.context.settings, node.engine.membership.live_count + 1)
         timeout = show_value(Kind.GRACE, round(float(timeout_s), 2))
         return f"did not refute in time: its host does not respond, so the host timeout of {timeout} applied"

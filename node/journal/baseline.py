@@ -9,8 +9,6 @@ from typing import NamedTuple
 from shoal.node.journal.entry import CHECK, MEMBER, SERVICE, Entry, Observation
 
 LATE = " (learned while this node was catching up)"
-REACHABLE = "is reachable again"
-"""The return of a member that may never have been down."""
 
 _ALWAYS_NEWS = ("member-update", "member-conflict")
 _REMOVALS = {
@@ -43,7 +41,7 @@ def compare(seen: Observation, known: Known | None) -> Entry | None:
         if entry.event == "service-register":
             entry = entry._replace(event="service-update", text="was updated")
         elif entry.event == "member-join" and known.status in ("failed", "left"):
-            entry = entry if entry.text == REACHABLE else entry._replace(text="rejoined")
+            entry = entry if seen.was_unreachable else entry._replace(text="rejoined")
         elif entry.event == "member-join" and known.version != seen.version:
             entry = entry._replace(event="member-restart", text="restarted")
         elif entry.event == "member-join":

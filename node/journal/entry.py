@@ -74,6 +74,8 @@ class Observation(NamedTuple):
     """Whether the node learned of it while catching up with the cluster."""
     epoch: int = 0
     """Changes whenever the node starts over with an empty member list."""
+    was_unreachable: bool = False
+    """Whether the member's last failure was unconfirmed, so that it may never have been down."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,6 @@ import trio
 
 from shoal.node.events.event import CheckChange, Event, ServiceChange, ServiceChangeKind
 from shoal.node.journal.actions import current_requester
-from shoal.node.journal.baseline import REACHABLE
 from shoal.node.journal.entry import AGENT, CHECK, MEMBER, SERVICE, Entry, Observation
 from shoal.node.journal.evidence import summarize
 from shoal.node.journal.journal import Journal
@@ -23,7 +22,7 @@ from shoal.protocol.address import format_host_port
 from shoal.protocol.catalog.check import SERF_HEALTH_ID, is_pending_id, maintenance_reason
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind, OthersDropped
-from shoal.protocol.swim.values.evidence import LISTED_ACCUSED, REPLACED
+from shoal.protocol.swim.values.evidence import NOTES, Cause
 from shoal.protocol.ulid import MemberId, format_ulid
 
 REPORT_S = 0.25
@@ -45,6 +44,7 @@ _TEXTS = {
     ServiceChangeKind.UPDATED: "was updated",
     ServiceChangeKind.DEREGISTERED: "was deregistered",
 }
+_MISSING = "it has not responded since this node started"
 _ACCUSING = (ChangeKind.SUSPECT, ChangeKind.FAILED)
 _GONE = {Status.FAILED: ChangeKind.FAILED, Status.LEFT: ChangeKind.LEAVE}
 
@@ -195,19 +195,19 @@ class Recorder:
         found, note = self._list.get(change.id), "" if change.evidence is None else change.evidence.note
         member = None if found is None else found.member
         if kind is ChangeKind.FAILED and change.evidence is None:
-            note = LISTED_ACCUSED if found and found.has_verdict else "it has not responded since this node started"
+            note = NOTES[Cause.LISTED_ACCUSED] if found and found.has_verdict else _MISSING
         elif found is not None and found.member.listed_accused_incarnation == change.incarnation:
             if kind is ChangeKind.SUSPECT:  # this node is only verifying an earlier failure
                 return
             if kind is ChangeKind.FAILED:
-                at, note = self._unix_time(found.since), LISTED_ACCUSED
-        text = _TEXTS[kind]
+                at, note = self._unix_time(found.since), NOTES[Cause.LISTED_ACCUSED]
+        text, was_unreachable = _TEXTS[kind], change.id in self._unreachable
         if kind is ChangeKind.FAILED and (doubt := self._doubt_about(change.id)):
             text, note = "became unreachable", doubt
             self._unreachable.add(change.id)
-        elif kind is ChangeKind.JOIN and change.id in self._unreachable:
-            text = REACHABLE
-        elif kind is ChangeKind.LEAVE and note == REPLACED:
+        elif kind is ChangeKind.JOIN and was_unreachable:
+            text = "is reachable again"
+        elif kind is ChangeKind.LEAVE and change.cause is Cause.REPLACED:
             text = "was replaced"
         elif kind is ChangeKind.LEAVE and change.evidence is not None and change.evidence.by != change.id:
             text = f"was marked as left by {self._name_of(change.evidence.by)}"
@@ -228,7 +228,8 @@ class Recorder:
             self._journal.record(Observation(entry._replace(previous=entry.status)))
         else:
             process = "" if member is None else f"{member.record.start:x}"
-            self._observe(entry, id, None if kind is ChangeKind.REAP else process, is_new=kind is ChangeKind.JOIN)
+            version = None if kind is ChangeKind.REAP else process
+            self._observe(entry, id, version, is_new=kind is ChangeKind.JOIN, was_unreachable=was_unreachable)
 
     def _doubt_about(self, id: MemberId) -> str:
         """Return why a member's failure may be this node's own, or an empty string."""
@@ -260,16 +261,17 @@ class Recorder:
             text = f"is {status}" if status else "was removed"
         service = check.service_id if change.service is None else change.service.name
         entry = Entry(CHECK, at, change.kind.value, check.name, text, check.id, change.node, service, check.service_id)
-        entry = entry._replace(
-            status=status, previous=previous, reason=maintenance_reason(check.notes) if text == "began" else ""
-        )
+        reason = maintenance_reason(check.notes) if check.is_maintenance and status else ""
+        entry = entry._replace(status=status, previous=previous, reason=reason)
         self._observe(entry, change.node_id, "" if status else None, is_new=not previous)
 
-    def _observe(self, entry: Entry, node_id: str, version: str | None, *, is_new: bool) -> None:
+    def _observe(
+        self, entry: Entry, node_id: str, version: str | None, *, is_new: bool, was_unreachable: bool = False
+    ) -> None:
         is_catching_up = self._is_catching_up or self._sync.is_partial
         is_late = is_new and is_catching_up and node_id != self._own_id
         subject = f"{entry.budget.kind} {node_id} {entry.id}"
-        self._journal.record(Observation(entry, subject, version, is_late, self._epoch))
+        self._journal.record(Observation(entry, subject, version, is_late, self._epoch, was_unreachable))
 
     def handle_edit(self, edit: Edit) -> None:
         """Record who changed this node's services, checks or maintenance, if it was a request."""

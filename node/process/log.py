@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from shoal.node.process.log_queue import Handoff, StandardStreamHandler
 from shoal.protocol.escape import escape, escape_json, quote
 from shoal.protocol.swim.effects import Change, ChangeKind, Traced
-from shoal.protocol.swim.values.evidence import LISTED_ACCUSED
+from shoal.protocol.swim.values.evidence import Cause
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.statement import Revocation
 
@@ -97,7 +97,7 @@ def _identify(id: MemberId, find_name: FindName, name_key: str, id_key: str) -> 
 
 def _level(change: Change) -> int:
     """Return the log level of a change. A failure detected before this node joined is not a warning."""
-    if change.evidence is not None and change.evidence.note == LISTED_ACCUSED:
+    if change.cause is Cause.LISTED_ACCUSED:
         return logging.DEBUG if change.kind is ChangeKind.SUSPECT else logging.INFO
     return CHANGE_LEVELS.get(change.kind, logging.INFO)
 

@@ -5,6 +5,7 @@ ties it to the machine's clocks. Setting the wall clock therefore never leaves s
 """
 
 from collections.abc import Container, Mapping
+from dataclasses import replace
 from typing import Self
 
 import msgspec
@@ -13,8 +14,11 @@ from shoal.node.clock import boot_id
 from shoal.node.runtime.host import current_host, wall_time
 from shoal.protocol.status import Status
 from shoal.protocol.swim.peer_table import GONE, LIVE, SILENT, PeerState
-from shoal.protocol.swim.values.evidence import Evidence
+from shoal.protocol.swim.values.evidence import Cause, Evidence
 from shoal.protocol.ulid import MemberId
+
+_CAUSES = {"connection refused: the process has exited": Cause.EXITED, "no response from its host": Cause.HOST_SILENT}
+"""The notes that 0.2.0 stored in place of the causes that `shoal explain` reads."""
 
 
 class StoredMember(msgspec.Struct, frozen=True):
@@ -37,13 +41,15 @@ class StoredMember(msgspec.Struct, frozen=True):
 def with_states(
     rows: Mapping[MemberId, StoredMember | None], dismissed: Container[MemberId]
 ) -> dict[MemberId, StoredMember | None]:
-    """Add the states that 0.2.0 did not store. `dismissed` has the peers whose absence it had found explained."""
+    """Add the states and causes that 0.2.0 did not store. `dismissed` has the peers whose absence was explained."""
     live = {id for id, row in rows.items() if row is not None and row.status in (Status.ALIVE, Status.SUSPECT)}
     migrated = dict(rows)
     for id, row in rows.items():
         if row is not None and row.state is None:
             is_silent = row.status is Status.FAILED and not live and id not in dismissed
-            migrated[id] = msgspec.structs.replace(row, state=LIVE if id in live else SILENT if is_silent else GONE)
+            state = LIVE if id in live else SILENT if is_silent else GONE
+            evidence = tuple(replace(one, cause=_CAUSES.get(one.note)) for one in row.evidence)
+            migrated[id] = msgspec.structs.replace(row, state=state, evidence=evidence)
     return migrated
 
 

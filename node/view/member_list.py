@@ -22,8 +22,7 @@ from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.name_index import NameIndex, suffixed_name
 from shoal.protocol.swim.peer_table import AWAITED, GONE, LIVE, SILENT, FirstSync, Input, PeerState
 from shoal.protocol.swim.reconnect import ALONE_PACE
-from shoal.protocol.swim.values.evidence import GONE as EXITED
-from shoal.protocol.swim.values.evidence import LISTED_ACCUSED, REPLACED, Evidence
+from shoal.protocol.swim.values.evidence import NOTES, Cause, Evidence
 from shoal.protocol.ulid import MemberId, format_ulid
 
 SAVE_DELAY_S: Final = 5.0
@@ -97,9 +96,10 @@ class MemberList:
     def is_news(self, change: Change) -> bool:
         """Return False if the engine is only verifying a failure that users knew of, or of a member they never saw."""
         member, past = self._membership.get(change.id), self._past.get(change.id)
-        note = "" if change.evidence is None else change.evidence.note
-        is_verifying = note == LISTED_ACCUSED or (
-            note == EXITED and member is not None and member.listed_accused_incarnation == change.incarnation
+        is_verifying = change.cause is Cause.LISTED_ACCUSED or (
+            change.cause is Cause.EXITED
+            and member is not None
+            and member.listed_accused_incarnation == change.incarnation
         )
         if not is_verifying:
             return True
@@ -237,7 +237,7 @@ class MemberList:
             self._reported.update((member.id, one) for one in entry.evidence if one.event == REPORTED)
         for id in list(self._names.ids(member.name)):
             if self._membership.get(id) is None:
-                self._reap(id, Status.LEFT, REPLACED)
+                self._reap(id, Status.LEFT, Cause.REPLACED)
 
     def _on_revocation(self, effect: RevocationMerged) -> None:
         if effect.revocation.revoked:
@@ -298,11 +298,11 @@ class MemberList:
         self._release(id)
         self._membership.record_change(id)
 
-    def _reap(self, id: MemberId, status: Status, note: str = "") -> None:
+    def _reap(self, id: MemberId, status: Status, cause: Cause | None = None) -> None:
         """Remove a member if it is remembered, with an event if it was shown."""
         if id in self._remembered:
             now, entry, member = self._driver.now, self._past[id], self._past[id].member
-            evidence = Evidence(now, ChangeKind.REAP.value, member.incarnation, status, note=note)
+            evidence = Evidence(now, ChangeKind.REAP.value, member.incarnation, status, note=NOTES[cause], cause=cause)
             name = self.shown_name(member)
             change = Change(ChangeKind.REAP, id, name, member.address, member.incarnation, status, now, evidence)
             self._forget(id)

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
+from typing import Any
 
 from shoal.protocol.address import Address
 from shoal.protocol.distribution import Distribution
@@ -30,7 +31,7 @@ from shoal.protocol.swim.peer_table import PeerTable
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.timers import TimerQueue
 from shoal.protocol.swim.values.delivery import UnicastCounters
-from shoal.protocol.swim.values.evidence import Evidence
+from shoal.protocol.swim.values.evidence import NOTES, Evidence
 from shoal.protocol.ulid import MemberId
 
 Sign = Callable[[bytes], bytes]
@@ -199,8 +200,10 @@ class Context:
 
     # --- evidence and changes -------------------------------------------------------------------
 
-    def record_evidence(self, now: float, member: Member, event: str, **details: object) -> Evidence:
-        """Append an entry to a member's evidence log."""
+    def record_evidence(self, now: float, member: Member, event: str, **details: Any) -> Evidence:
+        """Append an entry to a member's evidence log. `details` are fields of `Evidence`."""
+        if "cause" in details:
+            details["note"] = NOTES[details["cause"]]
         member = self.membership.writable(member.id)
         times = self.times.find(member.id)
         stalled = now - self.stalled_at <= self.settings.probe_interval_s
@@ -212,7 +215,7 @@ class Context:
             None if times is None else times.rtt_s,
             awareness=self.awareness.score,
             stall_s=self.stall_s if stalled else 0.0,
-            **details,  # type: ignore[arg-type]  # the fields of Evidence, by name
+            **details,
         )
         member.evidence.add(evidence)
         return evidence

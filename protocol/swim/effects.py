@@ -10,7 +10,7 @@ from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
 from shoal.protocol.swim.values.delivery import UnicastEffect
 from shoal.protocol.swim.values.event import CursorDropped, EventsDelivered, EventsLost
-from shoal.protocol.swim.values.evidence import Evidence
+from shoal.protocol.swim.values.evidence import Cause, Evidence
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.key_change import KeyChange
@@ -216,6 +216,11 @@ class Change:
     status: Status
     at: float
     evidence: Evidence | None = None
+
+    @property
+    def cause(self) -> Cause | None:
+        """The cause that the evidence gives, if any."""
+        return None if self.evidence is None else self.evidence.cause
 
 
 @light_value

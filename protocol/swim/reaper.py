@@ -18,7 +18,7 @@ from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.peer_table import GONE
 from shoal.protocol.swim.timers import Timer
-from shoal.protocol.swim.values.evidence import REPLACED
+from shoal.protocol.swim.values.evidence import Cause
 from shoal.protocol.ulid import MemberId
 
 PREDECESSORS_MAX = 8
@@ -58,14 +58,16 @@ class Reaper:
             other = membership.get(id)
             if other is not None and membership.successor(other) is member:
                 if other.status is Status.FAILED:
-                    self._context.change(now, ChangeKind.LEAVE, other, status=Status.LEFT, by=member.id, note=REPLACED)
+                    self._context.change(
+                        now, ChangeKind.LEAVE, other, status=Status.LEFT, by=member.id, cause=Cause.REPLACED
+                    )
                 self._retire_if_replaced(now, other)
 
     def _retire_if_replaced(self, now: float, member: Member) -> bool:
         """Reap a member that has a successor. The tombstone is backdated, so that peers reap it when they sync."""
         if self._context.membership.successor(member) is None:
             return False
-        self.reap(now, member, now - self._context.settings.reap_after_s, status=Status.LEFT, note=REPLACED)
+        self.reap(now, member, now - self._context.settings.reap_after_s, Cause.REPLACED)
         return True
 
     def reap_surplus(self, now: float) -> None:
@@ -89,11 +91,11 @@ class Reaper:
             is_replaced = self._context.membership.successor(member) is not None
             self._context.timers.arm(now if is_replaced else at, Timer.REAP, member.id)
 
-    def reap(self, now: float, member: Member, gone_at: float, *, status: Status | None = None, note: str = "") -> None:
+    def reap(self, now: float, member: Member, gone_at: float, cause: Cause | None = None) -> None:
         """Remove a member, and leave a tombstone that dates from `gone_at`."""
         self._suspicions.clear(member.id)
         self._context.timers.disarm(Timer.REAP, member.id)
-        self._context.change(now, ChangeKind.REAP, member, status=status, note=note)
+        self._context.change(now, ChangeKind.REAP, member, status=Status.LEFT if cause else None, cause=cause)
         self._facts.drop(member.id)
         self._context.membership.forget(member, gone_at)
         self._context.publish(now, MemberEvent.REMOVED, member.id)

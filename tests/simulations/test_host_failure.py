@@ -8,7 +8,7 @@ import pytest
 from shoal.protocol.swim.detector.corroboration import Reason
 from shoal.protocol.swim.effects import Change, ChangeKind
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.swim.values.evidence import HOST_SILENT, is_host_silent
+from shoal.protocol.swim.values.evidence import Cause, is_host_silent
 from shoal.protocol.wire.message import Claim
 from shoal.simulations.checkers import Watch
 from shoal.simulations.checkers.verdict import VerdictInTime
@@ -46,7 +46,7 @@ def test_dead_host_gets_the_host_timeout(transport, setting, timeout_s):
     for node in survivors:
         (suspected,), (failed,) = changes([node], ChangeKind.SUSPECT), changes([node])
         assert failed.at - suspected.at == pytest.approx(timeout_s)
-        assert failed.evidence.note == HOST_SILENT
+        assert failed.evidence.cause is Cause.HOST_SILENT
 
 
 @pytest.mark.parametrize(("size", "dead"), [(40, 10), *long_cases((100, 25))])

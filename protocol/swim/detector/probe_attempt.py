@@ -12,7 +12,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.values.evidence import RELAY_BUSY, PathKind, PathResult, PathTried
+from shoal.protocol.swim.values.evidence import PathKind, PathResult, PathTried
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import PingReq
 
@@ -103,7 +103,8 @@ class ProbeAttempt:
         tried = [PathTried(PathKind.DIRECT, PathResult.SILENCE)]
         for relay, result in self.relays.items():
             is_busy = result is PathResult.NACK and relay in self.busy_until
-            tried.append(PathTried(PathKind.RELAY, result, relay, detail=RELAY_BUSY if is_busy else ""))
+            detail = "the relay was too busy to try" if is_busy else ""
+            tried.append(PathTried(PathKind.RELAY, result, relay, detail=detail, is_busy=is_busy))
         if self.stream is not None:
             tried.append(PathTried(PathKind.STREAM, self.stream_result, detail=self.stream_detail))
         return tuple(tried)

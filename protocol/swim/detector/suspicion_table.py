@@ -24,10 +24,7 @@ from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.swim.values.evidence import (
-    GONE,
-    HOST_SILENT,
-    LISTED_ACCUSED,
-    REPLACED,
+    Cause,
     PathResult,
     PathTried,
     dial_result,
@@ -241,8 +238,8 @@ class SuspicionTable:
             self._gossip.broadcast(now, claim)
         if opened or status_before is Status.ALIVE:
             context.counters.suspicions += 1
-            note = LISTED_ACCUSED if member.listed_accused else ""
-            context.change(now, ChangeKind.SUSPECT, member, by=accusation.accuser, paths=paths, note=note)
+            cause = Cause.LISTED_ACCUSED if member.listed_accused else None
+            context.change(now, ChangeKind.SUSPECT, member, by=accusation.accuser, paths=paths, cause=cause)
             had_time = (
                 claim.age_s >= suspicion.longest_s and now - member.first_seen < context.settings.probe_interval_s
             )
@@ -369,18 +366,18 @@ class SuspicionTable:
         if suspicion.incarnation != member.record.incarnation:
             return
         context = self._context
-        paths, note = suspicion.paths, LISTED_ACCUSED if member.listed_accused else ""
+        paths, cause = suspicion.paths, Cause.LISTED_ACCUSED if member.listed_accused else None
         context.membership.mark_failed(now, member)
         context.counters.failures += 1
         if suspicion.finding is Finding.GONE:
-            note = GONE
+            cause = Cause.EXITED
         elif suspicion.finding is Finding.SILENT:
-            note = note or HOST_SILENT
+            cause = cause or Cause.HOST_SILENT
         kind = ChangeKind.LEAVE if member.entry.eviction else ChangeKind.FAILED
         by = member.entry.eviction.issuer if member.entry.eviction else None
         status, confirmations = None, suspicion.confirmations
         if (successor := context.membership.successor(member)) is not None:
-            kind, status, by, note = ChangeKind.LEAVE, Status.LEFT, by or successor.id, REPLACED
-        context.change(now, kind, member, status=status, by=by, paths=paths, confirmations=confirmations, note=note)
+            kind, status, by, cause = ChangeKind.LEAVE, Status.LEFT, by or successor.id, Cause.REPLACED
+        context.change(now, kind, member, status=status, by=by, paths=paths, confirmations=confirmations, cause=cause)
         context.publish(now, MemberEvent.FAILED, id)
         self._limit_confirmations(now)

@@ -18,7 +18,7 @@ from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.own_record import ANNOUNCE_FANOUT
 from shoal.protocol.swim.updates import UpdateHandler
-from shoal.protocol.swim.values.evidence import REPLACED, PathResult
+from shoal.protocol.swim.values.evidence import Cause, PathResult
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ack, Claim, Message
 from shoal.protocol.wire.statement import Process, Record
@@ -221,7 +221,7 @@ class JoinCheck:
         if was_live:
             self._suspicion_table.accuse(now, holder, ())
         else:
-            context.change(now, ChangeKind.LEAVE, holder, by=context.own_id, note=REPLACED)
+            context.change(now, ChangeKind.LEAVE, holder, by=context.own_id, cause=Cause.REPLACED)
         self._gossip.broadcast(now, eviction)
         # Gossip could arrive after the newcomer does, and members would then report a name conflict or lack a seat.
         claims = holder.accusations_against(now)

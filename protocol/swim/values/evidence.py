@@ -6,11 +6,23 @@ from enum import Enum
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import MemberId
 
-REPLACED = "another member has taken over its name"
-LISTED_ACCUSED = "it was already accused when this node learned of it"
-GONE = "connection refused: the process has exited"
-HOST_SILENT = "no response from its host"
-RELAY_BUSY = "the relay was too busy to try"
+
+class Cause(Enum):
+    """A reason for a change that other code acts on. The values are stored."""
+
+    REPLACED = "replaced"
+    LISTED_ACCUSED = "listed-accused"
+    EXITED = "exited"
+    HOST_SILENT = "host-silent"
+
+
+NOTES: dict[Cause | None, str] = {
+    Cause.REPLACED: "another member has taken over its name",
+    Cause.LISTED_ACCUSED: "it was already accused when this node learned of it",
+    Cause.EXITED: "connection refused: the process has exited",
+    Cause.HOST_SILENT: "no response from its host",
+    None: "",
+}
 
 
 class PathKind(Enum):
@@ -44,6 +56,8 @@ class PathTried:
     relay: MemberId | None = None
     rtt_s: float | None = None
     detail: str = ""
+    is_busy: bool = False
+    """The relay responded without trying."""
 
 
 def is_gone(paths: tuple[PathTried, ...]) -> bool:
@@ -73,7 +87,7 @@ def is_host_silent(paths: tuple[PathTried, ...]) -> bool:
     relays = [path for path in paths if path.kind is PathKind.RELAY]
     return (
         dial_result(paths) is PathResult.SILENCE
-        and (not relays or any(path.result is PathResult.NACK and path.detail != RELAY_BUSY for path in relays))
+        and (not relays or any(path.result is PathResult.NACK and not path.is_busy for path in relays))
         and not any(path.result is PathResult.ACK for path in paths)
     )
 
@@ -105,3 +119,4 @@ class Evidence:
     """Length of this node's last stall, if it was within the last probe interval."""
     confirmations: int = 0
     note: str = ""
+    cause: Cause | None = None

@@ -13,7 +13,7 @@ from shoal.node.process import log
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
-from shoal.protocol.swim.values.evidence import LISTED_ACCUSED, Evidence
+from shoal.protocol.swim.values.evidence import Cause, Evidence
 from shoal.protocol.ulid import MemberId
 
 SUBJECT = MemberId(bytes(16))
@@ -33,8 +33,8 @@ def _as_before() -> Iterator[None]:
     logger.setLevel(before[1])
 
 
-def _change(kind: ChangeKind, by: MemberId | None = None, note: str = "") -> Change:
-    evidence = Evidence(1.0, kind.value, 7, Status.FAILED, by=by, note=note)
+def _change(kind: ChangeKind, by: MemberId | None = None, note: str = "", cause: Cause | None = None) -> Change:
+    evidence = Evidence(1.0, kind.value, 7, Status.FAILED, by=by, note=note, cause=cause)
     return Change(kind, SUBJECT, "n3", Address("10.0.0.3", 7946), 7, Status.FAILED, 1.0, evidence)
 
 
@@ -185,7 +185,7 @@ def test_failures_from_before_the_join_are_not_warnings() -> None:
     assert isinstance(handler, logging.StreamHandler)
     handler.setStream(stream := io.StringIO())
     for kind in (ChangeKind.SUSPECT, ChangeKind.FAILED):
-        log.log_change(_change(kind, note=LISTED_ACCUSED))
+        log.log_change(_change(kind, cause=Cause.LISTED_ACCUSED))
     log.log_change(_change(ChangeKind.FAILED))
     assert [line.split()[1:3] for line in stream.getvalue().splitlines()] == [
         ["INFO", "member-failed"],
