@@ -1,4 +1,4 @@
-"""The commands of docs/production.md, run against machines with the real systemd unit and a real Prometheus."""
+"""The commands of docs/production.md and machines.md, run against the real systemd unit and a real Prometheus."""
 
 import json
 import re
@@ -18,7 +18,7 @@ from tests.deploy.site import running_site
 from tests.support import ROOT
 from tests.support.polling import wait_until
 
-PAGE = (ROOT / "docs" / "production.md").read_text()
+PAGE = "".join((ROOT / "docs" / name).read_text() for name in ("production.md", "machines.md"))
 MONITOR = "10.0.0.9"
 DISCOVERY_TIMEOUT_S = 90.0
 REVOCATION_BOUND_S = 5.0
@@ -110,10 +110,13 @@ def test_the_job_is_the_example():
 def test_the_page_sets_up_monitors_and_maintains_a_cluster(site):
     if not Path("/lib/systemd/system/prometheus.service").exists():
         pytest.skip("Debian's prometheus package is not installed")
+    if shutil.which("dig") is None:
+        pytest.skip("dig is not installed")
     reader, hosts = Reader(site), {1: "n1", 2: "n2", 3: "n3"}
     for address, name in (("10.0.0.2", "n2"), ("10.0.0.3", "n3"), (MONITOR, "monitor")):
         site.boot(address, name)
     reader.paste(*blocks("Create the cluster"), *blocks("Issue certificates"), *blocks("Start the hosts"))
+    reader.paste(*blocks("Create an operator token"))
 
     sign, reload = blocks("Monitor with Prometheus")
     reader.paste(sign)
@@ -131,7 +134,7 @@ def test_the_page_sets_up_monitors_and_maintains_a_cluster(site):
 
     site.power_off("10.0.0.3")
     site.boot("10.0.0.5", "n3")
-    reader.paste(*blocks("Replace a host"))
+    reader.paste(*blocks("Replace a machine"))
     hosts[5] = hosts.pop(3)
     wait_for_targets(site, hosts)
 
@@ -162,7 +165,12 @@ def test_the_page_sets_up_monitors_and_maintains_a_cluster(site):
     wait_until("every node rejects the token", lambda: statuses(site, token) == {401}, REVOCATION_BOUND_S)
     wait_for_targets(site, hosts, "down", "server returned HTTP status 401 Unauthorized")
 
+    for number in hosts:  # listing tokens needs the admin scope
+        assert "operator" in reader.shell(f"shoal token list --http https://10.0.0.{number}:4646")
+
+    lookup = reader.paste(*blocks("Register a service"))
     assert set(re.findall(r"^```sh\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)) <= set(reader.pasted)
+    assert lookup.splitlines()[-1] == "10.0.0.2"
 
 
 @pytest.mark.long

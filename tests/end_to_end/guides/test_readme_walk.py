@@ -1,6 +1,7 @@
 """The first minutes of README.md and docs/quickstart.md, typed on a terminal of 80 columns, print what is shown."""
 
 import fcntl
+import json
 import os
 import pty
 import re
@@ -119,15 +120,17 @@ def test_quickstart_commands_print_the_documented_output(tmp_path: Path) -> None
         return moved.replace("/tmp/", f"{tmp_path}/")
 
     environ = _environ()
-    environ["SHOAL_HTTP_ADDR"] = here("http://127.0.0.1:4646")
     running: list[Terminal] = []
     try:
         for command, expected in EXAMPLES:
             if command.startswith("export "):
-                environ["SHOAL_TOKEN"] = (tmp_path / "ant" / "admin.token").read_text().strip()
+                name, _, value = here(command).removeprefix("export ").partition("=")
+                environ[name] = value
                 continue
             terminal = Terminal(here(command), tmp_path, environ)
             running.append(terminal)
+            if command.startswith("shoal init"):
+                assert terminal.process.wait(PATIENCE_S) == 0
             if command == "shoal monitor":
                 terminal.show(expected.splitlines()[0])
                 os.kill(int((tmp_path / "bee" / "lock").read_text()), signal.SIGKILL)
@@ -150,9 +153,27 @@ def test_readme_commands_print_the_documented_output(tmp_path: Path) -> None:
         for command, expected in _read_examples("README.md", "Watch a node fail"):
             running.append(Terminal(f"{source}; {command}", tmp_path, environ))
             running[-1].show(expected)
+        _check_curl_examples(source, environ)
     finally:
         for terminal in reversed(running):
             terminal.end()
+
+
+def _check_curl_examples(source: str, environ: dict[str, str]) -> None:
+    def run(command: str) -> str:
+        return subprocess.check_output(["bash", "-c", f"{source}; {command} --fail --silent"], env=environ, text=True)
+
+    def member(name: str) -> dict[str, str]:
+        return next(one for one in json.loads(run(members))["Members"] if one["Name"].split(".")[0] == name)
+
+    if not shutil.which("curl"):
+        pytest.skip("curl is not installed")
+    members, join, force_leave, peers = (command for command, _ in _read_examples("README.md", "Use the HTTP API"))
+    assert json.loads(run(re.sub(r":\d+", f":{member('n2')['Port']}", join)))["num_joined"] == 1
+    assert member("n5")["Status"] == "failed"
+    run(force_leave)
+    assert member("n5")["Status"] == "left"
+    assert '"n2"' in run(peers)
 
 
 @pytest.mark.end_to_end
@@ -242,6 +263,6 @@ def _environ() -> dict[str, str]:
 
 def test_walkthrough_is_extracted_from_the_page() -> None:
     commands = [command.split()[:2] for command, _ in EXAMPLES]
-    assert commands[0] == ["shoal", "keys"]
+    assert commands[0] == ["shoal", "init"]
     assert commands[-1] == ["shoal", "leave"]
     assert len(commands) == 10
