@@ -3,12 +3,12 @@
 Certificates are not verified. Only the address is used, and the gossip handshake there authenticates the peer.
 """
 
-import ssl
-
 import msgspec
 import trio
 
-from shoal.node.runtime.http_parser import h11, make_client_parser
+from shoal.node.transport.http.client import HttpClient, encode_request
+from shoal.node.transport.http.response_head import HttpError
+from shoal.node.transport.http.tls import wrap_tls
 from shoal.node.transport.tcp import connect
 from shoal.node.version import VERSION
 from shoal.protocol.address import PORT_MAX, Address, parse_address
@@ -19,7 +19,6 @@ LOOKUP_TIMEOUT_S = 4.0
 HEAD_SIZE_MAX = 16_384
 BODY_SIZE_MAX = 16_384
 """A real response has about 300 bytes."""
-RECEIVE_SIZE = 4_096
 
 
 class LookupFailed(Exception):
@@ -27,7 +26,7 @@ class LookupFailed(Exception):
 
 
 class _MaybeTls(LookupFailed):
-    """The server closed the connection or responded with 400, as HTTPS servers do for plain HTTP."""
+    """The server responded with 400, as some HTTPS servers do for plain HTTP."""
 
 
 class _Identity(msgspec.Struct, frozen=True):
@@ -47,7 +46,7 @@ async def look_up_gossip_address(address: Address) -> Address:
         raise LookupFailed(f"{address} did not send an HTTP response within {LOOKUP_TIMEOUT_S:g} s") from None
     except (OSError, trio.BrokenResourceError, trio.ClosedResourceError):
         raise LookupFailed(f"{address} dropped the connection") from None
-    except h11.RemoteProtocolError:
+    except HttpError:
         raise LookupFailed(f"{address} does not speak HTTP") from None
     try:
         found = parse_address(msgspec.json.decode(body, type=_Identity).address)
@@ -63,40 +62,24 @@ async def _fetch(address: Address) -> bytes:
     try:
         async with await connect(address, LOOKUP_TIMEOUT_S) as stream:
             return await _get(stream, address)
-    except (_MaybeTls, trio.BrokenResourceError) as without_tls:
+    except (_MaybeTls, HttpError, trio.BrokenResourceError) as without_tls:
         try:
-            async with _encrypt(await connect(address, LOOKUP_TIMEOUT_S)) as stream:
-                return await _get(stream, address)
-        except (OSError, trio.BrokenResourceError, h11.RemoteProtocolError):
+            async with await wrap_tls(await connect(address, LOOKUP_TIMEOUT_S), address.host, skip_verify=True) as tls:
+                return await _get(tls, address)
+        except (OSError, trio.BrokenResourceError, HttpError):
             raise without_tls from None
 
 
-def _encrypt(stream: trio.SocketStream) -> trio.SSLStream[trio.SocketStream]:
-
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return trio.SSLStream(stream, context, https_compatible=True)
-
-
 async def _get(stream: trio.abc.Stream, address: Address) -> bytes:
-    connection = make_client_parser(HEAD_SIZE_MAX)
+    client, body = HttpClient(stream), bytearray()
     headers = [("Host", str(address)), ("User-Agent", f"shoal/{VERSION}"), ("Connection", "close")]
-    request = h11.Request(method="GET", target=PATH, headers=headers)
-    await stream.send_all((connection.send(request) or b"") + (connection.send(h11.EndOfMessage()) or b""))
-    body = b""
-    while True:
-        event = connection.next_event()
-        if event is h11.NEED_DATA:
-            data = bytes(await stream.receive_some(RECEIVE_SIZE))
-            if not data and connection.their_state is h11.SEND_RESPONSE and not connection.trailing_data[0]:
-                raise _MaybeTls(f"{address} does not respond to HTTP requests")
-            connection.receive_data(data)
-        elif isinstance(event, h11.Response) and event.status_code != 200:
-            failure = _MaybeTls if event.status_code == 400 else LookupFailed
-            raise failure(f"{address} responded with HTTP {event.status_code} and is not a Shoal node")
-        elif isinstance(event, h11.Data):
-            body += event.data
-            if len(body) > BODY_SIZE_MAX:
-                raise LookupFailed(f"{address} sent an HTTP response larger than {BODY_SIZE_MAX} bytes")
-        elif isinstance(event, h11.EndOfMessage | h11.ConnectionClosed) or event is h11.PAUSED:
-            return body
+    head = await client.request(encode_request("GET", PATH, headers), HEAD_SIZE_MAX)
+    if head.status != 200:
+        failure = _MaybeTls if head.status == 400 else LookupFailed
+        raise failure(f"{address} responded with HTTP {head.status} and is not a Shoal node")
+    is_complete = await client.read_body(body.extend)
+    if len(body) > BODY_SIZE_MAX:
+        raise LookupFailed(f"{address} sent an HTTP response larger than {BODY_SIZE_MAX} bytes")
+    if not is_complete:
+        raise HttpError("unexpected EOF")
+    return bytes(body)

@@ -15,10 +15,8 @@ from importlib.util import find_spec
 from types import ModuleType
 from typing import TYPE_CHECKING, Final
 
-__all__ = ["h11", "make_client_parser", "make_server_parser", "use_linear_patterns"]
+__all__ = ["h11", "make_server_parser", "use_linear_patterns"]
 
-RESPONSE_HEAD_SIZE_MAX: Final = 16 << 10
-"""h11's default."""
 LINEAR: Final = {
     "header_field_re": (rb":[ \t]*(?P<field_value>", rb":[ \t]*+(?P<field_value>"),
     "chunk_header_re": (rb"(?P<chunk_ext>;.*)?[ \t]*\r\n", rb"(?:(?P<chunk_ext>;.*)|[ \t]*)\r\n"),
@@ -54,11 +52,6 @@ if TYPE_CHECKING:
     import h11
 else:
     h11 = _load_copy()
-
-
-def make_client_parser(head_size_max: int = RESPONSE_HEAD_SIZE_MAX) -> h11.Connection:
-    """Return a parser for responses whose status line and headers take at most `head_size_max` bytes."""
-    return h11.Connection(h11.CLIENT, max_incomplete_event_size=head_size_max)
 
 
 def make_server_parser(head_size_max: int) -> h11.Connection:

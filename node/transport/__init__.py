@@ -2,4 +2,6 @@
 
 Start with `driver`. Datagrams: `udp`, `idle_loop` and `nonce_bytes`. Streams: `tcp`, `connection`, `stream_slots` and
 `contact_refusals`. Diagnosis: `path_check`. Addresses: `resolver`, `address_watch` and `mdns`.
+
+`http` is the client for outgoing HTTP requests.
 """

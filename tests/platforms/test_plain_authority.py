@@ -8,7 +8,7 @@ import trio.testing
 
 from shoal.api.http.server import load_tls
 from shoal.client.tls import trust
-from shoal.node.services.checks import tls
+from shoal.node.transport.http import tls
 from tests.support.certificate import Authority
 
 

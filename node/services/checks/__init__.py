@@ -7,5 +7,5 @@
     alias            checks that mirror another service or node
     states           persists results across restarts
 
-Network checks are built on `dial`, `tls`, `proxy`, `url`, `http_client`, `response_head` and `throttle`.
+Network checks are built on `node.transport.http`.
 """

@@ -10,9 +10,10 @@ import msgspec
 import trio
 
 from shoal.node.process.inherited import close_in_children
-from shoal.node.services.checks.http_client import HttpClient, encode_request
-from shoal.node.services.checks.response_head import HttpError
-from shoal.node.services.checks.result import CheckResult, Tail, critical, exit_status, reason_of, timed_out, timeout_of
+from shoal.node.services.checks.result import CheckResult, Tail, critical, exit_status, timed_out, timeout_of
+from shoal.node.transport.http.client import HttpClient, encode_request
+from shoal.node.transport.http.dial import reason_of
+from shoal.node.transport.http.response_head import HttpError
 from shoal.protocol.catalog.definition import CheckDefinition
 
 DEFAULT_SOCKET = "/var/run/docker.sock"

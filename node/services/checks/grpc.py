@@ -19,11 +19,11 @@ import h2.exceptions
 import trio
 
 from shoal.node.runtime.scheduler import yield_if_busy
-from shoal.node.services.checks.dial import DialError, dial, split_address
-from shoal.node.services.checks.proxy import find_proxy
-from shoal.node.services.checks.result import CheckResult, critical, reason_of, timeout_of
-from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, ReadThrottle
-from shoal.node.services.checks.tls import wrap_tls
+from shoal.node.services.checks.result import CheckResult, critical, timeout_of
+from shoal.node.transport.http.dial import DialError, dial, reason_of, split_address
+from shoal.node.transport.http.proxy import find_proxy
+from shoal.node.transport.http.throttle import READ_SIZE, RECEIVED_MAX, ReadThrottle
+from shoal.node.transport.http.tls import wrap_tls
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 
@@ -107,13 +107,13 @@ async def _connect(definition: CheckDefinition, address: str) -> trio.abc.Stream
     """
     reason = "Error while dialing"
     try:
-        proxy = find_proxy("https", address)
-        tcp = await (dial(address) if proxy is None else proxy.open_tunnel(address, definition))
+        proxy = find_proxy("https", address, skip_verify=definition.tls_skip_verify)
+        tcp = await (dial(address) if proxy is None else proxy.open_tunnel(address))
         if not definition.grpc_use_tls:
             return tcp
         reason = "authentication handshake failed:"
-        host = split_address(address)[0]
-        return await wrap_tls(tcp, host, definition, ("h2",))
+        name = definition.tls_server_name or split_address(address)[0]
+        return await wrap_tls(tcp, name, ("h2",), skip_verify=definition.tls_skip_verify)
     except (DialError, OSError, trio.BrokenResourceError) as error:
         why = f'connection error: desc = "transport: {reason} {reason_of(error)}"'
         raise CallFailed("Unavailable", why) from None

@@ -1,10 +1,6 @@
 """The result of one run of a check, and helpers that build its output."""
 
-import os
-import socket
 from dataclasses import dataclass
-
-import trio
 
 from shoal.protocol.catalog.bounds import KEPT_OUTPUT_SIZE_MAX
 from shoal.protocol.catalog.check import CheckStatus
@@ -13,9 +9,6 @@ from shoal.protocol.catalog.duration import SECOND, format_duration
 
 NETWORK_TIMEOUT_S = 10.0
 PROGRAM_TIMEOUT_S = 30.0
-REASON_LENGTH_MAX = 500
-_CONNECTING = "Error connecting to"
-"""The prefix that Trio puts before the operating system's message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,22 +68,3 @@ class Tail:
         if self.size <= self._size_max:
             return self.last()
         return f"Captured {self._size_max} of {self.size} bytes\n...\n{self.last()}"
-
-
-def reason_of(error: BaseException) -> str:
-    """Return a short, lowercase reason for a connection error, as Go would print it."""
-    while isinstance(error, BaseExceptionGroup):  # every address of the name failed
-        error = error.exceptions[0]
-    cause = error.__cause__
-    if isinstance(error, OSError) and error.errno is None and cause is not None:
-        return reason_of(cause)
-    if isinstance(error, socket.gaierror):
-        return "no such host"
-    if isinstance(error, trio.BrokenResourceError):
-        return reason_of(cause) if cause is not None else "connection broken"
-    if isinstance(error, OSError) and error.strerror:
-        text = error.strerror
-        if error.errno and text.startswith(_CONNECTING):
-            text = os.strerror(error.errno)
-        return text[:1].lower() + text[1:]
-    return str(error)[:REASON_LENGTH_MAX] or type(error).__name__

@@ -15,8 +15,9 @@ from typing import NamedTuple, cast
 
 import trio
 
-from shoal.node.services.checks.result import CheckResult, Tail, critical, exit_status, reason_of, timed_out, timeout_of
-from shoal.node.services.checks.throttle import ReadThrottle
+from shoal.node.services.checks.result import CheckResult, Tail, critical, exit_status, timed_out, timeout_of
+from shoal.node.transport.http.dial import reason_of
+from shoal.node.transport.http.throttle import ReadThrottle
 from shoal.protocol.catalog.definition import CheckDefinition
 
 NICENESS = 10

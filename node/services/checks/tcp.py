@@ -2,9 +2,9 @@
 
 import trio
 
-from shoal.node.services.checks.dial import DialError, dial, split_address
-from shoal.node.services.checks.result import CheckResult, critical, reason_of, timeout_of
-from shoal.node.services.checks.tls import wrap_tls
+from shoal.node.services.checks.result import CheckResult, critical, timeout_of
+from shoal.node.transport.http.dial import DialError, dial, reason_of, split_address
+from shoal.node.transport.http.tls import wrap_tls
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 
@@ -15,14 +15,13 @@ async def check_tcp(definition: CheckDefinition) -> CheckResult:
     stream: trio.abc.Stream
     try:
         with trio.fail_after(timeout_of(definition)):
-            stream = tcp = await dial(text)
+            stream = await dial(text)
             if definition.tcp_use_tls:
-                stream = await wrap_tls(tcp, split_address(text)[0], definition)
+                name = definition.tls_server_name or split_address(text)[0]
+                stream = await wrap_tls(stream, name, skip_verify=definition.tls_skip_verify)
     except trio.TooSlowError:
         return critical(f"dial tcp {text}: i/o timeout")
-    except DialError as error:
-        return critical(str(error))
-    except (OSError, trio.BrokenResourceError) as error:
+    except (DialError, OSError, trio.BrokenResourceError) as error:
         return critical(reason_of(error))
     await trio.aclose_forcefully(stream)
     return CheckResult(CheckStatus.PASSING, f"TCP{'+TLS' if definition.tcp_use_tls else ''} connect {text}: Success")

@@ -20,9 +20,10 @@ from shoal.node.config.config import Config
 from shoal.node.config.handlers import HandlerSpec
 from shoal.node.config.selector import SERF_MEMBER_KINDS
 from shoal.node.messaging.responding import Query
-from shoal.node.services.checks.result import Tail, reason_of
+from shoal.node.services.checks.result import Tail
 from shoal.node.services.checks.script import Policy, run_program
 from shoal.node.storage.http_url import local_url
+from shoal.node.transport.http.dial import reason_of
 from shoal.protocol.error import InvalidRequest
 
 OUTPUT_SIZE_MAX = 65_536

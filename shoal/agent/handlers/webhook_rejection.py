@@ -6,9 +6,8 @@ from datetime import UTC
 from email.utils import parsedate_to_datetime
 from urllib.parse import unquote
 
-from shoal.node.services.checks.response_head import ResponseHead
-from shoal.node.services.checks.result import Tail
-from shoal.node.services.checks.url import Url
+from shoal.node.transport.http.response_head import ResponseHead
+from shoal.node.transport.http.url import Url
 
 FINAL_STATUSES = (410, 413, 414, 415, 422, 431, 451)
 """The endpoint is gone for good, or rejects the request itself.
@@ -18,21 +17,10 @@ Other statuses may be cured by fixing the receiver: many respond with 400 to a w
 SLACK_FINAL_STATUSES = (*FINAL_STATUSES, 400, 403, 404)
 """Slack uses these for an invalid message, a revoked webhook and a deleted channel."""
 BODY_SIZE_MAX = 16_384
-"""Bytes kept of a response. It is far more than is shown, so that secrets are masked before the text is cut."""
+"""Bytes examined of a response. It is far more than is shown, so that secrets are masked before the text is cut."""
 TEXT_LENGTH_MAX = 200
 TOKEN_LENGTH_MIN = 12
 """Shorter parts of a URL are taken for ordinary words, and are masked only as part of the whole path or query."""
-
-
-class BodyStart(Tail):
-    """Keeps the start of a body instead of its end, because an error message begins with its cause."""
-
-    def __init__(self) -> None:
-        super().__init__(BODY_SIZE_MAX)
-
-    def add(self, data: bytes | bytearray) -> None:
-        """Add received bytes, and discard those beyond the limit."""
-        super().add(data[: BODY_SIZE_MAX - self.size])
 
 
 def is_final(status: int, format: str) -> bool:
@@ -61,11 +49,12 @@ def _parse_date(text: str) -> float | None:
         return None
 
 
-def describe(status: int, body: str, url: Url) -> str:
+def describe(status: int, raw: bytearray, url: Url) -> str:
     """Return the status and the start of the body as one printable line.
 
     Error pages often quote the request, so the secret parts of the URL are masked.
     """
+    body = raw[:BODY_SIZE_MAX].decode(errors="replace")
     for secret in sorted(_secrets(url), key=len, reverse=True):
         body = body.replace(secret, "***")
     text = " ".join("".join(char if char.isprintable() else " " for char in body).split())

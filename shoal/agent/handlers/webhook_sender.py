@@ -13,20 +13,18 @@ from pathlib import Path
 
 import trio
 
-from shoal.agent.handlers.webhook_rejection import BodyStart, describe, is_final, retry_after_s
+from shoal.agent.handlers.webhook_rejection import describe, is_final, retry_after_s
 from shoal.node.config.handlers import HandlerSpec
 from shoal.node.runtime.decoding import EncodingError
-from shoal.node.services.checks.dial import DialError
-from shoal.node.services.checks.http import Fetch
-from shoal.node.services.checks.response_head import HttpError
-from shoal.node.services.checks.result import reason_of
-from shoal.node.services.checks.url import BadUrl, Url
 from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.file import decode_token
 from shoal.node.storage.secret_file import read_secret
+from shoal.node.transport.http.dial import reason_of
+from shoal.node.transport.http.fetch import Fetch
+from shoal.node.transport.http.response_head import HttpError
+from shoal.node.transport.http.url import BadUrl, Url
 from shoal.node.version import VERSION
-from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.error import InvalidRequest
 
 ALERTS_PATH = "/api/v2/alerts"
@@ -88,36 +86,33 @@ async def post(spec: HandlerSpec, id: str, body: bytes) -> str:
     Raises:
         DeliveryFailed: there was no response with a 2xx status.
     """
-    fetch, reason = None, f"no response within {spec.timeout_s:g} s"
+    head, response = None, bytearray()
     try:
-        with trio.move_on_after(spec.timeout_s):
+        url = parse_url(spec)
+        with trio.move_on_after(spec.timeout_s) as reading:
             secrets = await trio.to_thread.run_sync(read_secrets, spec.secret_file, abandon_on_cancel=True)
-            request = CheckDefinition(headers=_headers(secrets, id, body), body=body.decode(), disable_redirects=True)
-            fetch = Fetch(request, "POST", parse_url(spec))
-            fetch.body = BodyStart()
-            await fetch.run()
-    except InvalidRequest as error:
-        reason = str(error)
-    except (HttpError, DialError, OSError, ValueError, trio.BrokenResourceError) as error:
-        reason = reason_of(error)
-    if fetch is None or (head := fetch.response) is None:
-        raise DeliveryFailed(reason)
+        if not reading.cancelled_caught:
+            fetch = Fetch("POST", url, _headers(secrets, id, body), body, f"Shoal/{VERSION}")
+            head = await fetch.run(max(0, reading.deadline - trio.current_time()), response.extend)
+    except (InvalidRequest, HttpError) as error:
+        raise DeliveryFailed(reason_of(error)) from None
+    if head is None:
+        raise DeliveryFailed(f"no response within {spec.timeout_s:g} s")
     if not 200 <= head.status < 300:
         raise DeliveryFailed(
-            describe(head.status, fetch.body.last(), fetch.url),
+            describe(head.status, response, url),
             is_final=is_final(head.status, spec.format),
             retry_after_s=retry_after_s(head),
         )
     return f"HTTP {head.status}"
 
 
-def _headers(secrets: tuple[bytes, ...], id: str, body: bytes) -> tuple[tuple[str, tuple[str, ...]], ...]:
+def _headers(secrets: tuple[bytes, ...], id: str, body: bytes) -> list[tuple[str, str]]:
     timestamp = int(time.time())
     headers = {
         "Content-Type": "application/json",
-        "User-Agent": f"Shoal/{VERSION}",
         "webhook-id": id,
         "webhook-timestamp": str(timestamp),
         "webhook-signature": " ".join(sign(secret, id, timestamp, body) for secret in secrets),
     }
-    return tuple((name, (value,)) for name, value in headers.items() if value)
+    return [(name, value) for name, value in headers.items() if value]

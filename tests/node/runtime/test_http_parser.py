@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.node.runtime import http_parser
-from shoal.node.runtime.http_parser import LINEAR, h11, make_client_parser, make_server_parser, use_linear_patterns
+from shoal.node.runtime.http_parser import LINEAR, h11, make_server_parser, use_linear_patterns
 
 ORIGINAL = {"header_field_re": _abnf.header_field, "chunk_header_re": _abnf.chunk_header}
 BLANKS = 1 << 20
@@ -52,7 +52,7 @@ def test_whitespace_run_is_rejected_in_linear_time(kind: str, is_server: bool) -
     if is_server:
         parser, first = make_server_parser(2 * BLANKS), b"PUT / HTTP/1.1\r\nHost: a\r\n"
     else:
-        parser, first = make_client_parser(2 * BLANKS), b"HTTP/1.1 200 OK\r\n"
+        parser, first = h11.Connection(h11.CLIENT, 2 * BLANKS), b"HTTP/1.1 200 OK\r\n"
         parser.send(h11.Request(method="GET", target="/", headers=[("Host", "a")]))
     parser.receive_data(first + REFUSED[kind])
     with pytest.raises(h11.RemoteProtocolError, match="illegal"):

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.services.checks import tls
+from shoal.node.transport.http import tls
 from tests.support.programs import run
 
 

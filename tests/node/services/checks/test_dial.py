@@ -8,9 +8,9 @@ would ask the network for a name are left out.
 import pytest
 import trio
 
-from shoal.node.services.checks.dial import encode_host
 from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.checks.tcp import check_tcp
+from shoal.node.transport.http.dial import encode_host
 from shoal.protocol.catalog.check import CheckStatus
 from tests.node.services.checks.sample import definition
 

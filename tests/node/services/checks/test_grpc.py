@@ -9,7 +9,6 @@ import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.node.services.checks import tls
 from shoal.node.services.checks.grpc import (
     METHOD_PATH,
     UNHEALTHY,
@@ -19,6 +18,7 @@ from shoal.node.services.checks.grpc import (
     encode_request,
 )
 from shoal.node.services.checks.result import CheckResult
+from shoal.node.transport.http import tls
 from shoal.protocol.catalog.check import CheckStatus
 from tests.node.services.checks.grpc_server import HEAD, OK, SERVING, Server, serving
 from tests.node.services.checks.sample import definition

@@ -9,10 +9,12 @@ import pytest
 import trio
 from trio.testing import memory_stream_pair
 
-from shoal.node.services.checks import grpc, tls
-from shoal.node.services.checks.http import TARGET_SIZE_MAX, _clean_host, check_http
+from shoal.node.services.checks import grpc
+from shoal.node.services.checks.http import check_http
 from shoal.node.services.checks.runner import perform
-from shoal.node.services.checks.url import Url
+from shoal.node.transport.http import tls
+from shoal.node.transport.http.fetch import TARGET_SIZE_MAX, _clean_host
+from shoal.node.transport.http.url import Url
 from tests.node.services.checks.sample import answer_with, definition, serving
 from tests.support.rounds import counting_rounds
 

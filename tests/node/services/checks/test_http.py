@@ -8,9 +8,9 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from shoal.node.services.checks import tls
 from shoal.node.services.checks.http import TIMED_OUT, check_http
 from shoal.node.services.checks.result import CheckResult
+from shoal.node.transport.http import tls
 from shoal.protocol.catalog.check import CheckStatus
 from tests.node.services.checks.sample import Answer, Server, answer_with, definition, serving
 

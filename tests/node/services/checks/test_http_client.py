@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import memory_stream_pair
 
-from shoal.node.services.checks.http_client import HttpClient, encode_request
+from shoal.node.transport.http.client import HttpClient, encode_request
 from tests.support.rounds import counting_rounds
 
 CHECKS, CHUNKS = 8, 50

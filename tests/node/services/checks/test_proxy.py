@@ -8,7 +8,7 @@ import trio
 
 from shoal.node.services.checks.grpc import check_grpc
 from shoal.node.services.checks.http import check_http
-from shoal.node.services.checks.proxy import find_proxy
+from shoal.node.transport.http.proxy import find_proxy
 from shoal.protocol.catalog.check import CheckStatus
 from tests.node.services.checks import grpc_server
 from tests.node.services.checks.sample import Server, answer_with, definition, read_request, serving

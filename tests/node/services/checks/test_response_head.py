@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.node.services.checks.http import check_http
-from shoal.node.services.checks.response_head import HEAD_SIZE_MAX, HttpError, ResponseHead
+from shoal.node.transport.http.response_head import HEAD_SIZE_MAX, HttpError, ResponseHead
 from shoal.protocol.catalog.check import CheckStatus
 from tests.node.services.checks.sample import answer_with, definition, serving
 

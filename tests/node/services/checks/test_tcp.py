@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from shoal.node.services.checks import tls
 from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.checks.tcp import check_tcp
+from shoal.node.transport.http import tls
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.simulations.processes.port_block import free_port
 from tests.node.services.checks.sample import answer_with, definition, serving

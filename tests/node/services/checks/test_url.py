@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.node.services.checks.http import check_http
-from shoal.node.services.checks.url import BadUrl, Url, hide_password
+from shoal.node.transport.http.url import BadUrl, Url, hide_password
 from shoal.protocol.catalog.check import CheckStatus
 from tests.node.services.checks.sample import answer_with, definition, serving
 

@@ -9,10 +9,10 @@ from contextlib import suppress
 
 import trio
 
-from shoal.node.runtime.http_parser import h11, make_client_parser
+from shoal.node.runtime.http_parser import h11
 from shoal.node.runtime.scheduler import yield_if_busy
-from shoal.node.services.checks.response_head import HttpError, ResponseHead
-from shoal.node.services.checks.throttle import READ_SIZE, RECEIVED_MAX, ReadThrottle
+from shoal.node.transport.http.response_head import HEAD_SIZE_MAX, HttpError, ResponseHead
+from shoal.node.transport.http.throttle import READ_SIZE, RECEIVED_MAX, ReadThrottle
 from shoal.protocol.catalog.text import quote
 
 HEAD_READ_SIZE = 64 << 10
@@ -54,7 +54,7 @@ class HttpClient:
         self._framing: bytes | None = None
         """The header that delimits the response body; None if there is no body."""
 
-    async def request(self, request: bytes) -> ResponseHead:
+    async def request(self, request: bytes, head_size_max: int = HEAD_SIZE_MAX) -> ResponseHead:
         """Send an encoded request and return the head of the final response.
 
         Raises:
@@ -63,7 +63,7 @@ class HttpClient:
         """
         await self._stream.send_all(request)
         for _ in range(INFORMATIONAL_MAX + 1):
-            head = ResponseHead()
+            head = ResponseHead(head_size_max)
             while not head.is_complete:
                 data = self._buffer or await self._receive(HEAD_READ_SIZE)
                 await yield_if_busy()
@@ -74,11 +74,11 @@ class HttpClient:
                 return head
         raise HttpError("too many 1xx responses")
 
-    async def read_body(self, on_data: Callable[[bytes], None], size_max: float = RECEIVED_MAX) -> None:
-        """Pass the body to `on_data` until it ends, breaks off or exceeds `size_max` bytes; none of these raises."""
+    async def read_body(self, on_data: Callable[[bytes], None], size_max: float = RECEIVED_MAX) -> bool:
+        """Pass the body to `on_data` until it ends, breaks off or exceeds `size_max` bytes. Return whether it ended."""
         if self._framing is None:
-            return
-        parser, size = make_client_parser(), len(self._buffer)
+            return True
+        parser, size = h11.Connection(h11.CLIENT), len(self._buffer)
         parser.send(h11.Request(method="GET", target="/", headers=[("Host", "-")]))
         parser.receive_data(b"HTTP/1.1 200 OK\r\n%b\r\n%b" % (self._framing, self._buffer))
         with suppress(h11.RemoteProtocolError, trio.BrokenResourceError):
@@ -89,12 +89,13 @@ class HttpClient:
                     data = await self._receive(READ_SIZE)
                     size += len(data)
                     if size > size_max:
-                        return
+                        break
                     parser.receive_data(data)
                 elif isinstance(event, h11.Data):
                     on_data(bytes(event.data))
                 elif not isinstance(event, h11.Response):
-                    return
+                    return True
+        return False
 
     async def _receive(self, size: int) -> bytes:
         data = await self._stream.receive_some(size)

@@ -1,4 +1,4 @@
-"""Proxies for HTTP and gRPC checks, chosen from the environment as Go's `http.ProxyFromEnvironment` chooses them.
+"""Proxies for checks and webhooks, chosen from the environment as Go's `http.ProxyFromEnvironment` chooses them.
 
     HTTP_PROXY    for http:// URLs, and for everything else if HTTPS_PROXY is not set (as in Go 1.15)
     HTTPS_PROXY   for https:// URLs and gRPC
@@ -9,20 +9,18 @@ Each variable may also be in lower case; upper case wins. `localhost` and loopba
 
 import os
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import Final
 
 import trio
 
-from shoal.node.services.checks.dial import DialError, dial, split_address
-from shoal.node.services.checks.http_client import encode_request
-from shoal.node.services.checks.response_head import HttpError, ResponseHead
-from shoal.node.services.checks.result import reason_of
-from shoal.node.services.checks.tls import wrap_tls
-from shoal.node.services.checks.url import DEFAULT_PORTS, BadUrl, Url
-from shoal.protocol.address import PORT_MAX
-from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.node.transport.http.client import encode_request
+from shoal.node.transport.http.dial import DialError, dial, reason_of, split_address
+from shoal.node.transport.http.response_head import HttpError, ResponseHead
+from shoal.node.transport.http.tls import wrap_tls
+from shoal.node.transport.http.url import DEFAULT_PORTS, BadUrl, Url
+from shoal.protocol.address import PORT_MAX, canonical_host, is_loopback
 
 CONNECT_HEAD_SIZE_MAX: Final = 64 << 10
 """Bytes of a proxy's response to CONNECT."""
@@ -44,6 +42,7 @@ class Proxy:
     """An HTTP, HTTPS or SOCKS5 proxy."""
 
     url: Url
+    skip_verify: bool
 
     @property
     def speaks_http(self) -> bool:
@@ -55,7 +54,7 @@ class Proxy:
         """The credentials in the proxy's URL, as request headers."""
         return [("Proxy-Authorization", self.url.authorization)] if self.url.authorization else []
 
-    async def connect(self, definition: CheckDefinition) -> trio.abc.Stream:
+    async def connect(self) -> trio.abc.Stream:
         """Connect to the proxy itself.
 
         Raises:
@@ -65,17 +64,17 @@ class Proxy:
             tcp = await dial(self.url.address)
             if self.url.scheme != "https":
                 return tcp
-            return await wrap_tls(tcp, self.url.hostname, replace(definition, tls_server_name=""))
+            return await wrap_tls(tcp, self.url.hostname, skip_verify=self.skip_verify)
         except (DialError, OSError, trio.BrokenResourceError) as error:
             raise DialError(f"proxyconnect tcp: {reason_of(error)}") from None
 
-    async def open_tunnel(self, address: str, definition: CheckDefinition) -> trio.abc.Stream:
+    async def open_tunnel(self, address: str) -> trio.abc.Stream:
         """Connect to `host:port` through the proxy, which resolves the host.
 
         Raises:
             DialError, trio.BrokenResourceError: the proxy is unreachable, or did not open the tunnel.
         """
-        stream = await self.connect(definition)
+        stream = await self.connect()
         try:
             await (self._request_connect if self.speaks_http else self._request_socks)(stream, address)
         except BaseException:
@@ -125,7 +124,7 @@ class Proxy:
             raise DialError(f"socks connect tcp {self.url.host}->{address}: {error}") from None
 
 
-def find_proxy(scheme: str, address: str) -> Proxy | None:
+def find_proxy(scheme: str, address: str, *, skip_verify: bool = False) -> Proxy | None:
     """Return the proxy for a request to `host:port`, or None to connect directly."""
     url = _parse_proxy(_getenv("HTTPS_PROXY")) if scheme == "https" else None
     url = url or _parse_proxy(_getenv("HTTP_PROXY"))
@@ -135,12 +134,11 @@ def find_proxy(scheme: str, address: str) -> Proxy | None:
         host, port = split_address(address.lower())
     except ValueError:
         return None  # dialing reports the malformed address
-    ip = _parse_ip(host)
-    if host in ("", "localhost") or (ip is not None and ip.is_loopback):
+    if not host or is_loopback(host):
         return None
     if any(_matches(entry.strip(), host, port) for entry in _getenv("NO_PROXY").lower().split(",")):
         return None
-    return Proxy(url)
+    return Proxy(url, skip_verify)
 
 
 def _getenv(name: str) -> str:
@@ -181,10 +179,9 @@ def _matches(entry: str, host: str, port: str) -> bool:
 
 def _parse_ip(text: str) -> IPv4Address | IPv6Address | None:
     try:
-        ip = ip_address(text)
+        return ip_address(canonical_host(text))
     except ValueError:
         return None
-    return (ip.ipv4_mapped or ip) if isinstance(ip, IPv6Address) else ip
 
 
 def _counted(data: bytes) -> bytes:

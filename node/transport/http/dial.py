@@ -4,6 +4,7 @@ An address is `host:port`. An empty host means this machine, the port may be a s
 brackets. Forms that only the system's resolver reads as an IP address (`127.1`, `0x7f.0.0.1`) are unknown hosts.
 """
 
+import os
 import re
 import socket
 from contextlib import suppress
@@ -13,7 +14,6 @@ from typing import Final
 import trio
 
 from shoal.node.process.inherited import close_in_children
-from shoal.node.services.checks.result import reason_of
 from shoal.protocol.address import PORT_MAX, format_host_port
 
 LOOPBACK: Final = ("127.0.0.1", "::1")
@@ -25,10 +25,13 @@ _LABEL: Final = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?\Z"
 _QUAD: Final = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,9}){3}\Z")
 _SERVICES: Final = {"domain": 53, "ftp": 21, "http": 80, "https": 443, "smtp": 25, "ssh": 22, "telnet": 23}
 """Service names that work without /etc/services, which containers often lack."""
+REASON_LENGTH_MAX = 500
+_CONNECTING = "Error connecting to"
+"""The prefix that Trio puts before the operating system's message."""
 
 
 class DialError(Exception):
-    """A connection could not be opened. The message is part of the check's output."""
+    """A connection could not be opened. The message is part of a check's output."""
 
 
 async def dial(address: str) -> trio.SocketStream:
@@ -59,6 +62,25 @@ async def _connect(host: str, port: int) -> trio.SocketStream:
     stream = await trio.open_tcp_stream(host, port)
     close_in_children(stream.socket)
     return stream
+
+
+def reason_of(error: BaseException) -> str:
+    """Return a short, lowercase reason for a connection error, as Go would print it."""
+    while isinstance(error, BaseExceptionGroup):  # every address of the name failed
+        error = error.exceptions[0]
+    cause = error.__cause__
+    if isinstance(error, OSError) and error.errno is None and cause is not None:
+        return reason_of(cause)
+    if isinstance(error, socket.gaierror):
+        return "no such host"
+    if isinstance(error, trio.BrokenResourceError):
+        return reason_of(cause) if cause is not None else "connection broken"
+    if isinstance(error, OSError) and error.strerror:
+        text = error.strerror
+        if error.errno and text.startswith(_CONNECTING):
+            text = os.strerror(error.errno)
+        return text[:1].lower() + text[1:]
+    return str(error)[:REASON_LENGTH_MAX] or type(error).__name__
 
 
 def split_address(text: str) -> tuple[str, str]:

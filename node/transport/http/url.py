@@ -1,4 +1,4 @@
-"""URLs of HTTP checks and proxies: `urllib.parse`, plus the forms that Go's net/url also accepts.
+"""URLs of HTTP checks, webhooks and proxies: `urllib.parse`, plus the forms that Go's net/url also accepts.
 
 Consul runs whatever Go accepts, so clients register URLs like `http://[127.0.0.1]/`, `http://:8080/` and
 `http://::1:8080/`, and paths with spaces. The query is sent exactly as it was written.
@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Final, Self
 from urllib.parse import quote, unquote, unquote_to_bytes, urlsplit
 
-from shoal.node.services.checks.dial import encode_host, join_address
+from shoal.node.transport.http.dial import encode_host, join_address
 
 DEFAULT_PORTS: Final = {"http": "80", "https": "443", "socks5": "1080"}
 

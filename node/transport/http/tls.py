@@ -1,36 +1,36 @@
-"""TLS client connections for checks."""
+"""TLS client connections."""
 
 import ssl
 from contextlib import suppress
 
 import trio
 
+from shoal.node.runtime.host import run_in_thread
 from shoal.node.runtime.scheduler import ScheduledStream, yield_if_busy
 from shoal.node.runtime.sockets import tls_context
-from shoal.node.services.checks.dial import NAME_LENGTH_MAX, encode_host
-from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.node.transport.http.dial import NAME_LENGTH_MAX, encode_host
 
 _contexts: dict[tuple[bool, tuple[str, ...]], ssl.SSLContext] = {}
 """Cached by verification mode and ALPN protocols, because loading the system's CAs takes tens of milliseconds."""
 
 
 async def wrap_tls(
-    tcp: trio.abc.Stream, host: str, definition: CheckDefinition, protocols: tuple[str, ...] = ()
+    tcp: trio.abc.Stream, name: str, protocols: tuple[str, ...] = (), *, skip_verify: bool
 ) -> trio.SSLStream[ScheduledStream]:
     """Perform a TLS handshake that offers `protocols` through ALPN. The connection is closed if it fails.
 
-    The certificate must match the check's `tls_server_name`, or else the host. Each step yields to the scheduler,
-    because the server chooses how expensive it is and may respond to many checks at once.
+    The certificate must match `name`. Each step yields to the scheduler, because the server chooses how expensive it is
+    and may respond to many checks at once.
 
     Raises:
         OSError, trio.BrokenResourceError: the handshake failed, or the server name is invalid.
     """
     try:
-        key = not definition.tls_skip_verify, protocols
+        key = not skip_verify, protocols
         if key not in _contexts:
-            _contexts[key] = await trio.to_thread.run_sync(_make_context, *key)
+            _contexts[key] = await run_in_thread(_make_context, *key)
         await yield_if_busy()
-        tls = _open(tcp, _contexts[key], definition.tls_server_name or host.partition("%")[0] or "localhost")
+        tls = _open(tcp, _contexts[key], name.partition("%")[0] or "localhost")
         await tls.do_handshake()
     except BaseException:
         await trio.aclose_forcefully(tcp)

@@ -1,0 +1,139 @@
+"""Requests a URL, over a new connection each time.
+
+Redirects are followed as Go's client follows them: up to ten, for any method, and without sending credentials to
+another host.
+"""
+
+import re
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+import trio
+
+from shoal.node.runtime.scheduler import yield_if_busy
+from shoal.node.transport.http.client import HttpClient, encode_request
+from shoal.node.transport.http.dial import DialError, dial, encode_host, join_address, reason_of, split_address
+from shoal.node.transport.http.proxy import find_proxy
+from shoal.node.transport.http.response_head import HttpError, ResponseHead
+from shoal.node.transport.http.tls import wrap_tls
+from shoal.node.transport.http.url import BadUrl, Url
+from shoal.protocol.catalog.text import quote
+
+ACCEPT = "text/plain, text/*, */*"
+REDIRECTS_MAX = 10
+TARGET_SIZE_MAX = 16_384
+"""Limits the path and query after a redirect, because each relative redirect can make them longer."""
+
+_RESERVED_HEADERS = frozenset({"host", "connection", "content-length", "transfer-encoding", "trailer"})
+_SECRET_HEADERS = frozenset({"authorization", "cookie", "cookie2", "www-authenticate"})
+_ZONE = re.compile(r"%[^\]]*(?=\])")
+
+
+@dataclass
+class Fetch:
+    """A request. A redirect replaces its URL, and may replace its method and body."""
+
+    method: str
+    url: Url
+    headers: Sequence[tuple[str, str]]
+    body: bytes
+    user_agent: str
+    follows_redirects: bool = False
+    tls_server_name: str = ""
+    tls_skip_verify: bool = False
+
+    def __post_init__(self) -> None:
+        self._first_url = self.url
+        self._response: ResponseHead | None = None
+        self._host = next((value for name, value in self.headers if name.lower() == "host"), "")
+        self._referer = ""
+
+    async def run(self, timeout_s: float, on_data: Callable[[bytes], None]) -> ResponseHead | None:
+        """Return the final response, or None if it did not begin in time. It counts even if its body times out.
+
+        Raises:
+            HttpError: the request failed for any other reason.
+        """
+        try:
+            with trio.move_on_after(timeout_s):
+                await self._request(on_data)
+        except (DialError, OSError, ValueError, trio.BrokenResourceError) as error:
+            if self._response is None:
+                raise HttpError(reason_of(error)) from None
+        return self._response
+
+    async def _request(self, on_data: Callable[[bytes], None]) -> None:
+        for _ in range(REDIRECTS_MAX):
+            await yield_if_busy()
+            stream, request = await self._connect()
+            async with stream:
+                client = HttpClient(stream)
+                head = await client.request(request)
+                is_redirect = head.status in (301, 302, 303) or (head.status in (307, 308) and head.location)
+                if not is_redirect or not self.follows_redirects:
+                    self._response = head
+                    await client.read_body(on_data)
+                    return
+            await yield_if_busy()
+            self._follow(head)
+        raise HttpError(f"stopped after {REDIRECTS_MAX} redirects")
+
+    async def _connect(self) -> tuple[trio.abc.Stream, bytes]:
+        """Return a connection for the current URL, and the request to send over it."""
+        url, skip_verify = self.url, self.tls_skip_verify
+        if url.scheme not in ("http", "https"):
+            raise HttpError(f"unsupported protocol scheme {quote(url.scheme)}")
+        proxy, headers = find_proxy(url.scheme, url.address, skip_verify=skip_verify), self._headers()
+        if proxy is not None and proxy.speaks_http and url.scheme == "http":  # forwarded without a tunnel
+            target = f"http://{dict(headers)['Host']}{url.target}"
+            request = encode_request(self.method, target, headers + proxy.headers, self.body)
+            return await proxy.connect(), request
+        request = encode_request(self.method, url.target, headers, self.body)
+        stream = await (dial(url.address) if proxy is None else proxy.open_tunnel(url.address))
+        if url.scheme == "https":
+            return await wrap_tls(stream, self.tls_server_name or url.hostname, skip_verify=skip_verify), request
+        return stream, request
+
+    def _follow(self, head: ResponseHead) -> None:
+        if not head.location:
+            raise HttpError(f"{head.status} response missing Location header")
+        try:
+            url = Url.parse(head.location, self.url)
+        except BadUrl as error:
+            raise HttpError(f"invalid Location header {quote(head.location)}: {error}") from None
+        if len(url.target) > TARGET_SIZE_MAX:
+            raise HttpError(f"redirected to a path and query of over {TARGET_SIZE_MAX} bytes")
+        if head.location.lower().startswith(f"{url.scheme}:"):  # the caller's Host header follows only relative ones
+            self._host = ""
+        self._referer = "" if (self.url.scheme, url.scheme) == ("https", "http") else str(self.url)
+        self.url = url
+        if head.status not in (307, 308):
+            self.method, self.body = "HEAD" if self.method == "HEAD" else "GET", b""
+
+    def _headers(self) -> list[tuple[str, str]]:
+        """Return the caller's headers, with defaults for those that it does not set."""
+        is_same_site = f".{self.url.address}".endswith(f".{self._first_url.address}")
+        dropped = _RESERVED_HEADERS if is_same_site else _RESERVED_HEADERS | _SECRET_HEADERS
+        given = [(name, value) for name, value in self.headers if name.lower() not in dropped]
+        headers = [("Host", _clean_host(self._host or self.url.host))]
+        for name, default in (
+            ("User-Agent", self.user_agent),
+            ("Accept", ACCEPT),
+            ("Authorization", self.url.authorization),
+            ("Referer", self._referer),
+        ):
+            if default and not any(value for other, value in given if other.lower() == name.lower()):
+                given = [pair for pair in given if pair[0].lower() != name.lower()]
+                headers.append((name, default))
+        return [*headers, *given, ("Connection", "close")]
+
+
+def _clean_host(text: str) -> str:
+    """Format a Host header: in ASCII, without an IPv6 zone, and cut at the first space or slash."""
+    text = re.split("[ /]", text, maxsplit=1)[0]
+    with suppress(ValueError):
+        host, port = split_address(text)
+        text = join_address(encode_host(host), port)
+    head, bracket, tail = encode_host(text).rpartition("]")  # searching past the last bracket would be quadratic
+    return _ZONE.sub("", head + bracket) + tail
