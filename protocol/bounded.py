@@ -1,4 +1,4 @@
-"""Growth with a limit: dicts that evict their oldest entry, and delays that double."""
+"""Growth with a limit: dicts that evict their oldest entry or drop empty groups, and delays that double."""
 
 from typing import TypeVar
 
@@ -16,6 +16,13 @@ def put_bounded(entries: dict[K, V], key: K, value: V, size_max: int, *, refresh
     entries[key] = value
     if len(entries) > size_max:
         del entries[next(iter(entries))]
+
+
+def discard_from(groups: dict[K, dict[V, None]], key: K, value: V) -> None:
+    """Remove a value from its group, and the group once it is empty."""
+    del groups[key][value]
+    if not groups[key]:
+        del groups[key]
 
 
 def back_off(delay: float, longest: float, doublings: int = 1) -> float:

@@ -27,3 +27,8 @@ class Backpressure(Exception):
     def __init__(self, retry_after_s: float) -> None:
         super().__init__(f"events are fired faster than members receive them: try again in {retry_after_s:.2g} s")
         self.retry_after_s = retry_after_s
+
+
+def first_error(error: BaseException) -> BaseException:
+    """Return the first exception in nested groups, or the exception itself if it is not a group."""
+    return first_error(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error

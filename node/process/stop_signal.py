@@ -20,8 +20,6 @@ class StopSignal:
 
     def __init__(self) -> None:
         self.count = 0
-        self._reading = self._writing = -1
-        self._before: dict[signal.Signals, object] = {}
 
     def __enter__(self) -> Self:
         self._reading, self._writing = os.pipe()
@@ -32,7 +30,7 @@ class StopSignal:
 
     def __exit__(self, *_: object) -> None:
         for number, handler in self._before.items():
-            signal.signal(number, handler)  # type: ignore[arg-type]
+            signal.signal(number, handler)
         os.close(self._reading)
         os.close(self._writing)
 

@@ -41,8 +41,8 @@ class Notifier:
         """Report that a reload has begun. Call `ready` when it ends."""
         return self._send(f"RELOADING=1\nMONOTONIC_USEC={time.monotonic_ns() // 1000}")
 
-    def stopping(self, status: str = "") -> bool:
-        return self._send("STOPPING=1", status)
+    def stopping(self) -> bool:
+        return self._send("STOPPING=1")
 
     def watchdog(self) -> bool:
         return self._send("WATCHDOG=1")

@@ -27,7 +27,6 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import FactDropped, FactMerged
 from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
-from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
@@ -67,11 +66,6 @@ class Catalog:
             await self.removals.run()
 
     # --- reads ----------------------------------------------------------------------------------
-
-    def members(self) -> list[Member]:
-        """Return all members that have not left, sorted by display name."""
-        shown = self._membership.shown_name
-        return sorted((m for m in self._membership if m.serf_status is not Status.LEFT), key=shown)
 
     def of(self, id: MemberId) -> NodeFacts:
         """Return what a node publishes; empty if it is unknown."""

@@ -5,21 +5,19 @@ ID, so members that have received the same entries list the same nodes.
 """
 
 from bisect import bisect_left, insort
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
-from typing import TypeVar
 
 import trio
 
+from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
 from shoal.protocol.catalog.manifest import CheckDigests, Manifest, external_token
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.text import fold_name
-
-K = TypeVar("K", bound=Hashable)
 
 AHEAD_MAX_MS = 100 * 365 * 86_400 * 1_000
 """Entries dated more than a century ahead are ignored, so that a later timestamp always exists."""
@@ -34,8 +32,8 @@ class ExternalEntries:
         self._entries: dict[ExternalKey, dict[MemberId, ExternalEntry]] = {}
         self._ranks: dict[ExternalKey, list[tuple[int, MemberId]]] = {}
         """The timestamp and holder of each entry, sorted so that the winner is last."""
-        self._keys: dict[MemberId, set[ExternalKey]] = {}
-        self._nodes: dict[str, set[ExternalKey]] = {}
+        self._keys: dict[MemberId, dict[ExternalKey, None]] = {}
+        self._nodes: dict[str, dict[ExternalKey, None]] = {}
         """Keys by lowercase node name."""
         self._manifests: dict[tuple[ExternalKey, MemberId], Manifest] = {}
         """The manifest that each holder publishes for a service."""
@@ -60,8 +58,8 @@ class ExternalEntries:
         if entry is not None:
             self._entries.setdefault(key, {})[owner] = entry
             insort(self._ranks.setdefault(key, []), (entry.written_at, owner))
-            self._keys.setdefault(owner, set()).add(key)
-            self._nodes.setdefault(key.node, set()).add(key)
+            self._keys.setdefault(owner, {})[key] = None
+            self._nodes.setdefault(key.node, {})[key] = None
             if manifest is not None:
                 self._manifests[key, owner] = manifest
         is_changed = self.body(key) != before
@@ -86,10 +84,10 @@ class ExternalEntries:
         self._manifests.pop((key, owner), None)
         ranks = self._ranks[key]
         del ranks[bisect_left(ranks, (entry.written_at, owner))]
-        _discard(self._keys, owner, key)
+        discard_from(self._keys, owner, key)
         if not held:
             del self._entries[key], self._ranks[key]
-            _discard(self._nodes, key.node, key)
+            discard_from(self._nodes, key.node, key)
 
     def owners(self) -> list[MemberId]:
         """Return the members that hold an entry."""
@@ -139,10 +137,3 @@ class ExternalEntries:
     def has_node(self, node: str) -> bool:
         """Return whether a node is registered."""
         return bool(self.body(ExternalKey(fold_name(node), Part.NODE)))
-
-
-def _discard(keys: dict[K, set[ExternalKey]], holder: K, key: ExternalKey) -> None:
-    """Remove a key from a holder's set, and an empty set with it."""
-    keys[holder].discard(key)
-    if not keys[holder]:
-        del keys[holder]

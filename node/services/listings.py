@@ -11,21 +11,18 @@ without knowing about manifests (`protocol.catalog.manifest`).
 from collections import OrderedDict
 from collections.abc import Collection
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 import trio
 
 from shoal.node.services.address_index import AddressIndex
 from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, SERVICES, Topic, TopicIndex
+from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.check import SERF_HEALTH_ID, Check, CheckStatus, is_pending_id, serf_health
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.manifest import Completeness, Manifest, pending_check, pending_id
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.ulid import MemberId
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 ListedService = tuple[str, Service]
 """An instance with the name of its node."""
@@ -127,7 +124,7 @@ class Listings:
         if name is None or id not in self.names:
             self._track(id, facts.services, facts.checks)
         for suffix in _suffixes(self.names.get(id, "")):
-            _discard(self.by_suffix, suffix, id)
+            discard_from(self.by_suffix, suffix, id)
         if name is None:
             del self.names[id]
         else:
@@ -197,7 +194,7 @@ class Listings:
         index = self.topics.touch(topics)
         if before is not None:
             owners = self.by_name[before.name.lower()]
-            _discard(owners, owner, id)
+            discard_from(owners, owner, id)
             if not owners:
                 del self.by_name[before.name.lower()]
         if service is not None:
@@ -224,7 +221,7 @@ class Listings:
                 topics += _service_topics(facts.services[one.service_id].value.name)
         index = self.topics.touch(topics, sources)
         if stored is not None:
-            _discard(facts.check_ids, stored.value.service_id, id)
+            discard_from(facts.check_ids, stored.value.service_id, id)
         if check is None:
             facts.checks.pop(id, None)
         else:
@@ -240,13 +237,6 @@ class Listings:
         for id in checks:
             self.checks_before.setdefault((owner, id), self.listed_check(owner, id))
         self.changed.set()
-
-
-def _discard(groups: dict[K, dict[V, None]], key: K, value: V) -> None:
-    """Remove a value from its group, and the group once it is empty."""
-    del groups[key][value]
-    if not groups[key]:
-        del groups[key]
 
 
 def _suffixes(name: str) -> list[str]:

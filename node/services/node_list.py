@@ -4,7 +4,6 @@ Every member that has not left is listed. External nodes, which run no agent, ha
 member hides an external node of the same name, ignoring case.
 """
 
-from collections import Counter
 from dataclasses import dataclass
 
 from shoal.node.services.external_entries import ExternalEntries
@@ -12,6 +11,7 @@ from shoal.node.services.listings import Listings
 from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, NODES, SERVICES, Topic
 from shoal.node.transport.driver import MembersChanged
 from shoal.protocol.address import Address
+from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.external import ExternalNode, external_id
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
@@ -44,7 +44,7 @@ class NodeList:
         self._membership = membership
         self._listings = listings
         self._entries = entries
-        self._name_counts: Counter[str] = Counter()
+        self._by_name: dict[str, dict[MemberId, None]] = {}
         """Listed members by lowercase name."""
         self._name_holders: dict[str, MemberId] = {}
         """The members that are listed without a suffix."""
@@ -106,14 +106,13 @@ class NodeList:
         """Store a change and touch the topics that show it."""
         topics: list[Topic] = [("node", "" if one is None else one.name.lower()) for one in (before, now)]
         sources: list[Topic] = [("service", id)]
-        is_modified = has_new_status = True
+        is_modified = True
+        has_new_status = before is None or now is None or before.is_failed != now.is_failed
         if before is None or now is None or (before.name, before.datacenter) != (now.name, now.datacenter):
-            has_new_status = before is None or now is None or before.is_failed != now.is_failed
             topics += [NODES, SERVICES, ALL_CHECKS]
             sources.append(("checks", id))
         else:
             is_modified = (before.address, before.tags) != (now.address, now.tags)
-            has_new_status = before.is_failed != now.is_failed
             topics += [NODES] if is_modified else []
             topics += [ALL_CHECKS, AVAILABILITY] if has_new_status else []
         is_new = id not in self._listings.nodes
@@ -141,17 +140,13 @@ class NodeList:
                 self._listings.set_failed(id, is_failed=now.is_failed)
         if before is None or now is None or before.name != now.name:
             self._listings.set_name(id, None if now is None else now.name)
-            for one, step in ((now, 1), (before, -1)):
-                if one is not None:
-                    self._count_name(one.name.lower(), step)
-
-    def _count_name(self, name: str, step: int) -> None:
-        """Count a member's name in or out, which may hide or reveal an external node."""
-        self._name_counts[name] += step
-        if not self._name_counts[name]:
-            del self._name_counts[name]
-        if self.external and (id := external_id(name)) in self.external:
-            self._list_external(id)
+            if before is not None:
+                discard_from(self._by_name, before.name.lower(), id)
+            if now is not None:
+                self._by_name.setdefault(now.name.lower(), {})[id] = None
+            for one in filter(None, (now, before)):  # either name may hide or reveal an external node
+                if self.external and (namesake := external_id(one.name.lower())) in self.external:
+                    self._list_external(namesake)
 
     def put_external(self, id: MemberId, node: ExternalNode | None) -> None:
         """Add or replace an external node, or remove it with None."""
@@ -169,7 +164,7 @@ class NodeList:
     def _list_external(self, id: MemberId) -> int:
         """List an external node unless a member hides it; return the index of this change."""
         node, old_topic = self.external.get(id), self._listings.node_topic(id)
-        self._listings.set_name(id, None if node is None or fold_name(node.name) in self._name_counts else node.name)
+        self._listings.set_name(id, None if node is None or fold_name(node.name) in self._by_name else node.name)
         topics = (NODES, SERVICES, ALL_CHECKS, COORDINATES, old_topic, self._listings.node_topic(id))
         return self._listings.topics.touch(topics, (("service", id), ("checks", id)))
 

@@ -7,7 +7,6 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 
 import trio
-import trio.lowlevel
 
 REMOVALS_PER_ITERATION = 500
 """About 10 ms of work."""

@@ -1,6 +1,7 @@
 """Many named timers, served by one task."""
 
 from heapq import heapify, heappop, heappush
+from math import inf
 
 import trio
 
@@ -15,9 +16,6 @@ class Timers:
         self._armed: dict[str, float] = {}
         self._heap: list[tuple[float, str]] = []
         self._earlier = trio.Event()
-
-    def __len__(self) -> int:
-        return len(self._armed)
 
     def arm(self, name: str, at: float) -> None:
         """Set the deadline for a name, replacing any previous one."""
@@ -39,10 +37,7 @@ class Timers:
         while True:
             self._earlier = trio.Event()
             self._skip_stale()
-            if not self._heap:
-                await self._earlier.wait()
-                continue
-            at, name = self._heap[0]
+            at, name = self._heap[0] if self._heap else (inf, "")
             if at <= trio.current_time():
                 heappop(self._heap)
                 del self._armed[name]

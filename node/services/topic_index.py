@@ -13,6 +13,8 @@ from dataclasses import dataclass, field
 
 import trio
 
+from shoal.protocol.bounded import discard_from, put_bounded
+
 TOPICS_MAX = 16_384
 """Topics whose index is stored. The others report the highest index that was evicted."""
 SOURCES_MIN = 8
@@ -55,18 +57,13 @@ class TopicIndex:
         """The awaited topics that depend on each source."""
         self._source_changed = first_index
         """The index of the last change of any source."""
-        self._computed: dict[Topic, tuple[int, int, int]] = {}
+        self._computed: OrderedDict[Topic, tuple[int, int, int]] = OrderedDict()
         """For each topic, the two inputs of the last computation (its own index and `_source_changed`) and the
         result."""
         self.floor = first_index
         """The index of topics that never changed or were evicted."""
         self.newest = first_index
         """The index of the latest change."""
-
-    @property
-    def has_waiters(self) -> bool:
-        """Whether any task waits."""
-        return bool(self._waiting or self._waiting_on)
 
     def index(self, topic: Topic) -> int:
         """Return the index of a topic."""
@@ -77,13 +74,8 @@ class TopicIndex:
         sources = self._sources(topic)
         index = max((own, *(self._changed.get(source, self.floor) for source in sources)))
         if len(sources) >= SOURCES_MIN:
-            self._keep(topic, (own, self._source_changed, index))
+            put_bounded(self._computed, topic, (own, self._source_changed, index), TOPICS_MAX)
         return index
-
-    def _keep(self, topic: Topic, computed: tuple[int, int, int]) -> None:
-        if len(self._computed) >= TOPICS_MAX:
-            self._computed.clear()
-        self._computed[topic] = computed
 
     async def wait(self, topic: Topic, index: int) -> None:
         """Wait until the index of a topic exceeds `index`."""
@@ -109,10 +101,7 @@ class TopicIndex:
         if waiting is None:
             return
         for source in waiting.sources:
-            answers = self._waiting_on[source]
-            del answers[topic]
-            if not answers:
-                del self._waiting_on[source]
+            discard_from(self._waiting_on, source, topic)
         waiting.event.set()
 
     def touch(self, topics: Iterable[Topic], sources: Iterable[Topic] = ()) -> int:

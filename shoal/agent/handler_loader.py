@@ -8,24 +8,28 @@ import trio
 
 from shoal.api.facade import Facade
 from shoal.node.config.config import Config
-from shoal.node.config.parse import ConfigError
-from shoal.protocol.error import InvalidRequest
 
 if TYPE_CHECKING:
     from shoal.agent.handlers.dispatch import Dispatcher
+    from shoal.node.config.handlers import HandlerSpec
 
 _log = logging.getLogger("shoal.handler")
 
 
-def check_handlers(config: Config) -> None:
-    """Raise ConfigError if a configured handler cannot run."""
-    if config.has_handlers:
-        from shoal.agent.handlers import dispatch
+def check_handlers(config: Config) -> "tuple[HandlerSpec, ...]":
+    """Return the configured handlers. Raises ConfigError if one of them cannot run."""
+    if not config.has_handlers:
+        return ()
+    import shoal.agent.handlers.dispatch  # noqa: F401  # importing it later would stall the running node
+    from shoal.node.config.handlers import handler_specs
 
-        try:
-            dispatch.check_handlers(config)
-        except InvalidRequest as error:
-            raise ConfigError(str(error)) from None
+    specs = handler_specs(config)
+    for spec in specs:
+        if spec.url:
+            from shoal.agent.handlers.webhook import check_webhook  # scripts need no HTTP client
+
+            check_webhook(spec)
+    return specs
 
 
 class Handlers:
@@ -47,28 +51,21 @@ class Handlers:
         """Check the handlers or raise InvalidRequest. Return a function that switches to them and lists the changes."""
         if self._dispatcher is None and not config.has_handlers:
             return list
-        from shoal.agent.handlers import dispatch
+        from shoal.agent.handlers.dispatch import Dispatcher
 
-        specs = dispatch.check_handlers(config)
+        specs = check_handlers(config)
 
         def apply() -> list[str]:
             if self._dispatcher is None:
-                self._dispatcher = dispatch.Dispatcher(
-                    self._facade, self._nursery, self.is_listening, from_start=from_start
-                )
+                self._dispatcher = Dispatcher(self._facade, self._nursery, self.is_listening, from_start=from_start)
             return self._dispatcher.configure(specs)
 
         return apply
 
-    async def drain(self) -> None:
-        """Give the handlers a few seconds to finish before the agent exits."""
-        if self._dispatcher is not None:
-            await self._dispatcher.drain()
-
     async def stop_scripts(self) -> None:
         """Drain the scripts' queues, and then start no more scripts."""
-        await self.drain()
         if self._dispatcher is not None:
+            await self._dispatcher.drain()
             await self._dispatcher.finish_scripts()
 
     async def close(self) -> None:

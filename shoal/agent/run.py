@@ -30,7 +30,7 @@ from shoal.node.startup import StartFailed, bring_up
 from shoal.node.storage.data_files import KEY_FILE_NAME
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.http_url import local_url, publish_certificate, publish_url
-from shoal.protocol.error import InvalidRequest
+from shoal.protocol.error import InvalidRequest, first_error
 from shoal.protocol.escape import escape
 
 EXIT_DONE = 0
@@ -70,7 +70,7 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
                 node, node.inherit(config), lambda: node.inherit(reload() if reload else config), inherited
             ).run()
     except* (InvalidRequest, StoreError, NodeEnded, JoinRefused) as group:
-        failure = _first(group)
+        failure = first_error(group)
     if failure is None:
         return EXIT_DONE
     _log.error("%s", failure)
@@ -115,9 +115,8 @@ class _Agent:
                     except InvalidRequest as error:
                         raise StartFailed(str(error)) from None
                     self._url = local_url(self._facade.http, is_tls=bool(self._config.http_tls_cert))
-                    self._record_certificate(
-                        self._certificate
-                    )  # first, so that a command that finds the URL finds both
+                    # First, so that a command that finds the URL finds both.
+                    self._record_certificate(self._certificate)
                     stack.enter_context(publish_url(node.config.data_dir, self._url))
                     self._announce(urls)
                     handlers.is_listening.set()
@@ -269,10 +268,3 @@ class _Agent:
     async def _reload(self) -> None:
         with requested_via("SIGHUP"), suppress(InvalidRequest):  # already logged
             await self._reloader.reload()
-
-
-def _first(group: BaseExceptionGroup[BaseException]) -> BaseException:
-    found: BaseException = group
-    while isinstance(found, BaseExceptionGroup):
-        found = found.exceptions[0]
-    return found

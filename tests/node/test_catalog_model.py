@@ -96,7 +96,9 @@ def _check_against_engine(node: FedNode) -> None:
                 instances.add((who.id, service))
         assert held.coordinate == _decoded(node, who.id, COORDINATE_KEY, Coordinate.decode)
         assert member is not None or who.id not in catalog.listings.nodes
-    assert [id for id in catalog.shown_ids() if id != external_id("x")] == [one.id for one in catalog.members()]
+    by_name = sorted(catalog._membership, key=catalog._membership.shown_name)
+    present = [one.id for one in by_name if one.serf_status is not Status.LEFT]
+    assert [id for id in catalog.shown_ids() if id != external_id("x")] == present
     assert all(catalog.nodes.members.get(who.id) == catalog.nodes._read_member(who.id) for who in OWNERS)
     listed = {(id, held.value) for name in tags_of(catalog) for id, held in instances_of(catalog, name)}
     assert {pair for pair in listed if pair[0] != external_id("x")} == instances

@@ -16,6 +16,7 @@ from shoal.node.startup import bring_up
 from shoal.node.transport.connection import name_peer
 from shoal.protocol.address import Address
 from shoal.protocol.refusal import Refusal
+from shoal.protocol.status import Status
 from shoal.protocol.ulid import MemberId
 
 
@@ -67,8 +68,8 @@ async def test_leave_and_return_of_a_lone_node_wake_waiting_requests(node: Node,
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(node.catalog.topics.wait, NODES, index)
                 nursery.start_soon(act)
-        assert node.catalog.members() == ([] if node.is_leaving else [node.local])
-        assert node.catalog.shown_ids() == [member.id for member in node.catalog.members()]
+        assert node.catalog.shown_ids() == ([] if node.is_leaving else [node.local.id])
+        assert (node.local.serf_status is Status.LEFT) == node.is_leaving
 
 
 async def test_unresolvable_join_after_a_leave_does_not_resume_the_seeds(node: Node, closed_address: str) -> None:

@@ -91,11 +91,10 @@ class _Frames:
                 part = data[: self._left]
                 self._tail.add(part)
                 self._left -= len(part)
-                data = data[len(part) :]
-                continue
-            missing = _FRAME_HEAD_SIZE - len(self._head)
-            self._head += data[:missing]
-            data = data[missing:]
+            else:
+                part = data[: _FRAME_HEAD_SIZE - len(self._head)]
+                self._head += part
+            data = data[len(part) :]
             if len(self._head) == _FRAME_HEAD_SIZE:
                 self._left = int.from_bytes(self._head[4:], "big")
                 self._head.clear()

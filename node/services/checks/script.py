@@ -112,7 +112,7 @@ async def _discard_output(pipe: int) -> None:
 
 async def _finish(process: trio.Process, tail: Tail, stdin: bytes) -> None:
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(_read, process, tail)
+        nursery.start_soon(_read, cast(trio.abc.ReceiveStream, process.stdout), tail)
         if process.stdin is not None:
             nursery.start_soon(_write, process.stdin, stdin)
         await process.wait()
@@ -125,10 +125,7 @@ async def _write(pipe: trio.abc.SendStream, data: bytes) -> None:
     await pipe.aclose()
 
 
-async def _read(process: trio.Process, tail: Tail) -> None:
-    stream = process.stdout
-    if stream is None:
-        return
+async def _read(stream: trio.abc.ReceiveStream, tail: Tail) -> None:
     throttle = ReadThrottle()
     while data := await stream.receive_some(READ_SIZE):
         tail.add(data)

@@ -15,6 +15,7 @@ import trio
 
 from shoal.node.process.inherited import close_in_children
 from shoal.protocol.address import PORT_MAX, format_host_port
+from shoal.protocol.error import first_error
 
 LOOPBACK: Final = ("127.0.0.1", "::1")
 """Tried in this order if the host is empty."""
@@ -66,8 +67,7 @@ async def _connect(host: str, port: int) -> trio.SocketStream:
 
 def reason_of(error: BaseException) -> str:
     """Return a short, lowercase reason for a connection error, as Go would print it."""
-    while isinstance(error, BaseExceptionGroup):  # every address of the name failed
-        error = error.exceptions[0]
+    error = first_error(error)  # a group if every address of the name failed
     cause = error.__cause__
     if isinstance(error, OSError) and error.errno is None and cause is not None:
         return reason_of(cause)

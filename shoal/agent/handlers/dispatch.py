@@ -23,8 +23,7 @@ from shoal.agent.handlers.script_order import RunOrder
 from shoal.agent.handlers.sink import DurableSink, Sink
 from shoal.api.facade import Facade
 from shoal.api.facade.serf_events import MemberEvent, MemberFeed
-from shoal.node.config.config import Config
-from shoal.node.config.handlers import HandlerSpec, handler_specs
+from shoal.node.config.handlers import HandlerSpec
 from shoal.node.events.event import CATALOG, USER, CheckChange, Event, EventKind, EventsLost, ServiceChange, UserEvent
 from shoal.node.messaging.responding import Responder
 from shoal.protocol.ulid import MemberId, parse_ulid
@@ -35,17 +34,6 @@ FINISH_S = 2.0
 """How long it then waits for the scripts that are running, and again for the webhook requests in flight."""
 
 _log = logging.getLogger("shoal.handler")
-
-
-def check_handlers(config: Config) -> tuple[HandlerSpec, ...]:
-    """Return the configured handlers. Raises InvalidRequest if one of them cannot run."""
-    specs = handler_specs(config)
-    for spec in specs:
-        if spec.url:
-            from shoal.agent.handlers.webhook import check_webhook  # scripts need no HTTP client
-
-            check_webhook(spec)
-    return specs
 
 
 @dataclass(slots=True)

@@ -13,8 +13,9 @@ import trio
 from shoal.agent.handlers.event import HandlerEvent, Origin
 from shoal.agent.handlers.script_input import environment, standard_input
 from shoal.agent.handlers.script_order import Run, RunOrder
-from shoal.agent.handlers.sink import Stats, Trial
+from shoal.agent.handlers.sink import Trial
 from shoal.api.facade import Facade
+from shoal.api.facade.metrics import HandlerStats
 from shoal.api.facade.serf_events import serf_tags
 from shoal.node.config.config import Config
 from shoal.node.config.handlers import HandlerSpec
@@ -72,7 +73,7 @@ class ScriptSink:
 
     def __init__(self, spec: HandlerSpec, facade: Facade, order: RunOrder) -> None:
         self.spec = spec
-        self.stats = Stats()
+        self.stats = HandlerStats()
         self._facade = facade
         self._order = order
         self._queue: deque[Run] = deque()

@@ -6,8 +6,6 @@ from typing import Protocol
 from shoal.agent.handlers.event import HandlerEvent
 from shoal.api.facade.metrics import HandlerStats
 
-Stats = HandlerStats
-
 
 @dataclass(frozen=True, slots=True)
 class Trial:
@@ -22,7 +20,7 @@ class Trial:
 class Sink(Protocol):
     """A handler with its own queue."""
 
-    stats: Stats
+    stats: HandlerStats
 
     def offer(self, event: HandlerEvent) -> None:
         """Queue an event, or log and count it if the queue is full. May be called before `run` has started."""

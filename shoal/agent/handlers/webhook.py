@@ -25,7 +25,7 @@ def webhook_sink(spec: HandlerSpec, facade: Facade) -> Courier:
 
 
 def check_webhook(spec: HandlerSpec) -> None:
-    """Raise InvalidRequest if a handler's URL or secret file cannot be used."""
+    """Raise ConfigError if a handler's URL or secret file cannot be used."""
     parse_url(spec)
     read_secrets(spec.secret_file)
 

@@ -6,11 +6,11 @@ import random
 import trio
 
 from shoal.agent.handlers.event import HandlerEvent, Origin
-from shoal.agent.handlers.sink import Stats
 from shoal.agent.handlers.webhook_body import delivery_id, encode_event
 from shoal.agent.handlers.webhook_queue import DiskQueue
 from shoal.agent.handlers.webhook_sender import DeliveryFailed, post
 from shoal.api.facade import Facade
+from shoal.api.facade.metrics import HandlerStats
 from shoal.node.config.handlers import HandlerSpec
 from shoal.protocol.bounded import back_off
 
@@ -30,7 +30,7 @@ class Courier:
     """Bounds a Retry-After header, so that one wrong response cannot stall the queue for days."""
 
     def __init__(self, spec: HandlerSpec, facade: Facade) -> None:
-        self.stats = Stats()
+        self.stats = HandlerStats()
         self._spec = spec
         self._facade = facade
         path = facade.config.data_dir / DIRECTORY_NAME / f"{spec.name}.{spec.format}.db"

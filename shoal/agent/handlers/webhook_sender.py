@@ -15,6 +15,7 @@ import trio
 
 from shoal.agent.handlers.webhook_rejection import describe, is_final, retry_after_s
 from shoal.node.config.handlers import HandlerSpec
+from shoal.node.config.parse import ConfigError
 from shoal.node.runtime.decoding import EncodingError
 from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.error import StoreError
@@ -25,7 +26,6 @@ from shoal.node.transport.http.fetch import Fetch
 from shoal.node.transport.http.response_head import HttpError
 from shoal.node.transport.http.url import BadUrl, Url
 from shoal.node.version import VERSION
-from shoal.protocol.error import InvalidRequest
 
 ALERTS_PATH = "/api/v2/alerts"
 SECRET_PREFIX = "whsec_"
@@ -43,21 +43,21 @@ class DeliveryFailed(Exception):
 
 
 def read_secrets(path: Path | None) -> tuple[bytes, ...]:
-    """Read signing keys, one per line, in base64 with an optional `whsec_` prefix. Raises InvalidRequest."""
+    """Read signing keys, one per line, in base64 with an optional `whsec_` prefix. Raises ConfigError."""
     if path is None:
         return ()
     try:
         if (raw := read_secret(locate_secret(path))) is None:
-            raise InvalidRequest(f"the webhook secret file {path} does not exist")
+            raise ConfigError(f"the webhook secret file {path} does not exist")
         lines = decode_token(raw).splitlines()
     except (StoreError, EncodingError) as error:
-        raise InvalidRequest(f"the webhook secret file {path} cannot be used: {error}") from None
+        raise ConfigError(f"the webhook secret file {path} cannot be used: {error}") from None
     try:
         secrets = tuple(b64decode(line.removeprefix(SECRET_PREFIX), validate=True) for line in lines)
     except ValueError:
         secrets = ()
     if min(map(len, secrets), default=0) < SECRET_SIZE_MIN:
-        raise InvalidRequest(
+        raise ConfigError(
             f"{path} must contain a webhook secret of at least {SECRET_SIZE_MIN} bytes in base64: "
             "create one with `openssl rand -base64 32`"
         )
@@ -70,11 +70,11 @@ def sign(secret: bytes, id: str, timestamp: int, body: bytes) -> str:
 
 
 def parse_url(spec: HandlerSpec) -> Url:
-    """Return the URL to post to. Raises InvalidRequest."""
+    """Return the URL to post to. Raises ConfigError."""
     try:
         url = Url.parse(spec.url)
     except BadUrl as error:
-        raise InvalidRequest(f"handler {spec.name} has an invalid URL: {error}") from None
+        raise ConfigError(f"handler {spec.name} has an invalid URL: {error}") from None
     return replace(url, path=ALERTS_PATH) if spec.format == "alertmanager" and url.path in ("", "/") else url
 
 
@@ -94,7 +94,7 @@ async def post(spec: HandlerSpec, id: str, body: bytes) -> str:
         if not reading.cancelled_caught:
             fetch = Fetch("POST", url, _headers(secrets, id, body), body, f"Shoal/{VERSION}")
             head = await fetch.run(max(0, reading.deadline - trio.current_time()), response.extend)
-    except (InvalidRequest, HttpError) as error:
+    except (ConfigError, HttpError) as error:
         raise DeliveryFailed(reason_of(error)) from None
     if head is None:
         raise DeliveryFailed(f"no response within {spec.timeout_s:g} s")

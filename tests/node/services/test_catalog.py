@@ -107,7 +107,7 @@ async def test_own_leave_empties_and_wakes_all_topics_until_the_node_returns(
     world.run(5.0)
     await trio.testing.wait_all_tasks_blocked()
     assert sorted(woken) == sorted(topics)
-    assert (place.held.members(), tags_of(place.held)) == ([], {})
+    assert (place.held.shown_ids(), tags_of(place.held)) == ([], {})
     back = place.touched(lambda: (world.join(node, place.nodes[1]), world.run(5.0)), *topics)
     assert back == [True] * len(topics)
     assert len(instances_of(place.held, "web")) == 2
@@ -181,7 +181,7 @@ def test_left_member_and_its_services_are_hidden() -> None:
 
     assert place.touched(leave, *topics) == [True, True, True, True]
     assert tags_of(place.held) == {}
-    assert place.nodes[1].id not in {member.id for member in place.held.members()}
+    assert place.nodes[1].id not in place.held.shown_ids()
 
 
 async def test_wait_ends_with_a_change_and_leaves_nothing_behind() -> None:
@@ -200,7 +200,8 @@ async def test_wait_ends_with_a_change_and_leaves_nothing_behind() -> None:
         await trio.testing.wait_all_tasks_blocked()
         assert ended == [WEB]
         nursery.cancel_scope.cancel()
-    assert not place.held.topics.has_waiters
+    assert not place.held.topics._waiting
+    assert not place.held.topics._waiting_on
 
 
 def test_member_accused_before_first_contact_is_shown_as_failed() -> None:

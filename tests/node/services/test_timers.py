@@ -22,7 +22,7 @@ async def test_schedule_returns_names_when_due(autojump_clock: MockClock, nurser
     schedule.arm("a", start + 7.0)
     schedule.disarm("d")
     schedule.disarm("nobody")
-    assert len(schedule) == 3
+    assert len(schedule._armed) == 3
 
     async def arm_later() -> None:
         await trio.sleep(4)
@@ -32,7 +32,7 @@ async def test_schedule_returns_names_when_due(autojump_clock: MockClock, nurser
     nursery.start_soon(arm_later)
     taken = [(name, at - start) for name, at in await _take(schedule, 4)]
     assert taken == [("b", 3.0), ("e", 6.0), ("c", 6.5), ("a", 7.0)]
-    assert len(schedule) == 0
+    assert len(schedule._armed) == 0
 
 
 async def test_schedule_without_names_waits(autojump_clock: MockClock) -> None:

@@ -57,9 +57,10 @@ async def test_source_change_wakes_only_dependent_topics() -> None:
         index.touch([NODES])
         await trio.testing.wait_all_tasks_blocked()
         assert woken == [WEB, WEB, NODES]
-        assert index.has_waiters
+        assert index._waiting
         nursery.cancel_scope.cancel()
-    assert not index.has_waiters
+    assert not index._waiting
+    assert not index._waiting_on
 
 
 def test_source_change_cost_is_independent_of_topic_count() -> None:

@@ -26,7 +26,8 @@ async def test_reload_adds_changes_and_rejects_handlers(tmp_path, monkeypatch):
             events = facade.messaging.subscribe()
             await facade.messaging.fire("e", payload)
             await anext(events)
-            await handlers.drain()
+            if handlers._dispatcher is not None:
+                await handlers._dispatcher.drain()
 
         await fire(b"before")
         assert len(await agent.write(HANDLER.format("one"))) == 1
