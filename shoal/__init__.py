@@ -48,7 +48,6 @@ if TYPE_CHECKING:
     from shoal.node.messaging.values import UserEvent as UserEvent
     from shoal.node.node import NodeEnded as NodeEnded
     from shoal.node.storage.error import StoreError as StoreError
-    from shoal.node.version import VERSION as __version__  # noqa: N811
     from shoal.protocol.catalog.check import CheckStatus as CheckStatus
     from shoal.protocol.catalog.definition import CheckDefinition as CheckDefinition
     from shoal.protocol.catalog.service import Service as Service
@@ -57,6 +56,8 @@ if TYPE_CHECKING:
     from shoal.protocol.swim.effects import Change as Change
     from shoal.protocol.swim.effects import ChangeKind as ChangeKind
     from shoal.protocol.swim.members.member import Member as Member
+
+    __version__: str
 
 # In a source tree without symbolic links, such as a ZIP download, the subpackages are only beside this folder.
 if not os.path.isdir(f"{__path__[0]}/node"):  # noqa: PTH112 (pathlib is slow to import)
@@ -100,44 +101,8 @@ _MODULES = {
     "open_node": "shoal.embedding.trio_node",
 }
 
-__all__ = [
-    "AsyncClient",
-    "Backpressure",
-    "Change",
-    "ChangeKind",
-    "CheckChange",
-    "CheckDefinition",
-    "CheckStatus",
-    "Client",
-    "ClientError",
-    "Config",
-    "ConfigError",
-    "EventFilter",
-    "EventsLost",
-    "InvalidRequest",
-    "JoinRefused",
-    "Member",
-    "Message",
-    "Node",
-    "NodeEnded",
-    "Query",
-    "QueryAck",
-    "QueryClosed",
-    "QueryResponse",
-    "QuerySummary",
-    "SendFailed",
-    "Service",
-    "ServiceChange",
-    "ServiceChangeKind",
-    "Status",
-    "StoreError",
-    "TooManyQueries",
-    "UnknownMember",
-    "UnsupportedMember",
-    "UserEvent",
-    "__version__",
-    "open_node",
-]
+if not TYPE_CHECKING:  # type checkers cannot evaluate this, and use the imports above
+    __all__ = [*_MODULES, "__version__"]  # noqa: PLE0604
 
 
 def __getattr__(name: str) -> Any:
@@ -153,4 +118,4 @@ def __getattr__(name: str) -> Any:
 
 def __dir__() -> list[str]:
     """Return what is public: `help(shoal)` shows all of it."""
-    return [*__all__, "__doc__", "__file__", "__name__", "__path__", "__spec__"]
+    return [*_MODULES, "__version__", "__doc__", "__file__", "__name__", "__path__", "__spec__"]

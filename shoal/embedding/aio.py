@@ -83,11 +83,11 @@ class Cluster(BaseCluster):
         Raises:
             ConnectionError: every attempt failed, or did not finish within `timeout` seconds.
         """
-        return await self.ask(lambda _: join(self._facade, addresses, timeout))
+        return await self.ask(lambda node: join(node.facade, addresses, timeout))
 
     async def leave(self) -> None:
         """Announce a leave; return when it has spread, after 5 s at most. `join` brings the node back."""
-        await self.ask(lambda _: self._facade.cluster.leave(stay=True))
+        await self.ask(lambda node: node.facade.cluster.leave(stay=True))
 
     async def close_for_restart(self, grace_s: float | None = None) -> None:
         """Announce a restart, and stop the node without leaving.
@@ -274,9 +274,7 @@ class Cluster(BaseCluster):
             InvalidRequest: a limit is exceeded or a filter is invalid; nothing was sent.
         """
         return await self.ask(
-            lambda _: self._facade.messaging.fire(
-                name, payload, nodes=nodes, tags=tags, service=service, coalesce=coalesce
-            )
+            lambda node: node.fire(name, payload, nodes=nodes, tags=tags, service=service, coalesce=coalesce)
         )
 
     def subscribe(self, name: str | None = None, *, replay: bool = False) -> "Stream[UserEvent | EventsLost]":
@@ -320,7 +318,7 @@ class Cluster(BaseCluster):
             InvalidRequest: the payload is too large.
             SendFailed: the member is not live, runs an older release, or did not acknowledge within `timeout` seconds.
         """
-        await self.ask(lambda _: self._facade.messaging.send(identify(member), payload, timeout=timeout))
+        await self.ask(lambda node: node.send(identify(member), payload, timeout=timeout))
 
     def messages(self) -> "Stream[Message]":
         """Return an iterator over the node's unread direct messages. Each message goes to only one reader."""
@@ -400,11 +398,11 @@ class Query(BaseQuery):
             InvalidRequest: the payload is too large; the query is still open.
             QueryClosed: the query has timed out, or already has a response from this node.
         """
-        await asyncio.wrap_future(self._call(lambda: self._query.respond(payload)))
+        await asyncio.wrap_future(self._engine.submit_sync(lambda _: self._query.respond(payload)))
 
     async def decline(self) -> None:
         """Finish without a response. Another responder on this node may still send one."""
-        await asyncio.wrap_future(self._call(self._query.decline))
+        await asyncio.wrap_future(self._engine.submit_sync(lambda _: self._query.decline()))
 
 
 def _make_waker(news: asyncio.Event) -> Callable[[], None]:

@@ -85,11 +85,11 @@ class Cluster(BaseCluster):
         Raises:
             ConnectionError: every attempt failed, or did not finish within `timeout` seconds.
         """
-        return self.ask(lambda _: join(self._facade, addresses, timeout))
+        return self.ask(lambda node: join(node.facade, addresses, timeout))
 
     def leave(self) -> None:
         """Announce a leave; return when it has spread, after 5 s at most. `join` brings the node back."""
-        self.ask(lambda _: self._facade.cluster.leave(stay=True))
+        self.ask(lambda node: node.facade.cluster.leave(stay=True))
 
     def close_for_restart(self, grace_s: float | None = None) -> None:
         """Announce a restart, and stop the node without leaving.
@@ -294,9 +294,7 @@ class Cluster(BaseCluster):
             InvalidRequest: a limit is exceeded or a filter is invalid; nothing was sent.
         """
         return self.ask(
-            lambda _: self._facade.messaging.fire(
-                name, payload, nodes=nodes, tags=tags, service=service, coalesce=coalesce
-            )
+            lambda node: node.fire(name, payload, nodes=nodes, tags=tags, service=service, coalesce=coalesce)
         )
 
     @overload
@@ -357,7 +355,7 @@ class Cluster(BaseCluster):
             InvalidRequest: the payload is too large.
             SendFailed: the member is not live, runs an older release, or did not acknowledge within `timeout` seconds.
         """
-        self.ask(lambda _: self._facade.messaging.send(identify(member), payload, timeout=timeout))
+        self.ask(lambda node: node.send(identify(member), payload, timeout=timeout))
 
     @overload
     def messages(self, *, timeout: None = None) -> "Stream[Message]": ...
@@ -454,11 +452,11 @@ class Query(BaseQuery):
             InvalidRequest: the payload is too large; the query is still open.
             QueryClosed: the query has timed out, or already has a response from this node.
         """
-        self._call(lambda: self._query.respond(payload)).result()
+        self._engine.submit_sync(lambda _: self._query.respond(payload)).result()
 
     def decline(self) -> None:
         """Finish without a response. Another responder on this node may still send one."""
-        self._call(self._query.decline).result()
+        self._engine.submit_sync(lambda _: self._query.decline()).result()
 
 
 def _read_timeout(timeout: float | None) -> float | None:

@@ -7,10 +7,10 @@ from typing import TypeVar
 
 from shoal.api.facade import Facade
 from shoal.embedding.engine_thread import EngineThread, configure_temporary
-from shoal.embedding.feed import Feed, Source
+from shoal.embedding.feed import Feed
 from shoal.embedding.instance import Instance, InstanceWatch
 from shoal.embedding.member import Member, identify
-from shoal.embedding.messaging import open_inbox
+from shoal.embedding.messaging import one_by_one, open_inbox
 from shoal.embedding.trio_node import Node, check_config
 from shoal.node.arguments import (
     Addresses,
@@ -68,10 +68,6 @@ class BaseCluster:
         """Whether live members and their services may be missing from this node's view. Raises as `members`."""
         return self._engine.node.is_partial
 
-    @property
-    def _facade(self) -> Facade:
-        return self._engine.facade
-
     def members(self, *statuses: str | Iterable[str]) -> list[Member]:
         """Return all members, or those with the given statuses (such as "alive"), oldest first. This never blocks.
 
@@ -103,24 +99,11 @@ class BaseCluster:
         Raises:
             NodeEnded: as `members`.
         """
-
-        async def call(node: Node) -> T:
-            return function(node)
-
-        return self._engine.submit(call).result()
+        return self._engine.submit_sync(function).result()
 
     def _open_instances(self, name: str, passing: bool, tags: Iterable[str]) -> Feed[list[Instance]]:
         engine, name, tags = self._engine, as_text("the service's name", name), as_texts("tags", tags)
-
-        def open_source() -> Source[list[Instance]]:
-            watch = InstanceWatch(engine.facade, name, passing, tags)
-
-            async def pull() -> list[list[Instance]]:
-                return [await anext(watch)]
-
-            return Source(pull)
-
-        return Feed(engine, open_source)
+        return Feed(engine, lambda: one_by_one(InstanceWatch(engine.facade, name, passing, tags), list))
 
     def _share_inbox(self) -> Feed[Message]:
         """Return the feed that all readers of messages share, so that a new reader can use an earlier one's pull."""

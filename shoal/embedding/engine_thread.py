@@ -63,7 +63,6 @@ class EngineThread:
         self._started.set_running_or_notify_cancel()  # a caller that stops waiting must not cancel it
         self._token: trio.lowlevel.TrioToken | None = None
         self._node: Node | None = None
-        self._facade: Facade | None = None
         self._nursery: trio.Nursery | None = None
         self._pending: set[Future[Any]] = set()
         self._stopping = trio.Event()
@@ -103,6 +102,14 @@ class EngineThread:
         except trio.RunFinishedError:
             raise NodeEnded(self._reason) from None
         return future
+
+    def submit_sync(self, function: Callable[[Node], T]) -> Future[T]:
+        """Like `submit`, for a function that is not async."""
+
+        async def call(node: Node) -> T:
+            return function(node)
+
+        return self.submit(call)
 
     def call_soon(self, function: Callable[[], None]) -> None:
         """Call a function in the node's thread, unless the node has ended. This is safe in a finalizer."""
@@ -145,8 +152,8 @@ class EngineThread:
     @property
     def facade(self) -> Facade:
         """The node's facade, for use in the node's thread."""
-        assert self._facade is not None
-        return self._facade
+        assert self._node is not None
+        return self._node.facade
 
     def check_process(self) -> None:
         """Raise `NodeEnded` if this process was forked from the one that started the node."""
@@ -186,7 +193,7 @@ class EngineThread:
                 self._temporary_directory = stack.enter_context(temporary_directory())
                 config = self._configure(config, self._temporary_directory)
             async with open_node(config, serve_http=self._serve_http) as node, trio.open_nursery() as nursery:
-                self._facade = facade = node.facade
+                facade = node.facade
                 self.view.start(facade)
                 self._node, self._nursery = node, nursery
                 nursery.start_soon(self.view.follow_members, facade)
@@ -205,13 +212,11 @@ class EngineThread:
 
     def _begin(self, function: Callable[[Node], Awaitable[T]], future: Future[T]) -> None:
         self._pending.add(future)
-        if self._nursery is not None:
-            self._nursery.start_soon(self._call, function, future)
+        self.start_soon(self._call, function, future)
 
     async def _call(self, function: Callable[[Node], Awaitable[T]], future: Future[T]) -> None:
         assert self._node is not None
-        assert self._token is not None
-        token = self._token
+        token = trio.lowlevel.current_trio_token()
         with trio.CancelScope() as scope:
 
             def cancel(done: Future[T]) -> None:

@@ -1,7 +1,6 @@
 """Events, queries and messages as sources for a `Feed`, shared by the asyncio and blocking interfaces."""
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from concurrent.futures import Future
 from typing import TypeVar
 
 from shoal.embedding.engine_thread import EngineThread
@@ -13,7 +12,6 @@ from shoal.node.messaging.values import (
     QueryResult,
     UserEvent,
 )
-from shoal.node.node import Node
 
 S = TypeVar("S")
 T = TypeVar("T")
@@ -36,12 +34,6 @@ class BaseQuery:
 
     def __repr__(self) -> str:
         return f"<Query {self.name!r} from {self.sender}, {len(self.payload)} bytes>"
-
-    def _call(self, function: Callable[[], None]) -> Future[None]:
-        async def call(_: Node) -> None:
-            function()
-
-        return self._engine.submit(call)
 
 
 def open_events(engine: EngineThread, name: str | None, replay: bool) -> Feed[UserEvent | EventsLost]:
@@ -70,7 +62,7 @@ def open_responder(engine: EngineThread, name: str | None, wrap: Callable[[Engin
 
     def open_source() -> Source[Q]:
         responder = engine.facade.messaging.respond(name)
-        return _one_by_one(responder, lambda query: wrap(engine, query), responder.close)
+        return one_by_one(responder, lambda query: wrap(engine, query), responder.close)
 
     return Feed(engine, open_source).wait_open()
 
@@ -87,14 +79,16 @@ def open_query(
 
     def open_source() -> Source[QueryResult]:
         query = engine.facade.messaging.query(name, payload, nodes=nodes, tags=tags, timeout=timeout_s)
-        return _one_by_one(query, lambda result: result, query.close)
+        return one_by_one(query, lambda result: result, query.close)
 
     return Feed(engine, open_source, is_finite=True)
 
 
-def _one_by_one(
+def one_by_one(
     items: AsyncIterator[S], convert: Callable[[S], T], close: Callable[[], None] = lambda: None
 ) -> Source[T]:
+    """Return a source that pulls one item at a time."""
+
     async def pull() -> list[T]:
         return [convert(await anext(items))]
 

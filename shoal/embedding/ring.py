@@ -15,7 +15,6 @@ from typing import Generic, TypeVar, overload
 
 from shoal.api.facade.rendezvous import read_weight, score
 from shoal.embedding import aio, blocking
-from shoal.embedding.change import Lost, MemberChange
 from shoal.embedding.member import Member
 from shoal.embedding.trio_node import Node
 from shoal.node.arguments import (
@@ -77,10 +76,6 @@ def _process(member: Member | None) -> tuple[str, int] | None:
     return None if member is None else (member.id, member.begun)
 
 
-def _member_source(cluster: aio.Cluster | blocking.Cluster | Node) -> Callable[[], list[Member]]:
-    return cluster.snapshots if isinstance(cluster, Node) else cluster.members
-
-
 class Ring(Generic[C]):
     """A ring of the live members, optionally filtered by tags. Suspects keep their keys, since most are only slow."""
 
@@ -98,7 +93,7 @@ class Ring(Generic[C]):
         if not hasattr(cluster, "members") or hasattr(type(cluster), "from_environ"):
             raise invalid("cluster", "a Cluster or a Node (with a client, call client.owner(key))", cluster)
         self._cluster: C = cluster
-        self._members = _member_source(cluster)
+        self._members: Callable[[], list[Member]] = cluster.snapshots if isinstance(cluster, Node) else cluster.members
         self._tags = as_tags(tags)
         self._weight_tag = as_text("weight_tag", weight_tag or "")
 
@@ -145,37 +140,16 @@ class Ring(Generic[C]):
     def watch(self: "Ring[blocking.Cluster]") -> Iterator[RingChange]: ...
     def watch(self) -> AsyncIterator[RingChange] | Iterator[RingChange]:
         """Return an iterator over the ring's changes from now on, which is async with asyncio and Trio."""
-        cluster = self._cluster
-        if isinstance(cluster, aio.Cluster | Node):
-            return _watch_async(cluster.watch().include_local(), _Follower(self))
-        return _watch(cluster.watch().include_local(), _Follower(self))
+        changes = self._cluster.watch().include_local()
+        seen = self.members()
 
+        def follow() -> RingChange | None:
+            """Return the change since the last call, or None if no key can have moved."""
+            nonlocal seen
+            before, seen = seen, self.members()
+            old, new = ([(_process(one), self.weigh(one)) for one in members] for members in (before, seen))
+            return None if old == new else RingChange(before, seen, self.weigh)
 
-class _Follower:
-    """The ring as one reader last saw it."""
-
-    def __init__(self, ring: "Ring[aio.Cluster] | Ring[blocking.Cluster] | Ring[Node]") -> None:
-        self._ring = ring
-        self._seen = ring.members()
-
-    def follow(self) -> RingChange | None:
-        """Return the change since the last call, or None if no key can have moved."""
-        ring, before, after = self._ring, self._seen, self._ring.members()
-        self._seen = after
-        if [(_process(member), ring.weigh(member)) for member in before] == [
-            (_process(member), ring.weigh(member)) for member in after
-        ]:
-            return None
-        return RingChange(before, after, ring.weigh)
-
-
-async def _watch_async(changes: AsyncIterator[MemberChange | Lost], follower: _Follower) -> AsyncIterator[RingChange]:
-    async for _ in changes:
-        if (change := follower.follow()) is not None:
-            yield change
-
-
-def _watch(changes: Iterator[MemberChange | Lost | None], follower: _Follower) -> Iterator[RingChange]:
-    for _ in changes:
-        if (change := follower.follow()) is not None:
-            yield change
+        if isinstance(changes, blocking.Changes):
+            return (change for _ in changes if (change := follow()))
+        return (change async for _ in changes if (change := follow()))

@@ -145,11 +145,8 @@ class EventStream:
         return self._held.popleft()
 
 
-class Keyring:
+class Keyring(run.BaseKeyring[Cluster]):
     """The cluster's keys. Each change applies to all members, and raises KeyringError if it is rejected."""
-
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
 
     def install(self, key: str | bytes, *, timeout: Timeout = None) -> None:
         """Add a key."""
@@ -162,13 +159,6 @@ class Keyring:
     def remove(self, key: str | bytes, *, timeout: Timeout = None) -> None:
         """Remove a key that is not in use."""
         self._change(KeyStep.RETIRE, key, timeout)
-
-    def key_ids(self) -> list[str]:
-        """Return the IDs of the keys, starting with the one in use."""
-        return self._cluster._list_keys()
-
-    def __repr__(self) -> str:
-        return f"Keyring(key_ids={self.key_ids()})"
 
     def _change(self, step: KeyStep, key: str | bytes, timeout: Timeout) -> None:
         self._cluster._call(lambda node: self._cluster._change_key(node, step, key), timeout, KeyringError)

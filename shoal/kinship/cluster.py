@@ -136,11 +136,8 @@ class EventStream:
         return self._held.popleft()
 
 
-class Keyring:
+class Keyring(run.BaseKeyring[Cluster]):
     """The cluster's keys. Each change applies to all members, and raises KeyringError if it is rejected."""
-
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
 
     async def install(self, key: str | bytes) -> None:
         """Add a key."""
@@ -153,13 +150,6 @@ class Keyring:
     async def remove(self, key: str | bytes) -> None:
         """Remove a key that is not in use."""
         await self._change(KeyStep.RETIRE, key)
-
-    def key_ids(self) -> list[str]:
-        """Return the IDs of the keys, starting with the one in use."""
-        return self._cluster._list_keys()
-
-    def __repr__(self) -> str:
-        return f"Keyring(key_ids={self.key_ids()})"
 
     async def _change(self, step: KeyStep, key: str | bytes) -> None:
         await self._cluster._call(lambda node: self._cluster._change_key(node, step, key), KeyringError)

@@ -5,7 +5,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
+from typing import Generic, TypeVar
 
 import trio
 
@@ -28,6 +28,7 @@ from shoal.protocol.refusal import Refusal
 from shoal.protocol.wire.key_change import KeyStep, derive_key_id
 
 T = TypeVar("T")
+C = TypeVar("C", bound="Base")
 LEAVE_TIMEOUT_S = 5.0
 FLUSH_TIMEOUT_S = 1.0
 """How long a leave waits for the messages that were sent before it."""
@@ -105,13 +106,10 @@ class Base:
         return self._running.submit(call)
 
     def _read(self, function: Callable[[Node], T]) -> T:
-        async def call(node: Node) -> T:
-            return function(node)
-
         if (ended := self._running.ended_node) is not None:
             return function(ended)
         with translated():
-            return self._submit(call).result()
+            return self._running.submit_sync(function).result()
 
     def _start_engine(self) -> Future[None]:
         if self._engine is not None:
@@ -131,10 +129,6 @@ class Base:
     def _stop_engine(self) -> None:
         if self._engine is not None:
             self._engine.stop()
-
-    def _list_keys(self) -> list[str]:
-        key_ids = self._read(lambda node: node.keyring.keyring.key_ids)
-        return [key_id.hex() for key_id in key_ids] if self._config.keys else []
 
     # --- in the node's thread -------------------------------------------------------------------
 
@@ -226,3 +220,18 @@ class Base:
         except InvalidRequest:
             if not is_done():  # else the same step arrived from another member meanwhile
                 raise
+
+
+class BaseKeyring(Generic[C]):
+    """The part of a keyring that only reads."""
+
+    def __init__(self, cluster: C) -> None:
+        self._cluster = cluster
+
+    def key_ids(self) -> list[str]:
+        """Return the IDs of the keys, starting with the one in use."""
+        key_ids = self._cluster._read(lambda node: node.keyring.keyring.key_ids)
+        return [key_id.hex() for key_id in key_ids] if self._cluster.config.keys else []
+
+    def __repr__(self) -> str:
+        return f"Keyring(key_ids={self.key_ids()})"
