@@ -63,7 +63,10 @@ def default_data_dir(environ: Mapping[str, str]) -> Path:
     data_home = unquote(environ.get("XDG_DATA_HOME", ""))
     if data_home.startswith("/"):  # the XDG specification ignores relative ones
         return Path(data_home) / "shoal"
-    return (Path(home) if home else _home()) / ".local" / "share" / "shoal"
+    try:
+        return (Path(home) if home else Path.home()) / ".local" / "share" / "shoal"
+    except RuntimeError:  # neither HOME nor an entry in the user database
+        raise ConfigError("there is no home directory for the node's state: set --data-dir") from None
 
 
 @dataclass(frozen=True, slots=True)
@@ -416,9 +419,8 @@ class Config:
     @classmethod
     def from_read(cls, read: Mapping[str, Any], environ: Mapping[str, str] | None = None) -> Self:
         """Create a configuration from values that `read_value` or `read_text` has already validated."""
-        if "data_dir" in read:
-            return cls(given=frozenset(read), **read)
-        return cls(given=frozenset(read), data_dir=default_data_dir(os.environ if environ is None else environ), **read)
+        data_dir = read.get("data_dir") or default_data_dir(os.environ if environ is None else environ)
+        return cls(given=frozenset(read), **{**read, "data_dir": data_dir})
 
     def replace(self, **settings: Unpack[Given]) -> Self:
         """Return a copy with some settings changed, validated as in `lan`."""
@@ -564,10 +566,3 @@ def read_values(values: Mapping[str, Any], where: str) -> dict[str, Any]:
             raise ConfigError(f"{where}: {describe_unknown('setting', key, BY_KEY)}")
     given = {key: value for key, value in values.items() if value is not None}
     return merge_aliases({key: read_value(known[key], value, f"{where}: {key}") for key, value in given.items()}, where)
-
-
-def _home() -> Path:
-    try:
-        return Path.home()
-    except RuntimeError:  # neither HOME nor an entry in the user database
-        raise ConfigError("there is no home directory for the node's state: set --data-dir") from None

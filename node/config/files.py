@@ -50,9 +50,9 @@ class SerfFile(ConfigError):
 
 
 class ConfigFiles:
-    """The merged contents of the files read so far."""
+    """The merged contents of a configuration file and of the files in some directories."""
 
-    def __init__(self) -> None:
+    def __init__(self, file: str | None, directories: Iterable[str]) -> None:
         self.settings: dict[str, Any] = {}
         """Validated values, by key."""
         self.sources: dict[str, str] = {}
@@ -60,6 +60,9 @@ class ConfigFiles:
         self.definitions = DefinitionReader()
         self.handlers: tuple[HandlerSpec, ...] = ()
         self.files: tuple[Path, ...] = ()
+        for number, path in enumerate(find_files(file, directories)):
+            read = self.read if file and number == 0 else self.read_found
+            read(path)
 
     def read_found(self, file: Path) -> None:
         """Like `read`, for a file found in a directory. One that is not meant for Shoal is skipped with a warning."""
@@ -139,10 +142,9 @@ class ConfigFiles:
 
 def find_files(file: str | None, directories: Iterable[str]) -> list[Path]:
     """Return the files to read, in order and without duplicates, skipping hidden files and unknown extensions."""
-    given = [Path(file).expanduser()] if file else []
+    given = [Path(file)] if file else []
     found: list[Path] = []
-    for directory in map(Path, directories):
-        path = directory.expanduser()
+    for path in map(Path, directories):
         try:
             names = sorted(entry.name for entry in os.scandir(path) if not entry.is_dir())
         except OSError as error:

@@ -7,7 +7,7 @@ import click
 
 from shoal.node.config.config import ALIASES, BY_KEY, RENAMED, SETTINGS
 from shoal.node.config.load import CONFIG_VARIABLE, DIRECTORY_VARIABLE
-from shoal.node.config.schema import GROUPS, MANY, UNGROUPED, Kind, Setting
+from shoal.node.config.schema import GROUPS, MANY, Kind, Setting
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
@@ -28,7 +28,7 @@ class SettingsCommand(click.Command):
 
     def option_sections(self, ctx: click.Context) -> dict[str, list[tuple[str, str]]]:
         """Return the help records of each nonempty section."""
-        sections: dict[str, list[tuple[str, str]]] = {name: [] for name in ("Options", *GROUPS, UNGROUPED)}
+        sections: dict[str, list[tuple[str, str]]] = {name: [] for name in ("Options", *GROUPS)}
         for parameter in self.get_params(ctx):
             record, setting = parameter.get_help_record(ctx), BY_KEY.get(parameter.name or "")
             if setting is not None and setting.kind is Kind.FLAG and record is not None:
@@ -88,11 +88,9 @@ _METAVARS = {
     Kind.PROTOCOL: "VERSION",
     Kind.HTTP_SERVER: "h11|hypercorn",
     Kind.TLS_VERSION: "1.2|1.3",
-    Kind.LEVEL: "LEVEL",
     Kind.TAGS: "KEY=VALUE",
     Kind.DURATION: "TIME",
     Kind.GRACE: "TIME",
-    Kind.SIZE: "SIZE",
     Kind.DOMAINS: "DOMAIN",
     Kind.TTL: "TIME",
     Kind.TTLS: "SERVICE=TIME",

@@ -1,12 +1,11 @@
 """Loading a node's settings, in order of precedence: flag, SHOAL_* variable, file, default."""
 
 import logging
-import os
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from shoal.node.config.config import ALIASES, BY_KEY, RENAMED, SETTINGS, Config, Definitions, merge_aliases
 from shoal.node.config.parse import ConfigError, read_text, reported_at
@@ -23,9 +22,6 @@ from shoal.node.config.text import (
     unquote,
     unquote_path,
 )
-
-if TYPE_CHECKING:
-    from shoal.node.config.files import ConfigFiles
 
 PREFIX = "SHOAL_"
 CONFIG_VARIABLE = "SHOAL_CONFIG"
@@ -95,7 +91,11 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
     variables = _read_environ(environ)
     from_environ = merge_aliases(variables, "in the environment")
     file, directories = _locate_files(flags, environ)
-    files = _read_files(file, directories) if file or directories else None
+    files = None
+    if file or directories:
+        from shoal.node.config.files import ConfigFiles  # slow to import
+
+        files = ConfigFiles(file, directories)
     sources = dict.fromkeys(BY_KEY, Source("default"))
     sources |= {key: Source("file", name) for key, name in files.sources.items()} if files else {}
     sources |= {RENAMED.get(key, key): Source("variable", (BY_KEY | ALIASES)[key].variable) for key in variables}
@@ -131,18 +131,6 @@ def _locate_files(flags: Mapping[str, Any], environ: Mapping[str, str]) -> tuple
 def _read_paths(texts: Iterable[str], where: str) -> list[str]:
     with reported_at(where):
         return [str(read_path(path)) for path in map(unquote_path, texts) if path]
-
-
-def _read_files(file: str | None, directories: Iterable[str]) -> "ConfigFiles":
-    from shoal.node.config.files import ConfigFiles, find_files  # slow to import
-
-    files = ConfigFiles()
-    for path in find_files(file, directories):
-        if file and os.path.realpath(path) == os.path.realpath(Path(file).expanduser()):
-            files.read(path)
-        else:
-            files.read_found(path)
-    return files
 
 
 def _read_flags(flags: Mapping[str, Any]) -> dict[str, Any]:

@@ -77,7 +77,6 @@ GROUPS = {
     ),
 }  # fmt: skip
 """The sections of --help, with the key prefixes of their settings."""
-UNGROUPED = "More"
 
 
 def show_value(kind: Kind, value: object) -> str:
@@ -130,4 +129,4 @@ class Setting:
     def group(self) -> str:
         """The section of --help."""
         found = (name for name, starts in GROUPS.items() if any(f"{self.key}_".startswith(f"{one}_") for one in starts))
-        return next(found, UNGROUPED)
+        return next(found)

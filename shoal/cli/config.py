@@ -75,34 +75,19 @@ def show(as_json: bool, **flags: object) -> None:
       shoal config show --json | jq .settings.bind
     """
     loaded = _load(flags)
-    settings = [(setting, getattr(loaded.config, setting.key), loaded.sources[setting.key]) for setting in SETTINGS]
-    defined = loaded.config.definitions
-    definitions = [("service", one) for one in defined.services] + [("check", one) for one in defined.checks]
-    if as_json:
-        print_json(
-            {
-                "settings": {
-                    setting.key: {
-                        "value": value_as_json(setting.kind, value),
-                        "source": source.kind,
-                        "name": source.name,
-                    }
-                    for setting, value, source in settings
-                },
-                "definitions": [
-                    {"file": str(loaded.definition_files[f"{what} {one.id}"]), what: definition_as_json(one)}
-                    for what, one in definitions
-                ],
-            }
-        )
-        return
-    rows = [
-        (setting.key, show_value(setting.kind, value_as_json(setting.kind, value)), " ".join(source))
-        for setting, value, source in settings
+    settings = [
+        (one, value_as_json(one.kind, getattr(loaded.config, one.key)), loaded.sources[one.key]) for one in SETTINGS
     ]
-    for what, one in definitions:
-        name = f"{what} {one.id}"
-        rows.append((name, describe_definition(one), f"file {loaded.definition_files[name]}"))
+    defined = loaded.config.definitions
+    kinds = [("service", one) for one in defined.services] + [("check", one) for one in defined.checks]
+    definitions = [(what, one, loaded.definition_files[f"{what} {one.id}"]) for what, one in kinds]
+    if as_json:
+        values = {one.key: {"value": value, "source": kind, "name": name} for one, value, (kind, name) in settings}
+        listed = [{"file": str(file), what: definition_as_json(one)} for what, one, file in definitions]
+        print_json({"settings": values, "definitions": listed})
+        return
+    rows = [(setting.key, show_value(setting.kind, value), " ".join(source)) for setting, value, source in settings]
+    rows += [(f"{what} {one.id}", describe_definition(one), f"file {file}") for what, one, file in definitions]
     print_table(("Setting", "Value", "Source"), rows)
 
 

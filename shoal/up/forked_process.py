@@ -13,6 +13,7 @@ import threading
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
+from functools import cache
 from pathlib import Path
 from typing import IO, Any
 
@@ -79,6 +80,7 @@ class ForkServer:
                 [sys.executable, "-m", "shoal.cli.preload", "-" * PADDING_SIZE],
                 stdin=other.fileno(), stdout=subprocess.DEVNULL, process_group=0,
             )  # fmt: skip
+        atexit.register(self.close)
 
     def start(
         self, arguments: Sequence[str], *, stdout: IO[Any], stderr: IO[Any], env: Mapping[str, str]
@@ -110,18 +112,12 @@ class ForkServer:
         self._process.wait()
 
 
-_servers: list[ForkServer] = []
-"""This process's server, once it has been started."""
-_servers_lock = threading.Lock()
+_start_once = cache(ForkServer)
+_starting = threading.Lock()
+os.register_at_fork(after_in_child=_start_once.cache_clear)
 
 
 def fork_server() -> ForkServer:
     """Return this process's fork server, starting it on first use."""
-    with _servers_lock:
-        if not _servers:
-            _servers.append(ForkServer())
-            atexit.register(_servers[0].close)
-        return _servers[0]
-
-
-os.register_at_fork(after_in_child=_servers.clear)
+    with _starting:
+        return _start_once()

@@ -16,12 +16,8 @@ function fill(element, attributes, children) {
     if (key.startsWith("on")) element.addEventListener(key.slice(2), value);
     else element.setAttribute(key, value === true ? "" : value);
   }
-  element.append(...children.flat().filter((child) => child !== null && child !== undefined).map(asNode));
+  element.append(...children.flat().filter((child) => child !== null && child !== undefined));
   return element;
-}
-
-function asNode(child) {
-  return child instanceof Node ? child : document.createTextNode(String(child));
 }
 
 const drawn = new WeakMap();

@@ -132,10 +132,6 @@ function showTitle() {
   document.title = `${cluster.about.isolated ? "Isolated" : parts.filter(Boolean).join(", ")}: Shoal`;
 }
 
-function show(name) {
-  go(link(URL_NAMES[name] ?? name));
-}
-
 addEventListener("hashchange", () => {
   if (location.hash.startsWith("#code=")) location.reload(); // a sign-in link, pasted into an open dashboard
   else render();
@@ -146,7 +142,9 @@ document.querySelector(".skip").addEventListener("click", (event) => {
 });
 document.querySelector("nav").addEventListener("click", (event) => {
   const tab = event.target.closest("[role=tab]");
-  if (tab) show(tab.getAttribute("aria-controls"));
+  if (!tab) return;
+  const name = tab.getAttribute("aria-controls");
+  go(link(URL_NAMES[name] ?? name));
 });
 document.querySelector("nav").addEventListener("keydown", (event) => {
   const step = { ArrowRight: 1, ArrowLeft: -1 }[event.key];
@@ -154,7 +152,7 @@ document.querySelector("nav").addEventListener("keydown", (event) => {
   const tabs = [...document.querySelectorAll("[role=tab]")];
   const next = tabs[(tabs.indexOf(event.target) + step + tabs.length) % tabs.length];
   next.focus();
-  show(next.getAttribute("aria-controls"));
+  next.click();
 });
 
 document.addEventListener("visibilitychange", () => {

@@ -75,7 +75,6 @@ export class MembersView {
     this.table = make("table", {}, make("thead", {}, this.head), this.#body);
     this.scroll.append(this.table);
     place.append(make("div", { class: "tools" }, this.#filter, this.#count), this.scroll);
-    this.#body.addEventListener("click", (event) => this.#pick(event.target.closest("tr[data-id]")));
     this.#body.addEventListener("keydown", (event) => this.#steer(event));
     new ResizeObserver(() => this.#draw()).observe(this.scroll);
   }
@@ -128,19 +127,15 @@ export class MembersView {
       "tr",
       {
         "data-id": member.id, "aria-rowindex": place + 2, tabindex: "0",
-        class: member.id === this.#chosen && "is-chosen",
+        class: member.id === this.#chosen && "is-chosen", onclick: () => this.#choose(member.id),
       },
       COLUMNS.map(([, show, , kind]) => make("td", { class: kind }, show(member))),
     );
   }
 
-  #pick(row) {
-    if (row) this.#choose(row.dataset.id);
-  }
-
   #steer(event) {
     const row = event.target.closest("tr[data-id]");
-    if (event.key === "Enter" || event.key === " ") this.#pick(row);
+    if (event.key === "Enter" || event.key === " ") row.click();
     else if (event.key === "ArrowDown") row.nextElementSibling?.focus();
     else if (event.key === "ArrowUp") row.previousElementSibling?.focus();
     else return;

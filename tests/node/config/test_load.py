@@ -15,7 +15,7 @@ from shoal.node.config.files import FILE_SIZE_MAX
 from shoal.node.config.flags import SettingsCommand, config_flags
 from shoal.node.config.load import load_config
 from shoal.node.config.parse import ConfigError, parse_duration
-from shoal.node.config.schema import GROUPS, UNGROUPED, Kind
+from shoal.node.config.schema import GROUPS, Kind
 from shoal.protocol.address import Address
 from tools.pages.reference import settings_table
 
@@ -226,7 +226,7 @@ def test_help_lists_each_setting_once_in_its_section() -> None:
 
     pages = agent.get_help(click.Context(agent)).split("\n\n")
     sections = {page.partition(":")[0]: page for page in pages if ":\n" in page}
-    assert [title for title in sections if title != UNGROUPED] == ["Options", *GROUPS]
+    assert list(sections) == ["Options", *GROUPS]
     for setting in SETTINGS:
         name = setting.flag.removeprefix("--")
         holders = [title for title, page in sections.items() if re.search(rf"\n  --(\[no-\])?{name}\b(?!-)", page)]
