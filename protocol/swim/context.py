@@ -96,7 +96,7 @@ class Context:
         """Runs the handlers of a member event synchronously."""
         self.shared_view = shared_view
         self.membership = Membership(own_id, settings, shared_view)
-        self.book = AddressBook(shared_view.contacts, self.membership.is_live)
+        self.book = AddressBook(shared_view.overlay(shared_view.contacts), self.membership.is_live)
         self.membership.admission.was_met = lambda id: self.book.get(id) is not None
         self.long_lived_peers = LongLivedPeers(self.membership, self.book, rng, self.member_s)
         self.times = TimesTable()

@@ -4,7 +4,7 @@ Read `schedule` (time), `node` (a process and its disk), `network` (delays, loss
 `object_transport` and `stream` (messages travel as objects), then `world`, which ties them together. `signature_oracle`
 knows which statements are genuine; `digest` hashes a whole run. `sealed_transport`, `sealed_stream` and `sealed_key`
 use the real wire format instead. `messaging` plays the programs that use events, queries and direct messages.
-`cpu` optionally makes the nodes compete for cores.
+`cpu` optionally makes the nodes compete for cores. `shared_view` and `overlay_dict` let them share a member list.
 """
 
 from shoal.simulations.world.network import Latency, Network

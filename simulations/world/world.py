@@ -25,7 +25,6 @@ from shoal.protocol.swim.effects import (
     StreamVerdict,
 )
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.members.overlay_dict import OverlayDict
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
 from shoal.protocol.swim.own_record import RESERVE_STEP, Profile, first_incarnation
 from shoal.protocol.swim.settings import Settings
@@ -36,9 +35,11 @@ from shoal.simulations.world.digest import Digest
 from shoal.simulations.world.messaging import Messaging, MessagingEffect
 from shoal.simulations.world.network import Latency, Network
 from shoal.simulations.world.node import Clock, Disk, Node
+from shoal.simulations.world.overlay_dict import OverlayDict
 from shoal.simulations.world.record_effect import record_effect
 from shoal.simulations.world.revocation_truth import RevocationTruth
 from shoal.simulations.world.schedule import Schedule
+from shoal.simulations.world.shared_view import build_view
 from shoal.simulations.world.signature_oracle import SignatureOracle
 from shoal.simulations.world.step import Step, Watcher
 from shoal.simulations.world.transport import ProbeSettler, Transport
@@ -201,7 +202,7 @@ class World:
     def settled(self, size: int, clocks: Sequence[Clock] = ()) -> list[Node]:
         """Start an already converged cluster from a shared view."""
         nodes = [self._make(index, clock=clocks[index] if clocks else None) for index in range(size)]
-        shared_view = SharedView.of([node.engine.local.record for node in nodes], self.settings)
+        shared_view = build_view([node.engine.local.record for node in nodes], self.settings)
         for node in nodes:
             incarnation = node.engine.local.incarnation
             node.engine = self._engine(node.profile, node.settings, incarnation, node.key, node.index, shared_view)

@@ -16,5 +16,5 @@ Read in this order:
     long_lived_peers  protection against eclipse attacks
     peer_times        round-trip times
     awareness         local health, which scales every timeout
-    shared_view       an initial list shared by simulated nodes, through overlay_dict
+    shared_view       an initial list shared by simulated nodes
 """

@@ -4,12 +4,11 @@ Failed and reaped members are retried forever with exponential backoff. A leave,
 contact.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, MutableMapping
 from math import inf
 
 from shoal.protocol.bounded import back_off
 from shoal.protocol.swim.effects import Contact
-from shoal.protocol.swim.members.overlay_dict import copy_on_write
 from shoal.protocol.swim.timers import Timer, TimerQueue
 from shoal.protocol.ulid import MemberId
 
@@ -26,25 +25,21 @@ SHORT_QUEUE = 8
 """Up to this many due contacts are retried in plain FIFO order."""
 ENQUEUE_BATCH = 2_048
 """Contacts queued per call (about 15 ms). After a start, the whole book is due at once."""
-NO_CONTACTS: Mapping[MemberId, Contact] = {}
 IsLive = Callable[[MemberId], bool]
-
-
-def _never(id: MemberId) -> bool:
-    del id
-    return False
 
 
 class AddressBook:
     """Contacts by id, with a retry schedule for those that are not live. Times are on the engine's clock."""
 
-    def __init__(self, base: Mapping[MemberId, Contact] = NO_CONTACTS, is_live: IsLive = _never) -> None:
-        """Start with the contacts of a shared view, least recent first.
+    def __init__(
+        self, contacts: MutableMapping[MemberId, Contact] | None = None, is_live: IsLive = lambda _: False
+    ) -> None:
+        """Start with an overlay of the contacts of a shared view, least recent first.
 
         `is_live` returns whether a member is live on this node's list.
         """
         self._is_live = is_live
-        self._contacts = copy_on_write(base)
+        self._contacts = contacts or {}
         """Least recent first."""
         self._attempts: dict[MemberId, int] = {}
         self._failed_at: dict[MemberId, float] = {}

@@ -55,7 +55,7 @@ class Admission:
         self._is_revoked = is_revoked
         self._seats_taken = seats_taken
         self._holds_seat = holds_seat
-        self.was_met: Callable[[MemberId], bool] = _never
+        self.was_met: Callable[[MemberId], bool] = lambda _: False
         """Returns whether an id is a former member that neither left nor was revoked. Such a member may always
         return."""
         self._race_s = RACE_INTERVALS * settings.probe_interval_s
@@ -196,8 +196,3 @@ class Admission:
     def rivals(self, now: float) -> list[MemberId]:
         """Return the recent newcomers that hold a seat."""
         return [id for id, at in self._recent.items() if now - at <= self._race_s and self._holds_seat(id)]
-
-
-def _never(id: MemberId) -> bool:
-    del id
-    return False

@@ -40,11 +40,6 @@ OLD_MIN_S = 600.0
 """How long a member must have been known for its evicted facts to go to the overflow store."""
 
 
-def _unknown(id: MemberId) -> float:
-    del id
-    return 0.0
-
-
 class FactOutcome(Enum):
     """The result of merging a fact."""
 
@@ -127,7 +122,7 @@ class Facts:
             return owned.facts[WATERMARK_KEY]
         return None
 
-    def merge(self, fact: Fact, known_s: KnownS = _unknown) -> FactOutcome:
+    def merge(self, fact: Fact, known_s: KnownS = lambda _: 0.0) -> FactOutcome:
         """Merge a verified fact whose owner is on the member list.
 
         An owner over its quota keeps the facts with the highest versions, regardless of arrival order. Facts evicted

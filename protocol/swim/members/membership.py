@@ -7,7 +7,7 @@ a name. Caches and copies of the list therefore follow `generation` and `changed
 """
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, MutableMapping
 from dataclasses import replace
 from enum import Enum, auto
 from itertools import islice
@@ -22,7 +22,6 @@ from shoal.protocol.swim.members.live_set import LiveSet
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.merge import MemberState, add_statement, record_rank
 from shoal.protocol.swim.members.name_index import NameIndex, suffixed_name
-from shoal.protocol.swim.members.overlay_dict import copy_on_write
 from shoal.protocol.swim.members.revocations import Revocations
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
 from shoal.protocol.swim.members.tags import TAGS_KEY, with_tags
@@ -87,9 +86,9 @@ class Membership:
         self.own_id = own_id
         self.settings = settings
         self.hash = ViewHash(shared_view.view)
-        self.names = NameIndex(shared_view.names)
+        self.names = NameIndex(shared_view.overlay(shared_view.names))
         self._shared_rows = shared_view.rows
-        self._members = copy_on_write(shared_view.rows)
+        self._members: MutableMapping[MemberId, Member] = shared_view.overlay(shared_view.rows)
         self._live = LiveSet(shared_view.rows, shared_view.ids)
         self.get: Callable[[MemberId], Member | None] = self._members.get
         """Look up a member by id. The mapping's own method, because this is the engine's most frequent call."""

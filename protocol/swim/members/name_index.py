@@ -5,18 +5,15 @@ none is live, the newest owns it. The others are shown as `name~last4`, with the
 """
 
 from bisect import bisect_left, insort
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, MutableMapping, Sequence
 
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.members.overlay_dict import copy_on_write
 from shoal.protocol.ulid import ULID_TEXT_LENGTH, MemberId, format_ulid, parse_ulid
 
 SUFFIX_LENGTH = 4
 
 Rank = tuple[bool, MemberId]
 """(whether the member is gone, its id). Live members sort first."""
-NO_NAMES: Mapping[str, Sequence[Rank]] = {}
-
 Lookup = Callable[[MemberId], Member | None]
 """Returns a member on the list."""
 
@@ -35,9 +32,9 @@ class NameIndex:
 
     __slots__ = ("_claimants", "_spellings")
 
-    def __init__(self, base: Mapping[str, Sequence[Rank]] = NO_NAMES) -> None:
-        """Start with the names of a shared view."""
-        self._claimants = copy_on_write(base)
+    def __init__(self, names: MutableMapping[str, Sequence[Rank]] | None = None) -> None:
+        """Start with an overlay of the names of a shared view."""
+        self._claimants = names or {}
         """Sorted by rank. A tuple belongs to the shared view, and is copied before its first change."""
         self._spellings: dict[str, dict[str, None]] | None = None
         """Names that contain uppercase, by their lowercase form. Built on first use, so that simulated nodes don't each

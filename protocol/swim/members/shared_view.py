@@ -1,27 +1,22 @@
 """An initial member list that is built once and shared by many engines.
 
 The simulator uses it to start a large cluster without sending every record to every node. Its members are alive from
-the start and cause no events or broadcasts. The view is immutable: each node stores its own changes in an overlay
-(`overlay_dict`).
+the start and cause no events or broadcasts. The view is immutable: each node stores its own changes in an overlay.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, MutableMapping
 from dataclasses import dataclass
+from typing import Any
 
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Contact
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.members.merge import MemberState
 from shoal.protocol.swim.members.view_hash import (
     EMPTY_FINGERPRINTS,
-    NO_FINGERPRINT,
     SharedFingerprints,
-    ViewHash,
-    entry_fingerprint,
 )
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.ulid import MemberId, format_ulid
-from shoal.protocol.wire.statement import Record
+from shoal.protocol.ulid import MemberId
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -37,37 +32,8 @@ class SharedView:
     view: SharedFingerprints
     """The initial state of the view hash."""
     license_id: str | None
-
-    @classmethod
-    def of(cls, records: Sequence[Record], settings: Settings, *, since: float = 0.0) -> "SharedView":
-        """Build a view from verified records, which may include the node's own. `since` is when they became known.
-
-        Raises:
-            InvalidRequest: a member has two records or has left, or `settings` do not admit the members.
-        """
-        rows: dict[MemberId, Member] = {}
-        names: dict[str, list[tuple[bool, MemberId]]] = {}
-        hash = ViewHash()
-        for record in records:
-            if record.has_left or record.id in rows:
-                raise InvalidRequest(
-                    f"{format_ulid(record.id)} has left or has two records, which a shared view does not allow"
-                )
-            mark = entry_fingerprint(MemberState(record))
-            rows[record.id] = Member(MemberState(record), since=since, gone_at=since, first_seen=since, mark=mark)
-            names.setdefault(record.name, []).append((False, record.id))
-            hash.replace(record.id, NO_FINGERPRINT, mark)
-        licenses = {record.license_id for record in records}
-        shared_view = cls(
-            tuple(rows),
-            rows,
-            {record.id: Contact.of(record) for record in records},
-            {name: tuple(sorted(bearers)) for name, bearers in names.items()},
-            hash.share(),
-            licenses.pop() if len(licenses) == 1 else None,
-        )
-        shared_view.check(settings)
-        return shared_view
+    overlay: Callable[[Mapping[Any, Any]], MutableMapping[Any, Any]] = dict
+    """Returns a node's writable version of one of the mappings."""
 
     def check(self, settings: Settings) -> None:
         """Check that a list with these settings would admit every member.

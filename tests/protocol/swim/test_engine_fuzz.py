@@ -9,7 +9,6 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Dial, Effect, PersistReserve, Send
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.admission import Terms
-from shoal.protocol.swim.members.shared_view import SharedView
 from shoal.protocol.swim.members.view_hash import NO_FINGERPRINT, ViewHash, entry_fingerprint
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate
@@ -43,6 +42,7 @@ from shoal.protocol.wire.message import (
 )
 from shoal.protocol.wire.packet import PACKET_SIZE_MAX, decode_packet, encode_packet
 from shoal.protocol.wire.statement import CAPABILITIES, Process, Revocation, decode_statement
+from shoal.simulations.world.shared_view import build_view
 from tests.protocol.swim.bench import FIRST, ME, make_engine
 from tests.protocol.swim.strategies import PEOPLE, ages, claims, incarnations, some_claims, who
 from tests.protocol.wire.sample import Author, open_any
@@ -190,7 +190,7 @@ def test_engine_survives_any_well_formed_input(plan: list[tuple[object, ...]], c
 
     The shared view that the engine starts from, empty or not, is unchanged at the end.
     """
-    shared_view = SharedView.of(
+    shared_view = build_view(
         [person.record(FIRST, capabilities=CAPABILITIES) for person in PEOPLE[:counted]], Settings.local()
     )
     before = repr(shared_view)

@@ -9,15 +9,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.swim.detector.probe_ring import ProbeRing
-from shoal.protocol.swim.members.shared_view import SharedView
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
+from shoal.simulations.world.shared_view import build_view
 from tests.protocol.wire.sample import author
 
 IDS = [author(index).id for index in range(1, 21)]
-CENSUSES = [
-    SharedView.of([author(index).record() for index in range(1, 1 + size)], Settings.lan()) for size in range(21)
-]
+CENSUSES = [build_view([author(index).record() for index in range(1, 1 + size)], Settings.lan()) for size in range(21)]
 
 
 def ring_of(size: int, counted: int, seed: int = 1) -> ProbeRing:

@@ -18,6 +18,7 @@ from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ack, Claim, Packet, Ping
 from shoal.protocol.wire.statement import Process, Record
+from shoal.simulations.world.shared_view import build_view
 from tests.protocol.swim.bench import (
     ACCUSER,
     FIRST,
@@ -51,7 +52,7 @@ def own_record(who: Author, incarnation: int = FIRST) -> Record:
 
 def shared_view_of(*people: Author) -> SharedView:
     """Return a shared view of some members, with the records that their engines sign."""
-    return SharedView.of([own_record(who) for who in people], LAN)
+    return build_view([own_record(who) for who in people], LAN)
 
 
 def begun(who: Author, shared_view: SharedView) -> Engine:
@@ -133,7 +134,7 @@ def test_shared_view_of_everybody_is_probed_once_a_round() -> None:
 
 def test_shared_view_holds_a_later_record_of_this_node() -> None:
     """A node whose shared view has a later record of it, as after a lost disk, starts above that incarnation."""
-    shared_view = SharedView.of([own_record(ME, FIRST + 7), own_record(PEER)], LAN)
+    shared_view = build_view([own_record(ME, FIRST + 7), own_record(PEER)], LAN)
     engine = make_engine(ME, LAN, shared_view=shared_view)
     effects = engine.start(0.0)
     assert only(StartRaised, effects) == [StartRaised(FIRST + 8)]
@@ -144,7 +145,7 @@ def test_shared_view_holds_a_later_record_of_this_node() -> None:
 
 def test_shared_view_holds_an_earlier_record_of_this_node() -> None:
     """A node whose shared view has an earlier record of it, as after a restart, broadcasts the new one."""
-    shared_view = SharedView.of([own_record(ME, FIRST - 1), own_record(PEER)], LAN)
+    shared_view = build_view([own_record(ME, FIRST - 1), own_record(PEER)], LAN)
     engine = make_engine(ME, LAN, shared_view=shared_view)
     engine.start(0.0)
     assert engine.own_member.record is engine.local.record
@@ -313,7 +314,7 @@ def test_shared_view_and_records_lead_to_the_same_events(plan: list[tuple[tuple[
     It does so after any claims and pauses; only the order of probes is random.
     """
     records = [who.record(FIRST) for who in PEOPLE[1:]]
-    learned, counted = make_engine(ME, LAN), make_engine(ME, LAN, shared_view=SharedView.of(records, LAN))
+    learned, counted = make_engine(ME, LAN), make_engine(ME, LAN, shared_view=build_view(records, LAN))
     for engine in (learned, counted):
         engine.start(0.0)
     for record in records:
@@ -350,7 +351,7 @@ def test_shared_view_and_records_lead_to_the_same_events(plan: list[tuple[tuple[
 def test_shared_view_has_admissible_members_only(records: list[Record]) -> None:
     """A shared view refuses duplicates, members that left, different licenses, and more members than the limit."""
     with pytest.raises(InvalidRequest):
-        SharedView.of(records, Settings.lan(members_max=3))
+        build_view(records, Settings.lan(members_max=3))
 
 
 def test_shared_view_made_for_other_settings_is_refused() -> None:
@@ -361,13 +362,13 @@ def test_shared_view_made_for_other_settings_is_refused() -> None:
 
 
 def test_empty_shared_view_fits_every_license() -> None:
-    assert repr(SharedView.of([], LAN)) == repr(EMPTY_VIEW)
-    engine = make_engine(ME, Settings.lan(license_id="other"), shared_view=SharedView.of([], LAN))
+    assert repr(build_view([], LAN)) == repr(EMPTY_VIEW)
+    engine = make_engine(ME, Settings.lan(license_id="other"), shared_view=build_view([], LAN))
     engine.start(0.0)
     assert engine.membership.live_count == 1
 
 
 def test_shared_view_records_when_its_members_became_known() -> None:
-    shared_view = SharedView.of([PEER.record(1)], LAN, since=5_000.0)
+    shared_view = build_view([PEER.record(1)], LAN, since=5_000.0)
     row = shared_view.rows[PEER.id]
     assert (row.since, row.gone_at, row.first_seen) == (5_000.0, 5_000.0, 5_000.0)

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.protocol.swim.members.overlay_dict import OverlayDict
+from shoal.simulations.world.overlay_dict import OverlayDict
 
 keys = st.integers(0, 7)
 steps = st.lists(st.tuples(st.sampled_from(["set", "pop"]), keys, st.integers()), max_size=30)

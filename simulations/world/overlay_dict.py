@@ -82,8 +82,3 @@ class _Values(ValuesView[V]):
         if not hidden:
             return chain(base.values(), own.values())
         return chain((value for key, value in base.items() if key not in hidden), own.values())
-
-
-def copy_on_write(base: Mapping[K, V]) -> MutableMapping[K, V]:
-    """Return a mutable mapping that starts out equal to `base`. An empty base, as on a real node, gives a dict."""
-    return OverlayDict(base) if base else {}
