@@ -6,6 +6,7 @@ Read in this order:
     statement     records, accusations, evictions and revocations; fact and key_change have the other two
     message       the messages, as values; kinds has their numbers
     claim         a statement in transit
+    layout        the table-driven codec of the simple messages
     packet        the codec for datagrams
     stream        the codec for stream messages; sync has those of a push-pull sync
     framing       length-prefixed frames on a stream

@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Callable
+from functools import partial
 from ipaddress import ip_address
 from typing import Any
 
@@ -93,6 +94,13 @@ def expect_tuple(value: Any, what: str, size: int) -> tuple[Any, ...]:
     return value
 
 
+def expect_array(value: Any, what: str, size_max: int) -> tuple[Any, ...]:
+    """Accept an array of at most `size_max` items."""
+    if type(value) is not tuple or len(value) > size_max:
+        raise MalformedMessage(f"{what} must be an array of at most {size_max} items")
+    return value
+
+
 def expect_fields(value: Any, what: str, count: int) -> tuple[Any, ...]:
     """Accept an array of at least `count` items, and return the first ones: later versions add fields at the end."""
     if type(value) is not tuple or len(value) < count:
@@ -148,6 +156,9 @@ def expect_incarnation(value: Any) -> int:
     """Accept an incarnation number."""
     return expect_int(value, "incarnation", INCARNATION_MAX)
 
+
+expect_number = partial(expect_int, what="number", largest=U32_MAX)
+"""Accept the nonce of a ping."""
 
 MAPPED = bytes(10) + b"\xff\xff"
 """The prefix of an IPv4-mapped IPv6 address."""
@@ -205,10 +216,8 @@ def expect_pairs(
     value: Any, what: str, count_max: int, key_length_max: int, text_length_max: int
 ) -> tuple[tuple[str, str], ...]:
     """Accept key-value pairs of any text, sorted by key and without duplicate keys."""
-    if type(value) is not tuple or len(value) > count_max:
-        raise MalformedMessage(f"{what} must be an array of at most {count_max} items")
     pairs: list[tuple[str, str]] = []
-    for pair in value:
+    for pair in expect_array(value, what, count_max):
         key, text = expect_tuple(pair, what, 2)
         expect_any_text(key, f"key of {what}", key_length_max, 1)
         if pairs and key <= pairs[-1][0]:

@@ -7,11 +7,13 @@ The decoder raises only MalformedMessage and whatever `open_statement` and `open
 """
 
 from collections.abc import Callable
+from functools import partial
 from struct import Struct
-from typing import Any, assert_never
+from typing import Any
 
 from shoal.protocol.address import PORT_MAX, Address
 from shoal.protocol.error import MalformedMessage
+from shoal.protocol.wire import kinds
 from shoal.protocol.wire.claim import OpenStatement, encode_claim, read_claim
 from shoal.protocol.wire.field import (
     U32_MAX,
@@ -22,24 +24,12 @@ from shoal.protocol.wire.field import (
     expect_id,
     expect_incarnation,
     expect_int,
+    expect_number,
     pack,
     unpack,
 )
 from shoal.protocol.wire.key_change import KEY_ID_SIZE
-from shoal.protocol.wire.kinds import (
-    ACK,
-    FORGOTTEN,
-    KEYS_SHOWN,
-    NACK,
-    NO_SEAT,
-    PADDING,
-    PING,
-    PING_REQ,
-    RECORD_REQ,
-    SHOW_KEYS,
-    TWIN_PING,
-    read_unknown,
-)
+from shoal.protocol.wire.layout import Layouts
 from shoal.protocol.wire.message import (
     Ack,
     Claim,
@@ -90,38 +80,26 @@ BUDGET_MS_MAX = 600_000
 """No probe lasts ten minutes, even on a slow profile at the highest awareness score."""
 
 
-def encode_message(message: Message) -> tuple[object, ...]:  # noqa: PLR0911  # one return per kind
+def encode_message(message: Message) -> tuple[object, ...]:  # one return per kind
     """Return a message as an item of a packet's array."""
     match message:
         case Ping(number):
-            return (PING, number)
+            return (kinds.PING, number)
         case Ack(number, view_hash):
-            return (ACK, number) if view_hash is None else (ACK, number, view_hash)
-        case PingReq(number, target, budget_ms):
-            return (PING_REQ, number, target, budget_ms)
-        case RecordReq(target, incarnation):
-            return (RECORD_REQ, target, incarnation)
-        case Nack(number):
-            return (NACK, number)
-        case Forgotten(subject, incarnation):
-            return (FORGOTTEN, subject, incarnation)
-        case ShowKeys():
-            return (SHOW_KEYS,)
+            return (kinds.ACK, number) if view_hash is None else (kinds.ACK, number, view_hash)
         case KeysShown(key_ids, view_hash):
-            return (KEYS_SHOWN, b"".join(key_ids), view_hash)
-        case NoSeat(winner):
-            return (NO_SEAT, winner)
+            return (kinds.KEYS_SHOWN, b"".join(key_ids), view_hash)
         case TwinPing(number, twin, address):
-            return (TWIN_PING, number, *twin, address.packed_host(), address.port)
+            return (kinds.TWIN_PING, number, *twin, address.packed_host(), address.port)
         case Padding(size):
-            return (PADDING, bytes(size))
+            return (kinds.PADDING, bytes(size))
         case SegmentPush() | SegmentRequest() | LogHash() | LogHeads():
             return encode_segment_message(message)
         case Fragment() | FragmentAck():
             return encode_transfer_message(message)
         case Unknown(kind):
             return (kind,)
-    assert_never(message)
+    return _LAYOUTS.encode(message)
 
 
 _LONE_PING, _LONE_ACK = Struct(">4sI"), Struct(">4sIBQ")
@@ -188,54 +166,24 @@ def decode_packet(payload: bytes, open_statement: OpenStatement, open_segment: O
 
 def _read_message(item: tuple[Any, ...]) -> Message:
     kind = item[0]
-    if kind == PING:  # fast path for the two most common kinds
+    if kind == kinds.PING:  # fast path for the two most common kinds
         _, number = expect_fields(item, "ping", 2)
         return Ping(expect_int(number, "number", U32_MAX))
-    if kind == ACK:
+    if kind == kinds.ACK:
         _, number, *hashes = expect_fields(item, "ack", 2 if len(item) < 3 else 3)
         return Ack(
             expect_int(number, "number", U32_MAX),
             None if not hashes or hashes[0] is None else expect_int(hashes[0], "hash", U64_MAX),
         )
     read = _PACKET_READERS.get(kind)
-    return read_unknown(kind) if read is None else read(item)
-
-
-def _read_ping_req(item: tuple[Any, ...]) -> Message:
-    _, number, target, budget_ms = expect_fields(item, "ping-req", 4)
-    return PingReq(
-        expect_int(number, "number", U32_MAX), expect_id(target), expect_int(budget_ms, "budget", BUDGET_MS_MAX)
-    )
-
-
-def _read_record_req(item: tuple[Any, ...]) -> Message:
-    _, target, incarnation = expect_fields(item, "record-req", 3)
-    return RecordReq(expect_id(target), expect_incarnation(incarnation))
-
-
-def _read_nack(item: tuple[Any, ...]) -> Message:
-    _, number = expect_fields(item, "nack", 2)
-    return Nack(expect_int(number, "number", U32_MAX))
-
-
-def _read_forgotten(item: tuple[Any, ...]) -> Message:
-    _, subject, incarnation = expect_fields(item, "forgotten", 3)
-    return Forgotten(expect_id(subject), expect_incarnation(incarnation))
-
-
-def _read_no_seat(item: tuple[Any, ...]) -> Message:
-    _, winner = expect_fields(item, "no seat", 2)
-    return NoSeat(expect_id(winner))
+    return _LAYOUTS.read(item) if read is None else read(item)
 
 
 def _read_twin_ping(item: tuple[Any, ...]) -> Message:
     _, number, begun, start, host, port = expect_fields(item, "twin ping", 6)
     address = Address(expect_host(host), expect_int(port, "port", PORT_MAX, 1))
-    return TwinPing(
-        expect_int(number, "number", U32_MAX),
-        Process(expect_incarnation(begun), expect_int(start, "hash", U64_MAX)),
-        address,
-    )
+    twin = Process(expect_incarnation(begun), expect_int(start, "hash", U64_MAX))
+    return TwinPing(expect_number(number), twin, address)
 
 
 def _read_padding(item: tuple[Any, ...]) -> Message:
@@ -254,16 +202,23 @@ def _read_keys_shown(item: tuple[Any, ...]) -> Message:
     )
 
 
+_LAYOUTS: Layouts[Message] = Layouts(
+    {
+        kinds.PING_REQ: (
+            PingReq,
+            [expect_number, expect_id, partial(expect_int, what="budget", largest=BUDGET_MS_MAX)],
+        ),
+        kinds.RECORD_REQ: (RecordReq, [expect_id, expect_incarnation]),
+        kinds.NACK: (Nack, [expect_number]),
+        kinds.FORGOTTEN: (Forgotten, [expect_id, expect_incarnation]),
+        kinds.SHOW_KEYS: (ShowKeys, []),
+        kinds.NO_SEAT: (NoSeat, [expect_id]),
+    }
+)
 _PACKET_READERS: dict[int, Callable[[tuple[Any, ...]], Message]] = {
-    PING_REQ: _read_ping_req,
-    RECORD_REQ: _read_record_req,
-    NACK: _read_nack,
-    FORGOTTEN: _read_forgotten,
-    SHOW_KEYS: lambda _: ShowKeys(),
-    NO_SEAT: _read_no_seat,
-    TWIN_PING: _read_twin_ping,
-    KEYS_SHOWN: _read_keys_shown,
-    PADDING: _read_padding,
+    kinds.TWIN_PING: _read_twin_ping,
+    kinds.KEYS_SHOWN: _read_keys_shown,
+    kinds.PADDING: _read_padding,
     FRAGMENT: read_fragment,
     FRAGMENT_ACK: read_fragment_ack,
 }

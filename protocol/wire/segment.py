@@ -13,6 +13,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.field import (
     U63_MAX,
     U64_MAX,
+    expect_array,
     expect_blob,
     expect_bool,
     expect_fields,
@@ -174,8 +175,7 @@ def read_segment_message(item: tuple[Any, ...], open_segment: OpenSegment | None
     if item[0] == LOG_HASH:
         return LogHash(expect_int(expect_fields(item, "log hash", 2)[1], "hash", U64_MAX))
     _, heads, wants_reply = expect_fields(item, "log heads", 3)
-    if type(heads) is not tuple or len(heads) > HEADS_MAX:
-        raise MalformedMessage(f"log heads must be an array of at most {HEADS_MAX} items")
+    expect_array(heads, "log heads", HEADS_MAX)
     return LogHeads(tuple(map(_read_head, heads)), expect_bool(wants_reply, "wants_reply"))
 
 

@@ -4,8 +4,10 @@ from collections.abc import Callable
 from typing import Any, assert_never
 
 from shoal.protocol.error import MalformedMessage
+from shoal.protocol.wire import kinds
 from shoal.protocol.wire.claim import AGE_S_MAX, OpenStatement, encode_claim, read_claim
 from shoal.protocol.wire.field import (
+    expect_array,
     expect_blob,
     expect_bool,
     expect_bytes,
@@ -15,24 +17,12 @@ from shoal.protocol.wire.field import (
     expect_int,
 )
 from shoal.protocol.wire.key_change import KeyChange
-from shoal.protocol.wire.kinds import (
-    KEYRING_OFFER,
-    SYNC_BUCKETS,
-    SYNC_CLAIMS,
-    SYNC_END,
-    SYNC_ROOT,
-    SYNC_SUMMARIES,
-)
 from shoal.protocol.wire.message import (
     KeyringOffer,
     StreamMessage,
     Summary,
-    SyncBuckets,
     SyncClaims,
-    SyncEnd,
     SyncKey,
-    SyncMessage,
-    SyncRoot,
     SyncSummaries,
     Topic,
 )
@@ -60,45 +50,23 @@ BUCKETS_SIZE = 4_096
 BUCKET_COUNT = 256
 
 
-def sync_fields(message: SyncMessage) -> tuple[object, ...]:
+def sync_fields(message: SyncSummaries | SyncClaims | KeyringOffer) -> tuple[object, ...]:
     """Return the msgpack array for a sync message."""
     match message:
-        case SyncRoot(view_digest, keyring_digest):
-            return (SYNC_ROOT, view_digest, keyring_digest)
-        case SyncBuckets(digests, keyring_digest):
-            return (SYNC_BUCKETS, digests, keyring_digest)
         case SyncSummaries(buckets, after, until, summaries):
             flat = [(s.topic, s.id, s.version, s.mark) for s in summaries]
-            return (SYNC_SUMMARIES, buckets, after, until, flat)
+            return (kinds.SYNC_SUMMARIES, buckets, after, until, flat)
         case SyncClaims(claims, wanted, forgotten, last):
-            return (SYNC_CLAIMS, [encode_claim(c) for c in claims], wanted, forgotten, last)
-        case SyncEnd():
-            return (SYNC_END,)
+            return (kinds.SYNC_CLAIMS, [encode_claim(c) for c in claims], wanted, forgotten, last)
         case KeyringOffer(changes):
-            return (KEYRING_OFFER, [change.raw for change in changes])
+            return (kinds.KEYRING_OFFER, [change.raw for change in changes])
     assert_never(message)
-
-
-def _read_sync_root(item: tuple[Any, ...], _: OpenStatement) -> StreamMessage:
-    _, view, keyring = expect_fields(item, "sync root", 3)
-    return SyncRoot(
-        expect_bytes(view, "view digest", DIGEST_SIZE), expect_bytes(keyring, "keyring digest", DIGEST_SIZE)
-    )
-
-
-def _read_sync_buckets(item: tuple[Any, ...], _: OpenStatement) -> StreamMessage:
-    _, digests, keyring = expect_fields(item, "sync buckets", 3)
-    return SyncBuckets(
-        expect_bytes(digests, "bucket digests", BUCKETS_SIZE), expect_bytes(keyring, "keyring digest", DIGEST_SIZE)
-    )
 
 
 def _read_sync_summaries(item: tuple[Any, ...], _: OpenStatement) -> StreamMessage:
     _, buckets, after, until, flat = expect_fields(item, "sync summaries", 5)
-    if type(flat) is not tuple or len(flat) > SUMMARIES_MAX:
-        raise MalformedMessage(f"summaries must be an array of at most {SUMMARIES_MAX} items")
     summaries = []
-    for entry in flat:
+    for entry in expect_array(flat, "summaries", SUMMARIES_MAX):
         topic, id_, version, mark = expect_fields(entry, "summary", 4)
         summaries.append(
             Summary(_topic(topic), expect_id(id_), expect_incarnation(version), expect_bytes(mark, "mark", DIGEST_SIZE))
@@ -113,13 +81,11 @@ def _read_sync_summaries(item: tuple[Any, ...], _: OpenStatement) -> StreamMessa
 
 def _read_sync_claims(item: tuple[Any, ...], open_statement: OpenStatement) -> StreamMessage:
     _, raw_claims, wanted, forgotten, last = expect_fields(item, "sync claims", 5)
-    if type(raw_claims) is not tuple or len(raw_claims) > CLAIMS_MAX:
-        raise MalformedMessage(f"claims must be an array of at most {CLAIMS_MAX} items")
+    expect_array(raw_claims, "claims", CLAIMS_MAX)
     if sum(map(_raw_size, raw_claims)) > CLAIMS_SIZE_MAX:
         raise MalformedMessage(f"claims exceed {CLAIMS_SIZE_MAX} bytes")
-    for name, value in (("wanted", wanted), ("forgotten", forgotten)):
-        if type(value) is not tuple or len(value) > WANTED_MAX:
-            raise MalformedMessage(f"{name} must be an array of at most {WANTED_MAX} items")
+    expect_array(wanted, "wanted", WANTED_MAX)
+    expect_array(forgotten, "forgotten", WANTED_MAX)
     # records first: accusations can be checked only with the keys of their authors
     order = sorted(range(len(raw_claims)), key=lambda index: not _is_record(raw_claims[index]))
     claims = {index: read_claim(raw_claims[index], open_statement) for index in order}
@@ -135,15 +101,9 @@ def _read_sync_claims(item: tuple[Any, ...], open_statement: OpenStatement) -> S
     )
 
 
-def _read_sync_end(item: tuple[Any, ...], _: OpenStatement) -> StreamMessage:
-    expect_fields(item, "sync end", 1)
-    return SyncEnd()
-
-
 def _read_keyring_offer(item: tuple[Any, ...], open_statement: OpenStatement) -> StreamMessage:
     _, raw_changes = expect_fields(item, "keyring offer", 2)
-    if type(raw_changes) is not tuple or len(raw_changes) > KEY_CHANGES_MAX:
-        raise MalformedMessage(f"key changes must be an array of at most {KEY_CHANGES_MAX} items")
+    expect_array(raw_changes, "key changes", KEY_CHANGES_MAX)
     changes = [open_statement(expect_blob(raw, "statement", CLAIM_SIZE_MAX)) for raw in raw_changes]
     if not all(change is None or isinstance(change, KeyChange) for change in changes):
         raise MalformedMessage("keyring offer contains a statement that is not a key change")
@@ -151,12 +111,9 @@ def _read_keyring_offer(item: tuple[Any, ...], open_statement: OpenStatement) ->
 
 
 SYNC_READERS: dict[int, Callable[[tuple[Any, ...], OpenStatement], StreamMessage]] = {
-    SYNC_ROOT: _read_sync_root,
-    SYNC_BUCKETS: _read_sync_buckets,
-    SYNC_SUMMARIES: _read_sync_summaries,
-    SYNC_CLAIMS: _read_sync_claims,
-    SYNC_END: _read_sync_end,
-    KEYRING_OFFER: _read_keyring_offer,
+    kinds.SYNC_SUMMARIES: _read_sync_summaries,
+    kinds.SYNC_CLAIMS: _read_sync_claims,
+    kinds.KEYRING_OFFER: _read_keyring_offer,
 }
 
 
