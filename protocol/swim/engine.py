@@ -540,7 +540,8 @@ class Engine(Components):
         self.duplicates.handle_stream_failed(now, stream, refused=True)
         self.watches.handle_closed(now, stream, reason)
         self.tunnels.handle_closed(stream)
-        self.streams.handle_port_refused(now, stream, reason)
+        self.pinger.handle_dial_result(now, stream, PathResult.REFUSED, reason)
+        self.streams.handle_closed(now, stream, None, reason, own_echo=False)
         lifecycle.finish_join(self, now)
         return self.context.drain()
 

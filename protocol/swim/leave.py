@@ -4,8 +4,10 @@ The sequence takes at most 5 s. Afterward all other members are removed from the
 probing cannot report their status. They stay in the address book, and a sync restores the list when the node rejoins.
 """
 
+from functools import partial
+
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.ping import Answered, Pinger
+from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.detector.watch import Watches
@@ -123,21 +125,18 @@ class LeaveSequence:
         self._rounds += 1
         wait_s = context.settings.probe_timeout_s
         for id in sorted(self._unanswered):
-            self._pinger.ask(now, id, wait_s, self._answered(id), claims=(Claim(self._local.record),))
+            self._pinger.ask(now, id, wait_s, partial(self._handle_answer, id), claims=(Claim(self._local.record),))
         context.timers.arm(min(self._ends_at, now + wait_s), Timer.LEAVE)
 
     def _repeated_enough(self) -> bool:
         return self._answer_count >= self._wanted and self._rounds >= LEAVE_ROUNDS_MIN
 
-    def _answered(self, id: MemberId) -> Answered:
-        def done(now: float, answered: bool) -> None:
-            if answered and id in self._unanswered:
-                self._unanswered.discard(id)
-                self._answer_count += 1
-                if self.under_way and not self._unanswered:
-                    self._end(now)
-
-        return done
+    def _handle_answer(self, id: MemberId, now: float, answered: bool) -> None:
+        if answered and id in self._unanswered:
+            self._unanswered.discard(id)
+            self._answer_count += 1
+            if self.under_way and not self._unanswered:
+                self._end(now)
 
     def _end(self, now: float) -> None:
         self._ends_at = None

@@ -5,13 +5,13 @@ and would count them as dropped datagrams.
 """
 
 from collections.abc import Sequence
+from functools import partial
 
 from shoal.protocol.address import Address
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.detector.ping import Answered, Pinger
+from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.effects import Contact, ForgetContact, PersistContact, PersistPresence
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.members.address_book import AddressBook
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
@@ -28,16 +28,13 @@ class Reconnector:
 
     def __init__(self, context: Context, gossip: Gossiper, pinger: Pinger, streams: Streams) -> None:
         self._context = context
+        self._book = context.book
         self._gossip = gossip
         self._pinger = pinger
         self._streams = streams
         self._last_at = float("-inf")
         self.waits = False
         """True while retries are suspended: the node had left before this run, and has met no member since."""
-
-    @property
-    def _book(self) -> AddressBook:
-        return self._context.book
 
     def restore(self, contacts: Sequence[Contact]) -> None:
         """Load the stored address book, skipping members that are already live."""
@@ -136,7 +133,12 @@ class Reconnector:
         accusations_against = self._gossip.accusations_against(now, contact.id)
         wait_s = context.settings.probe_interval_s
         self._pinger.ask(
-            now, contact.id, wait_s, self._answered(contact.id), claims=accusations_against, introduce=True
+            now,
+            contact.id,
+            wait_s,
+            partial(self._handle_answer, contact.id),
+            claims=accusations_against,
+            introduce=True,
         )
         by_stream = attempts % STREAM_EACH == STREAM_EACH - 1
         if attempts and context.membership.live_count <= 1:  # a handshake can reveal why datagrams go unanswered
@@ -150,15 +152,12 @@ class Reconnector:
         ids = filter(None, (context.own_id, self._gossip.proofs.occupant(address)))
         return any(context.membership.is_live(id) and context.address(id) == address for id in ids)
 
-    def _answered(self, id: MemberId) -> Answered:
-        def done(now: float, answered: bool) -> None:
-            if answered:
-                self._gossip.request_refutation(now, id)
-                self._streams.dial_sync(now, id)
-            elif self._context.peers.is_doubted(id) and self._context.membership.live_count > 1:
-                self._streams.dial_extra_sync(id, "in doubt")  # before the doubt is settled, in case UDP is blocked
-
-        return done
+    def _handle_answer(self, id: MemberId, now: float, answered: bool) -> None:
+        if answered:
+            self._gossip.request_refutation(now, id)
+            self._streams.dial_sync(now, id)
+        elif self._context.peers.is_doubted(id) and self._context.membership.live_count > 1:
+            self._streams.dial_extra_sync(id, "in doubt")  # before the doubt is settled, in case UDP is blocked
 
 
 def _content(contact: Contact) -> tuple[object, ...]:

@@ -250,8 +250,8 @@ class UpdateHandler:
     def _admit_accusation(self, now: float, accusation: Accusation, age_s: int) -> bool:
         """Return whether to merge an accusation now. Otherwise it is dropped, or deferred because it is late."""
         is_evicted = (accusation.subject, accusation.incarnation) in self._evicted
-        if is_evicted:
-            self._end_grace(now, accusation)
+        if is_evicted and self._is_excused(accusation):  # an eviction later in the message ends the stop grace period
+            self._restarts.end(now, accusation.subject)
         if self._is_excused(accusation):
             return False
         is_late = self._late.is_late(now, accusation, age_s)
@@ -266,11 +266,6 @@ class UpdateHandler:
         if defers:
             self._late.defer(now, accusation, age_s)
         return not defers
-
-    def _end_grace(self, now: float, accusation: Accusation) -> None:
-        """End a stop grace period for an eviction later in the message, so that this accusation is not dropped."""
-        if self._is_excused(accusation):
-            self._restarts.end(now, accusation.subject)
 
     def _is_excused(self, accusation: Accusation) -> bool:
         """Return whether an accusation is about the record with which a restarting member announced its stop."""

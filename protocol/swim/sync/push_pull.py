@@ -18,16 +18,16 @@ members are known. Each frame is built only after the previous one was sent (`ne
 ties up at most one page of memory. A message that `EXPECTED` does not allow raises MalformedMessage.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from enum import Enum, auto
 from itertools import islice
-from typing import Protocol
 
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.members.member import bounded_age_s
 from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, claims_about, iterate_summaries, position_of
+from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.claim import encoded_claim_size
 from shoal.protocol.wire.fact import Fact
@@ -85,19 +85,6 @@ EXPECTED: dict[SyncStage, tuple[type, ...]] = {
 }
 
 
-class SyncListener(Protocol):
-    """Merges what a sync receives, and completes what it sends."""
-
-    def accept_all(self, now: float, sender: MemberId, claims: Sequence[Claim]) -> list[Claim]:
-        """Merge a batch of claims. Return those whose subjects this node has reaped at that incarnation."""
-
-    def handle_forgotten(self, now: float, id: MemberId, incarnation: int, age_s: int) -> None:
-        """Handle the sender's tombstone for a reaped or pruned member."""
-
-    def endorse(self, now: float, id: MemberId) -> list[Claim]:
-        """Return claims to send along with a member's stored ones."""
-
-
 class PushPullSync:
     """The state machine for one side of a sync."""
 
@@ -105,7 +92,7 @@ class PushPullSync:
         self,
         context: Context,
         peer: MemberId,
-        listener: SyncListener,
+        updates: UpdateHandler,
         keys: KeySharing,
         stage: SyncStage,
         *,
@@ -114,7 +101,7 @@ class PushPullSync:
         """Begin as initiator (SyncStage.ANSWER: it sends first) or as responder (SyncStage.ROOT)."""
         self._context = context
         self._peer = peer
-        self._listener = listener
+        self._updates = updates
         self._keys = keys
         self._to_newcomer = to_newcomer
         self.stage = stage
@@ -186,7 +173,7 @@ class PushPullSync:
         """Merge the peer's key changes. The responder replies with its own, once."""
         if self.stage is SyncStage.PAGE and not self._offers_keys:
             raise MalformedMessage("unexpected keyring offer: already received, or the keyrings match")
-        self._listener.accept_all(now, self._peer, [Claim(change) for change in message.changes])
+        self._updates.accept_all(now, self._peer, [Claim(change) for change in message.changes])
         if self.stage is SyncStage.PAGE:
             self._offers_keys = False
             self._queue((self._keys.offer(self._peer),))
@@ -307,14 +294,14 @@ class PushPullSync:
     # --- both -----------------------------------------------------------------------------------
 
     def _handle_claims(self, now: float, message: SyncClaims) -> None:
-        for claim in self._listener.accept_all(now, self._peer, message.claims):
+        for claim in self._updates.accept_all(now, self._peer, message.claims):
             statement = claim.statement
             if not isinstance(statement, OTHER_STATEMENTS):
                 gone = self._gone(statement_subject(statement), statement.incarnation)
                 if gone is not None:
                     self._forgotten[gone] = None
         for id, incarnation, age_s in message.forgotten:
-            self._listener.handle_forgotten(now, id, incarnation, age_s)
+            self._updates.handle_forgotten(now, id, incarnation, age_s)
         if self.stage is SyncStage.PAGE:  # the claims that this side requested
             return
         self._beaten |= dict.fromkeys(self._find_beaten(message))
@@ -351,7 +338,7 @@ class PushPullSync:
             group = claims_about(self._context, self._now, key, to_newcomer=self._to_newcomer)
             topic, id = key
             if topic is Topic.MEMBER:
-                group = (*group, *self._listener.endorse(self._now, id))
+                group = (*group, *self._updates.endorse(self._now, id))
             group_size = sum(map(encoded_claim_size, group))
             begins_facts = bool(group and part) and _is_fact(group[0]) and not _is_fact(part[-1])
             if part and (size + group_size > CLAIMS_SIZE_MAX or len(part) + len(group) > CLAIMS_MAX or begins_facts):

@@ -7,15 +7,8 @@ from shoal.protocol.address import Address
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.sync.push_pull import PushPullSync
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.message import Join, StreamPing, SyncRoot
 
 JOINS = (Purpose.JOIN, Purpose.INVITE)
-FIRST_MESSAGES: dict[type, tuple[Purpose, ...]] = {
-    StreamPing: (Purpose.PING,),
-    SyncRoot: (Purpose.SYNC,),
-    Join: JOINS,
-}
-"""The purposes for which each message may open a stream."""
 
 
 class Expecting(Enum):
@@ -43,7 +36,6 @@ class StreamState:
     expecting: Expecting
     peer: MemberId | None
     exchange: PushPullSync | None = None
-    number: int = 0
     accepted_for: Purpose | None = None
     """The purpose that the peer declared, or None if this node dialed."""
     datagrams_reach: bool = True

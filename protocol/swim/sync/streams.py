@@ -19,7 +19,7 @@ from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.sync.push_pull import PushPullSync, SyncStage
-from shoal.protocol.swim.sync.stream_state import FIRST_MESSAGES, JOINS, Expecting, StreamState, is_own_join
+from shoal.protocol.swim.sync.stream_state import JOINS, Expecting, StreamState, is_own_join
 from shoal.protocol.swim.sync.sync_limiter import Pair, SyncLimiter
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.swim.updates import UpdateHandler
@@ -111,11 +111,8 @@ class Streams:
             self.handle_closed(now, stream, None, "this node is leaving", own_echo=False)
             self._context.emit(StreamClose(stream))
 
-    def dial_sync(self, now: float, peer: MemberId) -> None:
-        """Open a sync, unless one is in flight or was just started."""
-        self._dial_sync(now, peer, None)
-
-    def _dial_sync(self, now: float, peer: MemberId, pair: Pair | None, *, is_periodic: bool = False) -> None:
+    def dial_sync(self, now: float, peer: MemberId, pair: Pair | None = None, *, is_periodic: bool = False) -> None:
+        """Open a sync, unless one is in flight or was just started. `pair` has the view hashes that prompted it."""
         context = self._context
         address = context.address(peer)
         if context.silent or address is None or not self.limiter.may_begin(now, peer, is_periodic=is_periodic):
@@ -157,7 +154,7 @@ class Streams:
         times.differs = True
         pair = (context.membership.hash.hint, view_hash)
         if not self.limiter.is_useless(now, peer, pair):
-            self._dial_sync(now, peer, pair)
+            self.dial_sync(now, peer, pair)
 
     def handle_alive(self, now: float, id: MemberId) -> None:
         """Schedule the periodic sync, now that there is a member to sync with."""
@@ -180,7 +177,7 @@ class Streams:
         elif peers := context.membership.sample_live(context.rng, 1, frozenset((context.own_id,))):
             self._sync_long_lived = not self._sync_long_lived
             long_lived = context.long_lived_peers.sample() if self._sync_long_lived else None
-            self._dial_sync(now, long_lived or peers[0], None, is_periodic=True)
+            self.dial_sync(now, long_lived or peers[0], is_periodic=True)
         for id in context.long_lived_peers.refresh(now):
             context.publish(now, MemberEvent.LONG_LIVED, id)
         if len(context.times) > len(context.membership):  # some responded after their removal
@@ -239,7 +236,7 @@ class Streams:
             context.emit(StreamSend(stream, Join(Claim(self._local.record))))
         elif state.purpose is Purpose.SYNC:
             self.push.handle_opened(stream)
-            self._open_sync(now, stream, state)
+            self._open_sync(now, stream, state, peer)
         else:
             self._close(stream)
 
@@ -261,7 +258,7 @@ class Streams:
         if probe is None or probe.stream != stream:  # only the current probe needs more than the handshake
             self._context.emit(StreamClose(stream))
             return
-        self._streams[stream] = StreamState(Purpose.PING, Expecting.PONG, peer, number=probe.number)
+        self._streams[stream] = StreamState(Purpose.PING, Expecting.PONG, peer)
         self._context.emit(StreamSend(stream, StreamPing(probe.number)))
 
     def handle_message(self, now: float, stream: int, message: StreamMessage) -> None:
@@ -286,14 +283,9 @@ class Streams:
                 self._close(stream)
                 self.consider_hash(now, state.peer, message.view_hash)
             case Expecting.SYNC | Expecting.JOIN_CHECK if state.exchange is not None:
-                self._advance_sync(now, stream, state, message)
+                self._advance_sync(now, stream, state.exchange, message)
             case _:
                 raise MalformedMessage(f"unexpected {type(message).__name__} at this point in the stream")
-
-    def handle_port_refused(self, now: float, stream: int, reason: str) -> None:
-        """Handle a dial that failed because the port is closed."""
-        self._pinger.handle_dial_result(now, stream, PathResult.REFUSED, reason)
-        self.handle_closed(now, stream, None, reason, own_echo=False)
 
     def handle_closed(self, now: float, stream: int, refusal: Refusal | None, reason: str, *, own_echo: bool) -> None:
         """Handle a stream that failed to open or ended early."""
@@ -314,21 +306,18 @@ class Streams:
 
     def _handle_request(self, now: float, stream: int, state: StreamState, message: StreamMessage) -> None:
         context = self._context
-        if state.accepted_for not in FIRST_MESSAGES.get(type(message), ()):
-            raise MalformedMessage(f"unexpected {type(message).__name__} on a stream opened for another purpose")
+        purpose = state.accepted_for
         match message:
-            case StreamPing():
+            case StreamPing() if purpose is Purpose.PING:
                 context.answered_at = now  # without UDP, the handshake may be the only sign that the network works
                 context.emit(StreamSend(stream, StreamPong(message.number, context.membership.hash.hint)))
                 self._close(stream)
-            case SyncRoot() if state.peer is not None:
-                state.expecting = Expecting.SYNC
-                state.exchange = self._exchange(state.peer, SyncStage.ROOT)
-                self._advance_sync(now, stream, state, message)
-            case Join() if state.peer is not None:
+            case SyncRoot() if purpose is Purpose.SYNC and state.peer is not None:
+                self._advance_sync(now, stream, self._begin_exchange(state, state.peer, SyncStage.ROOT), message)
+            case Join() if purpose in JOINS:
                 self._handle_join(now, stream, state, message)
             case _:
-                raise MalformedMessage(f"a stream cannot begin with {type(message).__name__}")
+                raise MalformedMessage(f"unexpected {type(message).__name__} on a stream opened for another purpose")
 
     def _handle_join(self, now: float, stream: int, state: StreamState, message: Join) -> None:
         context, peer = self._context, state.peer
@@ -345,13 +334,11 @@ class Streams:
             self._close(stream)
             return
 
-        def done(at: float, answered: bool) -> None:
+        def done(_at: float, answered: bool) -> None:
             if self._streams.get(stream) is not state:
                 return
-            state.expecting = Expecting.SYNC
-            state.exchange = self._exchange(record.id, SyncStage.ROOT, to_newcomer=True)
+            self._begin_exchange(state, record.id, SyncStage.ROOT)
             context.emit(StreamSend(stream, JoinAnswer(Claim(self._local.record), answered)))
-            del at
 
         # Finish well before the newcomer's stream times out.
         wait_s = min(context.awareness.scale(context.settings.probe_timeout_s), context.settings.stream_timeout_s / 2)
@@ -365,26 +352,22 @@ class Streams:
         self._updates.accept(now, record.id, message.record)
         if not message.datagrams_reach:
             self._datagram_check.begin(now, record.id)
-        self._open_sync(now, stream, state)
+        self._open_sync(now, stream, state, record.id)
 
     # --- syncs ----------------------------------------------------------------------------------
 
-    def _exchange(self, peer: MemberId, stage: SyncStage, *, to_newcomer: bool = False) -> PushPullSync:
-        return PushPullSync(self._context, peer, self._updates, self._keys, stage, to_newcomer=to_newcomer)
+    def _begin_exchange(self, state: StreamState, peer: MemberId, stage: SyncStage) -> PushPullSync:
+        to_newcomer = state.expecting is Expecting.JOIN_CHECK
+        state.expecting = Expecting.SYNC
+        state.exchange = PushPullSync(self._context, peer, self._updates, self._keys, stage, to_newcomer=to_newcomer)
+        return state.exchange
 
-    def _open_sync(self, now: float, stream: int, state: StreamState) -> None:
-        if state.peer is not None:
-            state.expecting = Expecting.SYNC
-            state.exchange = self._exchange(state.peer, SyncStage.ANSWER)
-            self._send_next(now, stream, state, state.exchange)
+    def _open_sync(self, now: float, stream: int, state: StreamState, peer: MemberId) -> None:
+        self._send_next(now, stream, state, self._begin_exchange(state, peer, SyncStage.ANSWER))
 
-    def _advance_sync(self, now: float, stream: int, state: StreamState, message: StreamMessage) -> None:
-        exchange = state.exchange
-        if exchange is None:
-            raise MalformedMessage("no sync is open on this stream")
+    def _advance_sync(self, now: float, stream: int, exchange: PushPullSync, message: StreamMessage) -> None:
         exchange.receive(now, message)
-        if self._streams.get(stream) is state:  # closed if the message revoked the peer
-            self._send_next(now, stream, state, exchange)
+        self.handle_sent(now, stream)  # the stream is gone if the message revoked the peer
 
     def handle_sent(self, now: float, stream: int) -> None:
         """Send a stream's next message, now that the previous one has been written."""
@@ -417,14 +400,8 @@ class Streams:
             self._context.membership.admission.record_join(now, self._context.own_id, state.opened_at, seed)
             self._local.announce(now)
         if state.purpose in JOINS:
-            self._end_join(stream, state)
-
-    def _end_join(self, stream: int, state: StreamState) -> None:
-        self._context.emit(
-            JoinEnded(
-                stream, state.peer, datagrams_reach=state.datagrams_reach, met=state.peer, was_live=state.was_live
-            )
-        )
+            peer, reach = state.peer, state.datagrams_reach
+            self._context.emit(JoinEnded(stream, peer, datagrams_reach=reach, met=peer, was_live=state.was_live))
 
     def _close(self, stream: int) -> None:
         self._streams.pop(stream, None)
