@@ -12,11 +12,14 @@ from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.rekey.updater import tag_key_changes
 from shoal.protocol.security.channel import Channel
-from shoal.protocol.security.datagram import MUTE_S
+from shoal.protocol.security.datagram import MUTE_S, DatagramCipher
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.handshake_failure import HandshakeFailed, HandshakeRefused, SelfConnection
 from shoal.protocol.security.handshake_state import HandshakeState
 from shoal.protocol.security.hello import PeerHello
+from shoal.protocol.security.verifier import Verifier
+from shoal.protocol.swim.effects import Effect
+from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.sync.join_check import Candidate
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import StreamMessage
@@ -205,19 +208,10 @@ class StreamConnection:
                 reply = machine.receive(data)
                 if reply:
                     await self._stream.send_all(reply)
-        except HandshakeFailed as failed:
-            await self._send_last(failed.reply)
-            refused = failed if isinstance(failed, HandshakeRefused) else None
-            raise ConnectionEnded(
-                str(failed),
-                refused.reason if refused else None,
-                is_self=isinstance(failed, SelfConnection) and not failed.mirrored,
-                by_peer=refused is not None and refused.by_peer,
-            ) from None
-        except MalformedMessage as error:
-            # Dialing the HTTP port is a common mistake, and "HTTP" read as a frame length makes a confusing error.
-            why = ": this is an HTTP port; use its gossip address" if data.startswith(b"HTTP/") else f": {error}"
-            raise ConnectionEnded(f"the peer does not speak Shoal's protocol{why}") from None
+        except (HandshakeFailed, MalformedMessage) as error:
+            reply, ended = end_handshake(error, data)
+            await self._send_last(reply)
+            raise ended from None
         if machine.peer is None:
             raise ConnectionEnded("the peer did not identify itself")
         return machine.peer
@@ -234,15 +228,7 @@ class StreamConnection:
         if not self.is_watch and not self._admit(self._number, peer.id):
             await self._send_last(machine.refuse(Refusal.BUSY))
             raise ConnectionEnded(Refusal.BUSY.own_sentence, Refusal.BUSY)
-        candidate = Candidate(
-            peer.id,
-            peer.public_key,
-            peer.name,
-            peer.license_id,
-            peer.address,
-            peer.purpose or self._purpose or Purpose.SYNC,
-            peer.process,
-        )
+        candidate = candidate_of(peer, self._purpose)
         driver.perform(driver.engine.handle_stream_proposed(driver.now, self._number, candidate, dialled=dialled))
         if not self._decided.is_set():  # it usually is, and a checkpoint costs a loop iteration
             await self._decided.wait()
@@ -276,9 +262,9 @@ class StreamConnection:
         except* (ConnectionEnded, trio.BrokenResourceError, trio.ClosedResourceError) as group:
             broken = group  # the reader and the writer can both fail, and we raise only one error
         if broken is not None:
-            ended = _find_reason(broken)
-            if ended is not None:
-                raise ended
+            for error in broken.exceptions:
+                if isinstance(error, ConnectionEnded):
+                    raise error
             if not self._finishing:
                 raise ConnectionEnded("the connection was lost")
 
@@ -315,15 +301,8 @@ class StreamConnection:
 
     def _handle(self, text: bytes, peer: PeerHello) -> None:
         driver = self._driver
-        try:
-            message = decode_stream_message(text, driver.verifier.open_statement, driver.verifier.open_segment)
-            effects = driver.engine.handle_stream_message(driver.now, self._number, message)
-        except MalformedMessage as error:
-            raise ConnectionEnded(f"the peer violated the protocol: {error}") from None
-        except BadSignature as error:
-            driver.cipher.mute(peer.id, driver.now + MUTE_S)
-            raise ConnectionEnded(f"the peer sent a forged statement: {error}") from None
-        driver.perform(tag_key_changes(effects, self._machine.key_id))
+        _, effects = handle_frame(driver.engine, driver.verifier, driver.cipher, driver.now, self._number, peer, text)
+        driver.perform(effects)
 
     async def _write(self, channel: Channel, timeout_s: float, both_tasks: trio.CancelScope) -> None:
         while True:
@@ -360,21 +339,44 @@ class StreamConnection:
         self._progress_at = trio.current_time()
 
 
-def _find_reason(group: BaseExceptionGroup[Exception]) -> ConnectionEnded | None:
-    """Return the first ConnectionEnded of a group; None if the connection just broke."""
-    for error in group.exceptions:
-        found = _find_reason(error) if isinstance(error, BaseExceptionGroup) else error
-        if isinstance(found, ConnectionEnded):
-            return found
-    return None
+# --- steps without I/O, which the simulator shares ----------------------------------------------
+
+
+def end_handshake(error: HandshakeFailed | MalformedMessage, data: bytes) -> tuple[bytes, ConnectionEnded]:
+    """Return the last bytes to send after `data` made a handshake fail, and the reason to report."""
+    if isinstance(error, MalformedMessage):
+        # Dialing the HTTP port is a common mistake, and "HTTP" read as a frame length makes a confusing error.
+        why = "this is an HTTP port; use its gossip address" if data.startswith(b"HTTP/") else error
+        return b"", ConnectionEnded(f"the peer does not speak Shoal's protocol: {why}")
+    if isinstance(error, HandshakeRefused):
+        return error.reply, ConnectionEnded(str(error), error.reason, by_peer=error.by_peer)
+    return error.reply, ConnectionEnded(str(error), is_self=isinstance(error, SelfConnection) and not error.mirrored)
+
+
+def candidate_of(peer: PeerHello, dialed_for: Purpose | None) -> Candidate:
+    """Describe an authenticated peer to the engine."""
+    purpose = peer.purpose or dialed_for or Purpose.SYNC
+    return Candidate(peer.id, peer.public_key, peer.name, peer.license_id, peer.address, purpose, peer.process)
+
+
+def handle_frame(
+    engine: Engine, verifier: Verifier, cipher: DatagramCipher, now: float, number: int, peer: PeerHello, text: bytes
+) -> tuple[StreamMessage, list[Effect]]:
+    """Pass a decrypted frame to the engine. Raises ConnectionEnded if it is invalid, and mutes a forger."""
+    try:
+        message = decode_stream_message(text, verifier.open_statement, verifier.open_segment)
+        return message, tag_key_changes(engine.handle_stream_message(now, number, message), peer.key_id)
+    except MalformedMessage as error:
+        raise ConnectionEnded(f"the peer violated the protocol: {error}") from None
+    except BadSignature as error:
+        cipher.mute(peer.id, now + MUTE_S)
+        raise ConnectionEnded(f"the peer sent a forged statement: {error}") from error
 
 
 def name_peer(peer: Address | str, reason: str) -> str:
     """Attribute a reason to a peer, by replacing a leading "the peer" or adding a prefix. Empty stays empty."""
     if not reason:
         return ""
-    if reason == Refusal.UNKNOWN_KEY.sentence:  # this remedy is the node's, not the engine's
-        reason += "; after a missed key rotation, a fresh join token (--join-token) also works"
     about_peer = reason.removeprefix("the peer")
     if about_peer != reason:
         return f"{peer}{about_peer}"

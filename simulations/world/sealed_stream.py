@@ -1,8 +1,8 @@
 """Encrypted byte streams: connection setup, the real handshake, ordered frames and teardown.
 
-This mirrors node/transport/connection.py and node/transport/tcp.py without their tasks. Incoming data waits in an inbox
-until the process reads it, and one alarm per end implements all timeouts. Send backpressure is not modeled, nor is the
-one-second linger after a rejection.
+This runs the steps of node/transport/connection.py without its tasks. Incoming data waits in an inbox until the process
+reads it, and one alarm per end implements all timeouts. Send backpressure is not modeled, nor is the one-second linger
+after a rejection. The idle timeout lacks the node's minimum, `QUIET_MIN_S`, so it is shorter in the local profile.
 
 An open watch connection has no slot, no timeout and no frames. Only its dialing side sends keepalives.
 """
@@ -11,22 +11,27 @@ from collections import Counter
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from shoal.node.transport.connection import LINGER_S, RECEIVED_MAX, UNDECIDED
+from shoal.node.transport.connection import (
+    LINGER_S,
+    RECEIVED_MAX,
+    UNDECIDED,
+    ConnectionEnded,
+    candidate_of,
+    end_handshake,
+    handle_frame,
+)
 from shoal.node.transport.stream_slots import StreamSlots
 from shoal.node.transport.tcp import DIALED_MAX, KEEPALIVE_S, STREAM_LONGEST_S
 from shoal.protocol.error import BadSignature, MalformedMessage
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
-from shoal.protocol.rekey.updater import tag_key_changes
-from shoal.protocol.security.datagram import MUTE_S
 from shoal.protocol.security.handshake import Initiator, Responder
-from shoal.protocol.security.handshake_failure import HandshakeFailed, HandshakeRefused, SelfConnection
+from shoal.protocol.security.handshake_failure import HandshakeFailed
 from shoal.protocol.security.hello import OwnHello
 from shoal.protocol.security.identity import Entropy
 from shoal.protocol.swim.effects import Dial, StreamClose, StreamSend, StreamVerdict
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.sync.join_check import Candidate
-from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
+from shoal.protocol.wire.stream import encode_stream_message
 from shoal.simulations.world.node import Node
 from shoal.simulations.world.sealed_end import END, RESET, StreamEnd
 from shoal.simulations.world.sealed_guard import Guard
@@ -236,13 +241,10 @@ class SealedStreams:
     def _shake(self, end: StreamEnd, machine: Initiator | Responder, data: bytes) -> None:
         try:
             reply = machine.receive(data)
-        except HandshakeFailed as failed:
-            self._send_if_any(end, failed.reply)
-            refusal = failed.reason if isinstance(failed, HandshakeRefused) else None
-            self._end(end, str(failed), refusal, own_echo=isinstance(failed, SelfConnection))
-            return
-        except MalformedMessage as error:
-            self._end(end, f"the peer does not speak Shoal's protocol: {error}")
+        except (HandshakeFailed, MalformedMessage) as error:
+            reply, ended = end_handshake(error, data)
+            self._send_if_any(end, reply)
+            self._end(end, str(ended), ended.refusal, own_echo=ended.is_self)
             return
         self._send_if_any(end, reply)
         self._go_on(end, machine)
@@ -266,10 +268,7 @@ class SealedStreams:
                     return
                 self._displace(end.node, surplus)
             end.is_judged = True
-            purpose = peer.purpose or end.purpose or Purpose.SYNC
-            candidate = Candidate(
-                peer.id, peer.public_key, peer.name, peer.license_id, peer.address, purpose, peer.process
-            )
+            candidate = candidate_of(peer, end.purpose)
             now = end.node.now(self._world.now)
             effects = end.node.engine.handle_stream_proposed(now, end.number, candidate, dialled=end.dialled)
             self._world.perform(end.node, "stream", effects)
@@ -328,7 +327,7 @@ class SealedStreams:
         try:
             texts = channel.receive(data)
         except MalformedMessage as error:
-            self._end(end, f"the peer broke the protocol: {error}")
+            self._end(end, f"the peer violated the protocol: {error}")
             return
         for text in texts:
             if self._holds(end):
@@ -342,20 +341,15 @@ class SealedStreams:
     def _handle_message(self, end: StreamEnd, text: bytes) -> None:
         world, node, guard = self._world, end.node, self._guard_of(end.node)
         now = node.now(world.now)
+        if end.machine is None or (peer := end.machine.peer) is None:
+            return
         try:
-            message = decode_stream_message(text, guard.verifier.open_statement, guard.verifier.open_segment)
-            effects = node.engine.handle_stream_message(now, end.number, message)
-        except MalformedMessage as error:
-            self._end(end, f"the peer broke the protocol: {error}")
+            message, effects = handle_frame(node.engine, guard.verifier, guard.cipher, now, end.number, peer, text)
+        except ConnectionEnded as ended:
+            if isinstance(ended.__cause__, BadSignature):
+                world.mute(node, peer.id)
+            self._end(end, str(ended))
             return
-        except BadSignature as error:
-            if end.machine is not None and end.machine.peer is not None:
-                guard.cipher.mute(end.machine.peer.id, now + MUTE_S)
-                world.mute(node, end.machine.peer.id)
-            self._end(end, f"the peer sent a false statement: {error}")
-            return
-        if end.machine is not None:
-            effects = tag_key_changes(effects, end.machine.key_id)
         world.perform(node, "stream", effects, claims_of(message), message)
 
     # --- ending ---------------------------------------------------------------------------------
