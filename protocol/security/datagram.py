@@ -88,14 +88,6 @@ _UNKNOWN_KEY = DROPPED[DropReason.UNKNOWN_KEY]
 _NOT_OPENED = DROPPED[DropReason.NOT_OPENED]
 
 
-def _never_revoked(_id: MemberId) -> bool:
-    return False
-
-
-def _never_held_back(_record: Record) -> bool:
-    return False
-
-
 EMPTY_PACKET = encode_packet(Packet())
 """The payload reported for an introduction that is held back."""
 
@@ -144,8 +136,8 @@ class DatagramCipher:
         start_incarnation: int,
         entropy: Entropy,
         lookup_key: LookupKey,
-        revoked: Callable[[MemberId], bool] = _never_revoked,
-        is_held_back: Callable[[Record], bool] = _never_held_back,
+        revoked: Callable[[MemberId], bool] = lambda _: False,
+        is_held_back: Callable[[Record], bool] = lambda _: False,
     ) -> None:
         """Create the cipher. `is_held_back` selects introductions to ignore, because their id may be a duplicate."""
         self._identity = identity

@@ -217,7 +217,7 @@ class Engine(Components):
         """Leave the cluster. `LeaveEnded` follows within 5 s. The node can join again later."""
         self.check_stall(now)
         self.streams.cancel_joins(now)
-        self.events.leave(now)
+        self.events.writer.flush(now)
         self.leave_sequence.begin(now)
         return self.context.drain()
 

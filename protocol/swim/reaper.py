@@ -44,7 +44,7 @@ class Reaper:
             return
         self.schedule(now, member)
         if member.entry.eviction is None:  # a lone node's queue does not drain, and would show a newcomer a ghost
-            self._gossip.queue.forget_record(member.record)
+            self._gossip.queue.forget(member.record)
         if not self.prune_if_requested(now, member):
             self._context.publish(now, MemberEvent.UNREACHABLE, id)
             if not self._retire_if_replaced(now, member):

@@ -88,13 +88,9 @@ class BroadcastQueue:
             if held.raw == statement.raw:
                 self._count_sent(key, limit)
 
-    def forget_record(self, record: Record) -> None:
-        """Remove any queued record of the same member."""
-        self._remove(_key_of(record))
-
-    def forget_fact(self, fact: Fact) -> None:
-        """Remove any queued fact with the same owner and key."""
-        self._remove((None, 6, fact_id(fact.owner, fact.key)))
+    def forget(self, statement: Record | Fact) -> None:
+        """Remove any queued record of the same member, or fact with the same owner and key."""
+        self._remove(_key_of(statement))
 
     def forget_revocation(self, subject: MemberId) -> None:
         """Remove the revocation of an id from the queue."""

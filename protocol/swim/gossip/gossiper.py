@@ -267,8 +267,8 @@ class Gossiper:
     def broadcast_fact(self, now: float, fact: Fact, *, direct: bool = False) -> None:
         """Queue a fact, if it fits in a datagram. With `direct`, the next round sends it to all of a small cluster."""
         if len(fact.raw) > FACT_BROADCAST_SIZE_MAX:
-            self.fact_queue.forget_fact(fact)
-            self._direct_facts.forget_fact(fact)
+            self.fact_queue.forget(fact)
+            self._direct_facts.forget(fact)
             return
         if direct and 0 < self._context.membership.live_count - 1 <= DIRECT_PEERS_MAX:
             self._direct_facts.add(Claim(fact))

@@ -54,10 +54,6 @@ RECENT_REVOCATIONS = 4
 """Revocations sent along with a key. This many fit in the same datagram."""
 
 
-def _first_seen(member: Member) -> float:
-    return member.first_seen
-
-
 def _was_lost(now: float, member: Member) -> bool:
     """Return whether an established member is unreachable, or came back within the last minute."""
     if member.status is Status.LEFT or now - member.first_seen < SETTLED_S:
@@ -226,7 +222,7 @@ class KeySharing:
         """Return the members that were known at `at` and have not left, limited to the longest known."""
         found = [one for one in self._context.membership if one.first_seen <= at and one.status is not Status.LEFT]
         if len(found) > ADMITTED_MAX:
-            found = nsmallest(ADMITTED_MAX, found, key=_first_seen)
+            found = nsmallest(ADMITTED_MAX, found, key=lambda one: one.first_seen)
         return frozenset(member.id for member in found)
 
     def _cut_at(self, now: float, issuer: MemberId) -> float:

@@ -81,10 +81,6 @@ class EventLog:
         if not self._is_returning and not self._context.silent and len(self._context.membership) == 1:
             self.record_join(now)
 
-    def leave(self, now: float) -> None:
-        """Send the queued events."""
-        self.writer.flush(now)
-
     def handle_removed(self, now: float, id: MemberId) -> None:
         """Drop the stored events of a member that was reaped, pruned or revoked."""
         self.writer.acked.pop(id, None)

@@ -116,7 +116,6 @@ class Queries:
         if payload is None:
             query.declined.append(sender)
         else:
-            self._counters.responses_received += 1
             self._context.emit(QueryResponded(id, sender, payload))
         self._finish(query, sender, None)
 
@@ -177,11 +176,7 @@ class Queries:
             return
         start, deadline = self._close(asker, id)
         if now < deadline and start == self._start_of(asker):
-            self._submit(now, asker, Lane.RESPONSE, encode_response(id, payload), deadline, self._count_response)
-
-    def _count_response(self, now: float, error: DeliveryError | None) -> None:
-        del now
-        self._counters.responses_failed += error is not None
+            self._submit(now, asker, Lane.RESPONSE, encode_response(id, payload), deadline, lambda _now, _error: None)
 
     def _close(self, asker: MemberId, id: int) -> tuple[int | None, float]:
         self._open_counts[asker] -= 1

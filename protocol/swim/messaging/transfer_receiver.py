@@ -75,7 +75,6 @@ class TransferReceiver:
         context = self._context
         member = context.membership.get(sender)
         if member is None or member.record.start != fragment.sender_start:
-            context.counters.unicast.fragments_dropped += 1
             return
         if fragment.receiver_start != self._local.profile.start:
             self._reject(now, sender, fragment, DeliveryError.RESTARTED, Claim(self._local.record))
@@ -90,7 +89,6 @@ class TransferReceiver:
             self._free(channel, [number for number in channel.partials if number < channel.floor])
         self._deliver_complete(now, sender, Lane(fragment.lane), channel)
         if fragment.number >= channel.next_number and not self._store(now, channel, fragment):
-            context.counters.unicast.fragments_dropped += 1
             return
         self._deliver_complete(now, sender, Lane(fragment.lane), channel)
         if channel.partials:

@@ -131,7 +131,6 @@ class TransferSender:
         self._gossip = gossip
         self._tunnels = tunnels
         self._local = local
-        self._counters = context.counters.unicast
         self._channels: dict[tuple[MemberId, int], _Channel] = {}
         self._by_id: dict[int, _Channel] = {}
         self._ready: dict[_Channel, None] = {}
@@ -266,7 +265,6 @@ class TransferSender:
         packet = Packet((fragment,))
         if not self._tunnels.carry(now, to, packet):
             context.emit(Send(to, address, packet))
-        self._counters.fragments_sent += 1
         blocks = ((1 << count) - 1) << block
         transfer.in_flight |= blocks
         channel.flights.append(_Flight(transfer, blocks, now))
@@ -317,7 +315,6 @@ class TransferSender:
         while channel.flights and channel.flights[0].sent_at < sent_before:
             flight = channel.flights.pop(0)
             flight.transfer.in_flight &= ~flight.blocks
-            self._counters.fragments_lost += 1
 
     def handle_timer(self, now: float, id: int) -> None:
         """Fail a channel's overdue transfers, and schedule its unacknowledged fragments for retransmission."""

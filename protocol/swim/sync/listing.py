@@ -49,17 +49,13 @@ def _parts(context: Context, topic: Topic, buckets: bytes) -> Iterator[Iterable[
     membership = context.membership
     match topic:
         case Topic.REVOCATION:
-            yield sorted(membership.revocations.summaries(buckets), key=_bucket)
+            yield sorted(membership.revocations.summaries(buckets), key=lambda summary: summary.id[-1])
         case Topic.MEMBER:
             rows = sorted(membership.in_buckets(buckets), key=lambda row: row.id[-1])  # summaries are built lazily
             yield (Summary(topic, row.id, row.record.incarnation, row.mark) for row in rows)
         case _:
             for bucket in buckets:
                 yield membership.facts.summaries(bucket, topic)
-
-
-def _bucket(summary: Summary) -> int:
-    return summary.id[-1]
 
 
 def claims_about(context: Context, now: float, key: SyncKey, *, to_newcomer: bool = False) -> Sequence[Claim]:

@@ -163,7 +163,8 @@ class PushPullSync:
                 self._buckets = self._context.membership.hash.differing_buckets(message.digests)
                 self._queue(self._continue())
             case SyncSummaries():
-                self._queue(self._compare(message, self._check_page(message)))
+                listed = self._check_page(message)  # send what the peer lacks in it, and then this side's requests
+                self._queue(self._send_claims(self._lacking(message, listed), lambda: self._want(listed)))
             case SyncClaims():
                 self._handle_claims(now, message)
             case _:
@@ -218,10 +219,6 @@ class PushPullSync:
             last = position
         self._until = message.until
         return {(summary.topic, summary.id): summary for summary in message.summaries}
-
-    def _compare(self, page: SyncSummaries, listed: dict[SyncKey, Summary]) -> Iterator[StreamMessage]:
-        """Generate the claims that the peer lacks in a page, followed by this side's requests."""
-        return self._send_claims(self._lacking(page, listed), lambda: self._want(listed))
 
     def _lacking(self, page: SyncSummaries, listed: dict[SyncKey, Summary]) -> Iterator[SyncKey]:
         for ours in iterate_summaries(self._context, page.buckets, page.after, page.until):

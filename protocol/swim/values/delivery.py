@@ -72,14 +72,6 @@ class UnicastCounters:
     queries_incomplete: int = 0
     """Queries that ended before every addressed member had finished."""
     queries_received: int = 0
-    responses_received: int = 0
-    responses_failed: int = 0
-    """Responses that the asker did not acknowledge."""
-    fragments_sent: int = 0
-    fragments_lost: int = 0
-    """Fragments that were presumed lost and scheduled for retransmission."""
-    fragments_dropped: int = 0
-    """Received fragments that were ignored, because their sender is not listed or reassembly memory is full."""
 
 
 @dataclass(frozen=True, slots=True)
