@@ -237,7 +237,7 @@ class MemberList:
             self._reported.update((member.id, one) for one in entry.evidence if one.event == REPORTED)
         for id in list(self._names.ids(member.name)):
             if self._membership.get(id) is None:
-                self._reap(id, Status.LEFT, Cause.REPLACED)
+                self._reap(id, Status.LEFT, NOTES[Cause.REPLACED])
 
     def _on_revocation(self, effect: RevocationMerged) -> None:
         if effect.revocation.revoked:
@@ -298,11 +298,11 @@ class MemberList:
         self._release(id)
         self._membership.record_change(id)
 
-    def _reap(self, id: MemberId, status: Status, cause: Cause | None = None) -> None:
+    def _reap(self, id: MemberId, status: Status, note: str = "") -> None:
         """Remove a member if it is remembered, with an event if it was shown."""
         if id in self._remembered:
             now, entry, member = self._driver.now, self._past[id], self._past[id].member
-            evidence = Evidence(now, ChangeKind.REAP.value, member.incarnation, status, note=NOTES[cause], cause=cause)
+            evidence = Evidence(now, ChangeKind.REAP.value, member.incarnation, status, note=note)
             name = self.shown_name(member)
             change = Change(ChangeKind.REAP, id, name, member.address, member.incarnation, status, now, evidence)
             self._forget(id)
