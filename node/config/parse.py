@@ -7,7 +7,7 @@ Error messages say what was found and what is allowed.
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 from types import MappingProxyType
@@ -39,6 +39,7 @@ from shoal.node.config.text import (
     unquote_path,
 )
 from shoal.protocol.address import Address, canonical_host, split_host_port
+from shoal.protocol.catalog.duration import parse_seconds
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.version import PROTOCOL
 from shoal.protocol.wire.statement import NAME_PATTERN, TAG_COUNT_MAX, check_display_name, check_name, check_tags
@@ -71,8 +72,6 @@ _PATTERNS = {
 }
 _HOST = re.compile(r"(\*\.)?[A-Za-z0-9]([A-Za-z0-9.-]{0,252})\Z")
 _DOMAIN = re.compile(r"[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*\Z")
-_DURATION = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)(ms|s|m|h|d)")
-_UNITS_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0}
 _SIZE = re.compile(r"(\d{1,10}(?:\.\d{1,9})?) ?(?:([kmg])i?)?b?")
 _SIZE_UNITS = {None: 1, "k": 1 << 10, "m": MIB, "g": 1 << 30}
 _INTERFACE_ALIAS = re.compile(r"[\w.-]+:([\w.-]+:\d+)")
@@ -138,12 +137,10 @@ def read_value(setting: Setting, value: Any, where: str) -> Any:
 
 def parse_duration(text: str) -> float:
     """Parse "24h", "1h30m", "250ms" or "90" as seconds. Raises ValueError for anything else."""
-    if re.fullmatch(r"\d{1,9}(\.\d{1,9})?", text):
-        return float(text)
-    parts = _DURATION.findall(text)
-    if not parts or "".join(number + unit for number, unit in parts) != text:
-        raise ValueError(f"{quote_value(text)} is not {Kind.DURATION.value}")
-    return sum(float(number) * _UNITS_S[unit] for number, unit in parts)
+    with suppress(ValueError):
+        if not text.startswith("-"):
+            return parse_seconds(text)
+    raise ValueError(f"{quote_value(text)} is not {Kind.DURATION.value}")
 
 
 def check_tag_count(count: int) -> None:

@@ -1,15 +1,14 @@
-"""Durations in Go's syntax, as used by Consul and Nomad clients and in definition files."""
+"""Durations in Go's syntax, which Consul's and Nomad's dialects require. Shoal's own syntax extends it."""
 
 import re
 from typing import Final
 
 from shoal.protocol.catalog.text import quote
 
-NANOSECOND: Final = 1
 SECOND: Final = 1_000_000_000
 
 _UNITS: Final = {
-    "ns": NANOSECOND,
+    "ns": 1,
     "us": 1_000,
     "\u00b5s": 1_000,  # micro sign
     "\u03bcs": 1_000,  # Greek letter mu
@@ -23,42 +22,42 @@ DURATION_MAX: Final = (1 << 63) - 1
 TEXT_LENGTH_MAX: Final = 64
 """Longer than any real duration; keeps the integer arithmetic cheap."""
 
-_NUMBER: Final = re.compile(r"[0-9]*\.?[0-9]*")
-_UNIT: Final = re.compile(r"[^.0-9]*")
-_PART: Final = re.compile("([0-9]*)(?:\\.([0-9]*))?(ns|us|\u00b5s|\u03bcs|ms|s|m|h)")
+_OWN_UNITS: Final = _UNITS | {"d": 86_400 * SECOND}
+_OWN_MAX: Final = 10**9 * _OWN_UNITS["d"]
+_NUMBER: Final = re.compile(r"[+-]?\d+(\.\d+)?")
+_PART: Final = r"(?!\Z)(\d*)\.?(\d*)([^.\d]*)"
+
+
+def parse_seconds(text: str) -> float:
+    """Parse Go's syntax with days ("1d12h"), or a number of seconds. Raises ValueError for anything else."""
+    try:
+        return _sum_parts(f"{text}s" if _NUMBER.fullmatch(text) else text, _OWN_UNITS, re.UNICODE, _OWN_MAX) / SECOND
+    except ValueError:
+        shown = text[:TEXT_LENGTH_MAX]
+        raise ValueError(f"invalid duration {shown!a}: use a value such as 300ms, 1.5h or 1h30m") from None
 
 
 def parse_duration(text: str) -> int:
     """Parse a duration such as "300ms", "1h30m", ".5s" or "-1s" into nanoseconds, like Go's time.ParseDuration.
 
     Raises:
-        ValueError: a missing or unknown unit, a space, or beyond 64 bits.
+        ValueError: a missing or unknown unit, a space, or beyond 64 bits. The message is Go's.
     """
-    rest = text[1:] if text[:1] in ("+", "-") else text
-    if rest == "0":
-        return 0
+    return 0 if text in ("0", "+0", "-0") else _sum_parts(text, _UNITS, re.ASCII, DURATION_MAX)
+
+
+def _sum_parts(text: str, units: dict[str, int], digits: re.RegexFlag, total_max: int) -> int:
+    rest, total = text[1:] if text[:1] in ("+", "-") else text, 0
     if not rest or len(text) > TEXT_LENGTH_MAX:
-        raise ValueError(f"invalid duration {text[:TEXT_LENGTH_MAX]!a}: use a value such as 300ms, 1.5h or 1h30m")
-    total = 0
-    position = 0
-    while position < len(rest):
-        part = _PART.match(rest, position)
-        if part is None or not (part[1] or part[2]):
-            raise ValueError(f"invalid duration {text!a}: use a value such as 300ms, 1.5h or 1h30m")
-        whole, fraction, unit = part[1] or "0", part[2] or "", _UNITS[part[3]]
-        total += int(whole) * unit + int(fraction or "0") * unit // 10 ** len(fraction)
-        position = part.end()
-    if total > DURATION_MAX:
-        raise ValueError(f"{text!a} exceeds the maximum duration")
+        raise ValueError(f"time: invalid duration {quote(text)}")
+    for whole, fraction, unit in re.findall(_PART, rest, digits):
+        if (whole or fraction) and unit not in units:
+            problem = f"unknown unit {quote(unit)}" if unit else "missing unit"
+            raise ValueError(f"time: {problem} in duration {quote(text)}")
+        total += int(f"0{whole}{fraction}") * units.get(unit, 0) // 10 ** len(fraction)
+        if not (whole or fraction) or total > total_max:
+            raise ValueError(f"time: invalid duration {quote(text)}")
     return -total if text.startswith("-") else total
-
-
-def read_duration(text: str) -> int:
-    """Like `parse_duration`, but with Go's error messages."""
-    try:
-        return parse_duration(text)
-    except ValueError:
-        raise ValueError(f"time: {_describe_error(text)}") from None
 
 
 def format_duration(nanoseconds: int) -> str:
@@ -75,19 +74,3 @@ def format_duration(nanoseconds: int) -> str:
 def _in_unit(nanoseconds: int, unit: str) -> str:
     whole, fraction = divmod(nanoseconds, _UNITS[unit])
     return f"{whole}.{fraction * SECOND // _UNITS[unit]:09}".rstrip("0").removesuffix(".") + unit
-
-
-def _describe_error(text: str) -> str:
-    """Return the message for the leftmost error, as Go reports it."""
-    position = 1 if text[:1] in ("+", "-") else 0
-    while position < len(text):
-        number = _NUMBER.match(text, position)
-        if number is None or number[0] in ("", "."):
-            break
-        unit = _UNIT.match(text, number.end())
-        if unit is None or not unit[0]:
-            return f"missing unit in duration {quote(text)}"
-        if unit[0] not in _UNITS:
-            return f"unknown unit {quote(unit[0])} in duration {quote(text)}"
-        position = unit.end()
-    return f"invalid duration {quote(text)}"

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from math import isfinite
 from typing import Any, Final
 
-from shoal.protocol.catalog.duration import DURATION_MAX, SECOND, read_duration
+from shoal.protocol.catalog.duration import DURATION_MAX, SECOND, parse_duration
 from shoal.protocol.catalog.text import quote, shorten
 from shoal.protocol.error import InvalidRequest
 
@@ -175,7 +175,7 @@ class Fields:
             if not value:
                 return 0
             try:
-                return read_duration(value)
+                return parse_duration(value)
             except ValueError as error:
                 raise Undecoded(str(error)) from None
         if isinstance(value, bool) or not isinstance(value, int | float):

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.protocol.catalog.duration import SECOND, format_duration, parse_duration
+from shoal.protocol.catalog.duration import SECOND, format_duration, parse_duration, parse_seconds
 
 
 @pytest.mark.parametrize(
@@ -56,3 +56,16 @@ def test_arbitrary_text_parses_or_raises_value_error(text: str) -> None:
 )
 def test_duration_is_formatted_as_in_go(text: str) -> None:
     assert format_duration(parse_duration(text)) == text
+
+
+@pytest.mark.parametrize(
+    ("text", "seconds"), [("90", 90), ("1.5", 1.5), ("12h1.5d", 172_800), (".5s", 0.5), ("500us", 0.0005), ("-1m", -60)]
+)
+def test_own_syntax_adds_days_and_plain_seconds(text, seconds):
+    assert parse_seconds(text) == seconds
+
+
+@pytest.mark.parametrize("text", ["", "1m30", "1w", "1e3", "inf", "1..5s", "9" * 40])
+def test_own_syntax_rejects_the_rest(text):
+    with pytest.raises(ValueError, match="such as 300ms"):
+        parse_seconds(text)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from shoal.protocol.catalog.duration import read_duration
+from shoal.protocol.catalog.duration import parse_duration
 from tests.api.http_client import fetch_consul
 from tests.api.memory_node import MemoryNode
 
@@ -34,5 +34,5 @@ async def test_malformed_duration_is_rejected(field: str, text: str, words: str)
 
 
 def test_valid_duration_is_accepted() -> None:
-    assert read_duration("1h30m") == 5_400 * 10**9
-    assert read_duration("1.h") == 3_600 * 10**9
+    assert parse_duration("1h30m") == 5_400 * 10**9
+    assert parse_duration("1.h") == 3_600 * 10**9
