@@ -1,7 +1,7 @@
 """Shell completion of names and IDs, fetched from the agent with a short timeout."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from threading import Thread
 from typing import Any
@@ -9,20 +9,22 @@ from typing import Any
 import click
 from click.shell_completion import CompletionItem
 
-from shoal.cli.session import KEYS_PATH, Session, connect
-from shoal.client.members import MEMBERS_PATH
+from shoal.cli.peer_lookup import fetch_peers
+from shoal.cli.session import connect
+from shoal.client.http import Client
 from shoal.protocol.escape import escape
 
 TIMEOUT_S = 0.3
-"""The longest acceptable delay after pressing Tab."""
+"""How long the agent may take to respond after Tab is pressed."""
 WORD = re.compile(r"[\w.@%+:/][\w.@%+:/~-]*")
 """Only names that need no quoting and do not look like options are offered."""
 
+Rows = Sequence[Mapping[str, Any]]
 Complete = Callable[[click.Context, click.Parameter, str], list[CompletionItem]]
 
 
-def _complete(path: str, noun: str, field: str, described_by: str, *, either: bool = False) -> Complete:
-    """Return a callback that completes `field` of the objects at `path`, with `described_by` as the help text.
+def _complete(list_rows: Callable[[Client], Rows], field: str, described_by: str, *, either: bool = False) -> Complete:
+    """Return a callback that completes `field` of the listed objects, with `described_by` as the help text.
 
     With `either`, it completes `described_by` as well.
 
@@ -32,13 +34,15 @@ def _complete(path: str, noun: str, field: str, described_by: str, *, either: bo
     def complete(ctx: click.Context, _parameter: click.Parameter, incomplete: str) -> list[CompletionItem]:
         rows: list[dict[str, Any]] = []
 
-        def fetch() -> None:
+        def fetch(client: Client) -> None:
             with suppress(Exception):
-                rows.extend(Session(connect(ctx), as_json=False).fetch_rows(path, noun))
+                rows.extend(map(dict, list_rows(client)))
 
-        thread = Thread(target=fetch, daemon=True)  # unlike a socket timeout, this also bounds a DNS lookup
-        thread.start()
-        thread.join(TIMEOUT_S)
+        with suppress(Exception):
+            client = connect(ctx)  # its imports must not use up the agent's time
+            thread = Thread(target=fetch, args=[client], daemon=True)
+            thread.start()
+            thread.join(TIMEOUT_S)  # unlike a socket timeout, this also bounds a DNS lookup
         found = {str(row.get(field, "")): str(row.get(described_by, "")) for row in rows}
         if either:
             found = {text: name for name, text in found.items()} | found
@@ -51,10 +55,10 @@ def _complete(path: str, noun: str, field: str, described_by: str, *, either: bo
     return complete
 
 
-complete_members = _complete(MEMBERS_PATH, "members", "name", "status")
-complete_services = _complete("/v1/cluster/services", "services", "name", "")
-complete_keys = _complete(KEYS_PATH, "keys", "id", "state")
-complete_peers = _complete("/v1/peers", "peers", "name", "address")
-complete_peer_ids = _complete("/v1/peers", "peers", "id", "name")
-complete_revoked = _complete("/v1/cluster/revocations", "revocations", "id", "at")
-complete_tokens = _complete("/v1/cluster/tokens", "tokens", "id", "name", either=True)
+complete_members = _complete(lambda client: client.members()["members"], "name", "status")
+complete_services = _complete(lambda client: client.services()["services"], "name", "")
+complete_keys = _complete(lambda client: client.keys()["keys"], "id", "state")
+complete_peers = _complete(fetch_peers, "name", "address")
+complete_peer_ids = _complete(fetch_peers, "id", "name")
+complete_revoked = _complete(lambda client: client.revocations()["revocations"], "id", "at")
+complete_tokens = _complete(lambda client: client.tokens()["tokens"], "id", "name", either=True)

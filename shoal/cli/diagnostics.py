@@ -2,17 +2,15 @@
 
 import time
 from pathlib import Path
-from typing import Any
 
 import click
 import msgspec
 
 from shoal.api.native.answers import LogAnswer
-from shoal.cli.output import format_time, print_json, print_json_line, print_text
+from shoal.cli.output import format_time, print_json, print_json_line
 from shoal.cli.parameter import PathParam
 from shoal.cli.root import Failure
 from shoal.cli.session import Session, agent_command
-from shoal.client.response import expect
 from shoal.protocol.escape import escape, quote
 
 LINES_MAX = 512
@@ -37,7 +35,7 @@ def logs(session: Session, level: str, lines: int, no_follow: bool) -> None:
       shoal logs
       shoal logs --level warn --lines 100 --no-follow
     """
-    with session.typed.logs(level=level, lines=lines, follow=not no_follow) as records:
+    with session.client.logs(level=level, lines=lines, follow=not no_follow) as records:
         for record in records:
             if session.as_json:
                 print_json_line(record)
@@ -72,13 +70,11 @@ def debug(session: Session, file: Path | None) -> None:
     """
     from shoal.node.storage.file import write_new_file
 
-    bundle = expect(session.client.get("/v1/cluster/debug"), dict[str, Any], "a support bundle")
+    bundle = session.client.debug()
     if session.as_json and file is None:
         print_json(bundle)
         return
     file = file or Path(time.strftime("shoal-debug-%Y%m%d-%H%M%S.json"))
     write_new_file(file, msgspec.json.format(msgspec.json.encode(bundle), indent=2).decode() + "\n", 0o600)
-    if session.as_json:
-        print_json({"file": str(file)})
-    else:
-        print_text(f"wrote {escape(str(file))}; it contains no keys or tokens, but does list names, addresses and tags")
+    message = f"wrote {file}; it contains no keys or tokens, but does list names, addresses and tags"
+    session.report({"file": str(file)}, message)

@@ -1,15 +1,14 @@
 """The `explain` command."""
 
 import shutil
+from collections.abc import Sequence
 
 import click
-import msgspec
 
+from shoal.api.native.answers import EvidenceAnswer, ExplanationAnswer
 from shoal.cli.completion import complete_members
 from shoal.cli.output import fold, format_duration, format_time, paint_status, print_json, print_text
 from shoal.cli.session import Session, agent_command
-from shoal.client.exchange import segment
-from shoal.client.response import expect
 from shoal.protocol.escape import escape
 
 STALL_SHOWN_S = 0.1
@@ -22,44 +21,6 @@ PATH_FAULTS = {
     "small_mtu": "the path to it drops large datagrams: check the MTU of VPNs and overlays",
     "tcp_only": "it responds only over TCP: allow UDP on the gossip port in both directions",
 }
-
-
-class ExplainEntry(msgspec.Struct, frozen=True):
-    """One event in the response of /v1/cluster/explain."""
-
-    time: str
-    change: str
-    status: str
-    incarnation: int
-    by: tuple[str, ...] = ()
-    paths: tuple[str, ...] = ()
-    rtt_s: float | None = None
-    awareness: int = 0
-    stall_s: float = 0.0
-    text: str = ""
-
-
-class Namesake(msgspec.Struct, frozen=True):
-    """Another member with the same name."""
-
-    name: str
-    address: str
-    status: str
-
-
-class MemberHistory(msgspec.Struct, frozen=True):
-    """The retained events of one member, oldest first."""
-
-    name: str
-    id: str
-    status: str
-    entries: tuple[ExplainEntry, ...]
-    forgotten: int = 0
-    namesakes: tuple[Namesake, ...] = ()
-    watched: bool = False
-    fails_in_s: float | None = None
-    path: str = "ok"
-    address: str = ""
 
 
 @click.command()
@@ -78,40 +39,44 @@ def explain(session: Session, node: str, shows_all: bool) -> None:
       shoal explain n3
       shoal explain n3 --all
     """
-    response = session.client.get(f"/v1/cluster/explain/{segment(node)}")
+    history = session.client.explain(node)
     if session.as_json:
-        print_json(response)
+        print_json(history)
         return
-    history = expect(response, MemberHistory, "a member's history")
     width = min(shutil.get_terminal_size().columns, SCREEN_COLUMNS)
     for line in format_history(history) if shows_all else format_summary(history, width):
         print_text(line)
 
 
-def format_summary(history: MemberHistory, width: int) -> list[str]:
+def format_summary(history: ExplanationAnswer, width: int) -> list[str]:
     """Return the verdict, its evidence and as many recent events as fit on the screen."""
-    lines, entries = _format_heading(history), history.entries
+    lines, entries = _format_heading(history), history["entries"]
     if not entries:
         return [*lines, "no events are recorded for this member"]
     start = len(entries) - 1
-    while start and entries[start - 1].status == history.status and entries[start].change != "member-join":
+    while start and entries[start - 1]["status"] == history["status"] and entries[start]["change"] != "member-join":
         start -= 1
     cause = entries[start]
-    if history.status == "failed":  # the agent's own verdict may have come long after the failure
+    if history["status"] == "failed":  # the agent's own verdict may have come long after the failure
         cause = next(
-            (one for one in entries if (one.change, one.incarnation) == ("reported", cause.incarnation)), cause
+            (one for one in entries if (one["change"], one["incarnation"]) == ("reported", cause["incarnation"])), cause
         )
-    if start or not history.forgotten or cause.change.startswith("member-"):
-        lines.insert(1, f"  {format_time(cause.time)}  it {escape(cause.text or cause.change)}")
+    if start or not history["forgotten"] or cause["change"].startswith("member-"):
+        lines.insert(1, f"  {format_time(cause['time'])}  it {escape(cause['text'] or cause['change'])}")
     if (probed := _latest_probe(history)) is not None:
-        shown = msgspec.structs.replace(probed, paths=_shorten(probed.paths), text="")
-        lines += ["", f"last failed probe, at {format_time(probed.time)}", *_format_details(shown)]
+        lines += [
+            "",
+            f"last failed probe, at {format_time(probed['time'])}",
+            *_format_evidence(probed, _shorten(probed["paths"])),
+        ]
 
     def height(text: list[str]) -> int:
         return sum(len(fold(line, width)) for line in text)
 
     for count in range(min(len(entries), SCREEN_LINES), -1, -1):
-        events = ["", "latest events", *(_format_event(one, history.name) for one in entries[-count:])] if count else []
+        events = (
+            ["", "latest events", *(_format_event(one, history["name"]) for one in entries[-count:])] if count else []
+        )
         footer = f"showing {count} of {len(entries)} events; --all shows each with its evidence"
         if height([*lines, *events, footer]) <= SCREEN_LINES:
             break
@@ -120,80 +85,79 @@ def format_summary(history: MemberHistory, width: int) -> list[str]:
     return [*lines, *events, footer]
 
 
-def _latest_probe(history: MemberHistory) -> ExplainEntry | None:
+def _latest_probe(history: ExplanationAnswer) -> EvidenceAnswer | None:
     """Return the latest event with probe results since the member was last alive."""
-    for entry in reversed(history.entries):
-        if entry.paths and history.status != "alive":
+    for entry in reversed(history["entries"]):
+        if entry["paths"] and history["status"] != "alive":
             return entry
-        if entry.status == "alive":
+        if entry["status"] == "alive":
             break
     return None
 
 
-def _shorten(paths: tuple[str, ...]) -> tuple[str, ...]:
+def _shorten(paths: Sequence[str]) -> Sequence[str]:
     """Drop relays from the middle. The direct ping comes first, and the stream last."""
     if len(paths) <= PATHS_SHOWN_MAX:
         return paths
     return (*paths[: PATHS_SHOWN_MAX - 2], f"({len(paths) - PATHS_SHOWN_MAX + 1} more)", paths[-1])
 
 
-def _format_event(entry: ExplainEntry, name: str) -> str:
-    notes = [f"by {escape(', '.join(entry.by))}"] if entry.by not in ((), (name,)) else []
-    if entry.stall_s >= STALL_SHOWN_S:
-        notes.append(f"this agent had stalled for {format_duration(entry.stall_s)}")
-    return f"  {format_time(entry.time)}  {escape(entry.change):<15}  {'; '.join(notes)}".rstrip()
+def _format_event(entry: EvidenceAnswer, name: str) -> str:
+    notes = [f"by {escape(', '.join(entry['by']))}"] if entry["by"] not in ([], [name]) else []
+    if entry["stall_s"] >= STALL_SHOWN_S:
+        notes.append(f"this agent had stalled for {format_duration(entry['stall_s'])}")
+    return f"  {format_time(entry['time'])}  {escape(entry['change']):<15}  {'; '.join(notes)}".rstrip()
 
 
-def _format_heading(history: MemberHistory) -> list[str]:
-    verdict = f"{'has' if history.status in ('failed', 'left') else 'is'} {paint_status(history.status)}"
-    lines = [f"{escape(history.name)} ({escape(history.id)}) {verdict}, as seen by this agent"]
-    if history.address:
-        role = "its gossip address was" if history.status == "left" else "probes go to"
-        lines.append(f"  {role} {escape(history.address)}")
-    if history.namesakes:
-        others = ", ".join(f"{one.name} at {one.address} ({one.status})" for one in history.namesakes[:2])
-        lines.append(f"  not to be confused with {escape(others)}{' and others' if history.namesakes[2:] else ''}")
-    if history.fails_in_s is not None and history.status == "alive":
-        lines.append(f"  it is restarting, and has {format_duration(history.fails_in_s)} left to return")
-    elif history.fails_in_s is not None:
-        lines.append(f"  it will be declared failed in {format_duration(history.fails_in_s)} unless it responds")
-    if history.path in PATH_FAULTS:
-        lines.append(f"  {PATH_FAULTS[history.path]}")
-    if history.watched:
+def _format_heading(history: ExplanationAnswer) -> list[str]:
+    verdict = f"{'has' if history['status'] in ('failed', 'left') else 'is'} {paint_status(history['status'])}"
+    lines = [f"{escape(history['name'])} ({escape(history['id'])}) {verdict}, as seen by this agent"]
+    if history.get("address"):
+        role = "its gossip address was" if history["status"] == "left" else "probes go to"
+        lines.append(f"  {role} {escape(history['address'])}")
+    if namesakes := history.get("namesakes"):
+        others = ", ".join(f"{one['name']} at {one['address']} ({one['status']})" for one in namesakes[:2])
+        lines.append(f"  not to be confused with {escape(others)}{' and others' if namesakes[2:] else ''}")
+    if (fails_in_s := history.get("fails_in_s")) is not None and history["status"] == "alive":
+        lines.append(f"  it is restarting, and has {format_duration(fails_in_s)} left to return")
+    elif fails_in_s is not None:
+        lines.append(f"  it will be declared failed in {format_duration(fails_in_s)} unless it responds")
+    if fault := PATH_FAULTS.get(history.get("path", "")):
+        lines.append(f"  {fault}")
+    if history.get("watched"):
         lines.append("  this agent has a watch connection to it, which closes if the process exits")
     return lines
 
 
-def format_history(history: MemberHistory) -> list[str]:
+def format_history(history: ExplanationAnswer) -> list[str]:
     """Return a heading, then each event followed by its details."""
     lines = _format_heading(history)
-    if history.forgotten:
-        lines.append(f"{history.forgotten} older events were discarded")
-    if not history.entries:
+    if history["forgotten"]:
+        lines.append(f"{history['forgotten']} older events were discarded")
+    if not history["entries"]:
         lines.append("no events are recorded for this member")
-    for entry in history.entries:
+    for entry in history["entries"]:
         lines += _format_entry(entry)
     return lines
 
 
-def _format_entry(entry: ExplainEntry) -> list[str]:
-    what = f"{escape(entry.change)}, {paint_status(entry.status)} at incarnation {entry.incarnation}"
-    return ["", f"{format_time(entry.time)}  {what}", *_format_details(entry)]
+def _format_entry(entry: EvidenceAnswer) -> list[str]:
+    what = f"{escape(entry['change'])}, {paint_status(entry['status'])} at incarnation {entry['incarnation']}"
+    text = [f"  {escape(entry['text'])}"] if entry["text"] else []
+    return ["", f"{format_time(entry['time'])}  {what}", *text, *_format_evidence(entry, entry["paths"])]
 
 
-def _format_details(entry: ExplainEntry) -> list[str]:
+def _format_evidence(entry: EvidenceAnswer, paths: Sequence[str]) -> list[str]:
     lines = []
-    if entry.text:
-        lines.append(f"  {escape(entry.text)}")
-    if entry.by:
-        lines.append(f"  by: {escape(', '.join(entry.by))}")
-    if entry.paths:
+    if entry["by"]:
+        lines.append(f"  by: {escape(', '.join(entry['by']))}")
+    if paths:
         lines.append("  tried:")
-        lines += [f"    {escape(path)}" for path in entry.paths]
-    if entry.rtt_s is not None:
-        lines.append(f"  last round-trip time: {format_duration(entry.rtt_s)}")
-    if entry.awareness:
-        lines.append(f"  this agent's awareness: {entry.awareness} (0 is healthy)")
-    if entry.stall_s >= STALL_SHOWN_S:
-        lines.append(f"  this agent had stalled for {format_duration(entry.stall_s)}")
+        lines += [f"    {escape(path)}" for path in paths]
+    if entry["rtt_s"] is not None:
+        lines.append(f"  last round-trip time: {format_duration(entry['rtt_s'])}")
+    if entry["awareness"]:
+        lines.append(f"  this agent's awareness: {entry['awareness']} (0 is healthy)")
+    if entry["stall_s"] >= STALL_SHOWN_S:
+        lines.append(f"  this agent had stalled for {format_duration(entry['stall_s'])}")
     return lines

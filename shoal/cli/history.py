@@ -44,7 +44,7 @@ def history(session: Session, name: str, since: str, until: str, kinds: tuple[st
     cursor = None
     while True:
         count = min(PAGE_MAX, limit - len(entries)) if limit else PAGE_MAX
-        page = session.typed.search_journal(name, since=since, until=until, kinds=kinds, limit=count, cursor=cursor)
+        page = session.client.search_journal(name, since=since, until=until, kinds=kinds, limit=count, cursor=cursor)
         entries += page["entries"]
         cursor = page["next"]
         if cursor is None or not page["entries"] or 0 < limit <= len(entries):
@@ -93,7 +93,7 @@ def _print_entries(entries: list[JournalEntryAnswer], *, shows_all_evidence: boo
             click.secho(day, bold=True)
         text, color = escape(_describe(entry)), STATUS_STYLES.get(entry.get("status", ""))
         text = click.style(text, fg=color) if color else text
-        print_text(f"{_local(entry['time'], '%H:%M:%S')}  {entry['kind']:<7}  {text}", TEXT_COLUMN)
+        print_text(f"{_local(entry['time'], '%H:%M:%S')}  {escape(entry['kind']):<7}  {text}", TEXT_COLUMN)
         if shows_all_evidence or entry["event"] == "member-failed":
             id, evidence = entry.get("id", ""), entry.get("evidence", ())
             for line in evidence:

@@ -1,13 +1,11 @@
 """Commands that show the agent itself: info and health."""
 
-from typing import Any
-
 import click
 
 from shoal.cli.output import print_json, print_pairs
 from shoal.cli.root import Failure
-from shoal.cli.session import Session, agent_command
-from shoal.client.response import expect
+from shoal.cli.session import JsonObject, Session, agent_command
+from shoal.client.typed import convert
 from shoal.protocol.escape import escape
 
 CONFIG_SHOWN = (
@@ -27,8 +25,8 @@ def info(session: Session) -> None:
     Example:
       shoal info --json | jq .stats
     """
-    identity = expect(session.client.get("/v1/cluster/identity"), dict[str, Any], "an identity")
-    agent = expect(session.client.get("/v1/agent/self"), dict[str, Any], "an agent's description")
+    identity = session.client.identity()
+    agent = session.client.request("GET", "/v1/agent/self", answer=JsonObject)
     if session.as_json:
         print_json({"identity": identity} | agent)
         return
@@ -55,12 +53,12 @@ def health(session: Session, kinds: tuple[str, ...], live: bool) -> None:
       shoal health || echo "check the agent's log"
     """
     if live:
-        session.report(session.client.get("/livez"), "the agent is running")
+        session.report(session.client.request("GET", "/livez", answer=object), "the agent is running")
         return
     response = session.client.exchange("GET", "/v1/agent/health", [("type", kind) for kind in kinds])
     if response.status not in (200, 500):
         session.client.refuse(response)
-    checks = expect(response.json(), dict[str, dict[str, Any]], "a health report")
+    checks = convert(response.json(), dict[str, JsonObject])
     if session.as_json:
         print_json(checks)
     bad = [str(check.get("message", "")) for check in checks.values() if check.get("ok") is not True]

@@ -1,15 +1,13 @@
 """Commands for join tokens: join-token create, list, revoke."""
 
-from typing import Any
-
 import click
 
 from shoal.cli.lazy_group import CommandGroup
 from shoal.cli.output import print_json, print_text
 from shoal.cli.parameter import AddressParam, DurationParam
-from shoal.cli.session import Session, agent_command
+from shoal.cli.session import JsonObject, Session, agent_command
 from shoal.client.exchange import segment
-from shoal.client.response import expect
+from shoal.client.typed import convert
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.protocol.address import is_loopback
 from shoal.protocol.error import MalformedMessage
@@ -46,8 +44,8 @@ def create(session: Session, uses: int, expires: float, address: str | None) -> 
       shoal join-token create --uses 10 --expires 24h
     """
     body = {"uses": uses, "expires_in": f"{round(expires * 1000)}ms", "address": address or ""}
-    response = session.client.send("POST", JOIN_TOKENS_PATH, body=body)
-    token = expect(response, str, "a join token", "token")
+    response = session.client.request("POST", JOIN_TOKENS_PATH, body=body, answer=JsonObject)
+    token = convert(response.get("token"), str, "token")
     if session.as_json:
         print_json(response)
         return
@@ -72,7 +70,8 @@ def list_tokens(session: Session) -> None:
       shoal join-token list
     """
     headings = ("Id", "Status", "Uses", "Created", "Expires", "Used by")
-    session.print_rows(session.fetch_rows(JOIN_TOKENS_PATH, "join_tokens"), headings, _cells)
+    listed = session.client.request("GET", JOIN_TOKENS_PATH, answer=JsonObject)
+    session.print_rows(convert(listed.get("join_tokens"), list[JsonObject], "join_tokens"), headings, _cells)
 
 
 @join_token.command(short_help="Revoke a join token.")
@@ -94,11 +93,11 @@ def revoke(session: Session, token_id: str) -> None:
             token_id = parse_join_token(token_id).id
         except MalformedMessage as error:
             raise click.BadParameter(str(error), param_hint="ID") from None
-    response = session.client.send("DELETE", f"{JOIN_TOKENS_PATH}/{segment(token_id)}")
+    response = session.client.request("DELETE", f"{JOIN_TOKENS_PATH}/{segment(token_id)}", answer=object)
     session.report(response, f"join token {token_id} is revoked")
 
 
-def _cells(row: dict[str, Any]) -> list[str]:
+def _cells(row: JsonObject) -> list[str]:
     names = row.get("used_by")
     used_by = list(map(str, names)) if isinstance(names, list) else []
     return [

@@ -1,22 +1,21 @@
 """Commands for the cluster's keys: keys new, operator, list, rotate, add, use, retire."""
 
 from pathlib import Path
-from typing import Any
 
 import click
 
+from shoal.api.native.answers import KeyAnswer, KeyChangeAnswer, RotationAnswer
 from shoal.cli.completion import complete_keys
 from shoal.cli.lazy_group import CommandGroup
 from shoal.cli.output import print_json, print_text
 from shoal.cli.parameter import PathParam, operator_option
 from shoal.cli.root import Failure
-from shoal.cli.session import KEYS_PATH, Session, agent_command
-from shoal.client.exchange import segment
+from shoal.cli.session import Session, agent_command
 from shoal.client.http import ROTATE_TIMEOUT_S
-from shoal.client.response import expect
 from shoal.node.process.shell import quote_path
 from shoal.protocol.escape import escape
 
+KEYS_PATH = "/v1/cluster/keys"
 KEY_STATES = {"primary": "in use", "held": "installed"}
 """Labels for the key states that the API reports."""
 
@@ -91,12 +90,12 @@ def list_keys(session: Session) -> None:
       shoal keys list
     """
     session.print_rows(
-        session.fetch_rows(KEYS_PATH, "keys"),
+        session.client.keys()["keys"],
         ("Key", "State", "Confirmed by"),
         lambda key: (
-            str(key.get("id")),
-            KEY_STATES.get(str(key.get("state")), str(key.get("state"))),
-            f"{key.get('shown_count')} of {key.get('member_count')}",
+            key["id"],
+            KEY_STATES.get(key["state"], key["state"]),
+            f"{key['shown_count']} of {key['member_count']}",
         ),
     )
 
@@ -122,18 +121,18 @@ def rotate(session: Session, operator_key: Path | None) -> None:
         print_text("join tokens stay valid, except those that were created before a node was revoked")
 
 
-def rotate_key(session: Session, operator_key: Path | None) -> dict[str, Any]:
+def rotate_key(session: Session, operator_key: Path | None) -> RotationAnswer:
     """Replace the cluster key, signing the changes if an operator key is given."""
     from shoal.cli.operator_signature import OperatorSignature
 
-    body = None if operator_key is None else {"statements": OperatorSignature.read(session, operator_key).rotation()}
-    done = session.client.send("POST", f"{KEYS_PATH}/rotate", body=body, timeout_s=ROTATE_TIMEOUT_S)
-    return expect(done, dict[str, Any], "the result of a rotation")
+    body = None if operator_key is None else {"statements": OperatorSignature(session.client, operator_key).rotation()}
+    path = f"{KEYS_PATH}/rotate"
+    return session.client.request("POST", path, body=body, answer=RotationAnswer, timeout=ROTATE_TIMEOUT_S)
 
 
-def print_rotation(done: dict[str, Any]) -> None:
+def print_rotation(done: RotationAnswer) -> None:
     """Print the new key's ID, and the members that do not have it yet."""
-    key_id = escape(str(done.get("key")))
+    key_id = escape(done["key"])
     print_text(f"the cluster key is now {key_id}; new nodes need a join token or a member's `cluster.key`")
     for field, message in (
         ("added", "unused keys that members added during the rotation (see `shoal keys list`)"),
@@ -158,9 +157,9 @@ def add(session: Session, operator_key: Path | None) -> None:
     """
     from shoal.cli.operator_signature import OperatorSignature
 
-    body = {} if operator_key is None else {"statement": OperatorSignature.read(session, operator_key).new_key()}
-    response = session.client.send("POST", KEYS_PATH, body=body)
-    key_id = response.get("id", "?") if isinstance(response, dict) else "?"
+    body = {} if operator_key is None else {"statement": OperatorSignature(session.client, operator_key).new_key()}
+    response = session.client.request("POST", KEYS_PATH, body=body, answer=KeyAnswer)
+    key_id = response["id"]
     session.report(
         response,
         f"added key {key_id}; once `shoal keys list` shows that every member has it, run `shoal keys use {key_id}`",
@@ -209,16 +208,15 @@ def retire(session: Session, key_id: str, operator_key: Path | None, force: bool
     session.report(_change_key(session, "retire", key_id, operator_key, force), f"key {key_id} is retired")
 
 
-def _change_key(session: Session, step: str, key_id: str, operator_key: Path | None, force: bool) -> Any:
+def _change_key(session: Session, step: str, key_id: str, operator_key: Path | None, force: bool) -> object:
     """Use or retire a key, signing the request if an operator key is given."""
-    params = {"force": "true"} if force else {}
     if operator_key is None:
-        return session.client.send("POST", f"{KEYS_PATH}/{segment(key_id)}/{step}", params)
+        return (session.client.use_key if step == "use" else session.client.retire_key)(key_id, force=force)
     from shoal.cli.operator_signature import OperatorSignature, parse_key_id
     from shoal.protocol.wire.key_change import KeyStep
 
-    row = next((row for row in session.fetch_rows(KEYS_PATH, "keys") if row.get("id") == key_id), None)
-    if row is None:
+    if all(key["id"] != key_id for key in session.client.keys()["keys"]):
         raise Failure(f"unknown key {escape(key_id)}; see `shoal keys list`")
-    statement = OperatorSignature.read(session, operator_key).key_change(KeyStep[step.upper()], parse_key_id(row))
-    return session.client.send("POST", KEYS_PATH, params, {"statement": statement})
+    statement = OperatorSignature(session.client, operator_key).key_change(KeyStep[step.upper()], parse_key_id(key_id))
+    params = {"force": "true"} if force else {}
+    return session.client.request("POST", KEYS_PATH, params, {"statement": statement}, answer=KeyChangeAnswer)

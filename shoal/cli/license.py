@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING, Any
 import click
 import msgspec
 
+from shoal.api.native.answers import LicenseAnswer
 from shoal.cli.lazy_group import CommandGroup
 from shoal.cli.output import json_option, print_json, print_pairs, print_text
 from shoal.cli.parameter import NEVER, PathParam, read_lifetime_ms
 from shoal.cli.session import Session, agent_command
-from shoal.client.response import expect
+from shoal.client.typed import convert
 from shoal.node.clock import unix_ms
 from shoal.node.process.shell import quote_path
 from shoal.protocol.error import InvalidRequest
@@ -102,7 +103,7 @@ def show(session: Session, file: Path | None) -> None:
       shoal license show
       shoal license show acme.license --json | jq .max_nodes
     """
-    shown = _as_json(_read(file, ())) if file else _in_response(session.client.get(LICENSE_PATH))
+    shown = _as_json(_read(file, ())) if file else _request(session, "GET")
     if session.as_json:
         print_json(shown)
     elif shown is None:
@@ -157,7 +158,7 @@ def apply(session: Session, file: Path) -> None:
       shoal license apply acme-2.license
     """
     body = msgspec.Raw(_read(file, ()).text.encode())
-    shown = expect(session.client.send("PUT", LICENSE_PATH, body=body), dict[str, Any], "a license", "license")
+    shown = convert(_request(session, "PUT", body), dict[str, Any], "license")
     if session.as_json:
         print_json(shown)
         return
@@ -240,10 +241,10 @@ def _expiry(license: "License") -> str:
     return describe_expiry(license)
 
 
-def _in_response(response: Any) -> dict[str, Any] | None:
+def _request(session: Session, method: str, body: object = None) -> dict[str, Any] | None:
     """Return the license in the agent's response, or None for the open license."""
-    is_open = isinstance(response, dict) and response.get("license", 0) is None
-    return None if is_open else expect(response, dict[str, Any], "a license", "license")
+    terms = session.client.request(method, LICENSE_PATH, body=body, answer=LicenseAnswer)["license"]
+    return None if terms is None else dict(terms)
 
 
 def _print(shown: dict[str, Any]) -> None:

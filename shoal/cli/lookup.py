@@ -30,11 +30,12 @@ def rtt(session: Session, first: str, second: str | None) -> None:
       shoal rtt n2
       shoal rtt n2 n3 --json | jq .rtt_s
     """
-    answer = session.typed.rtt(first, second)
+    answer = session.client.rtt(first, second)
     pair = f"{answer['source']['name']} <-> {answer['target']['name']}"
     if answer["rtt_s"] is None or answer["method"] is None:
         raise Failure(f"{pair} has not been measured yet: try again after the agent has probed them")
-    session.report(answer, f"{pair}: {METHODS[answer['method']].format(format_duration(answer['rtt_s']))}")
+    template = METHODS.get(answer["method"], "{}")
+    session.report(answer, f"{pair}: {template.format(format_duration(answer['rtt_s']))}")
 
 
 @click.command()
@@ -57,6 +58,6 @@ def owner(session: Session, key: str, tags: tuple[tuple[str, str], ...], weight_
     """
     if len(dict(tags)) < len(set(tags)):
         raise click.UsageError("--tag has two values for the same key, so no member can match")
-    answer = session.typed.owner(key, tags=dict(tags), weight_tag=weight_tag)
+    answer = session.client.owner(key, tags=dict(tags), weight_tag=weight_tag)
     found = answer["owner"]
-    session.report(answer, f"{found['name']}  {found['address']}  {found['status'].value}  {found['id']}")
+    session.report(answer, f"{found['name']}  {found['address']}  {found['status']}  {found['id']}")

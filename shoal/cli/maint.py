@@ -40,11 +40,11 @@ def maint(session: Session, service_id: str | None, enable: bool, disable: bool,
     if not enable and not disable:
         _show(session, service_id)
     elif service_id is None:
-        node = session.typed.set_maintenance(enable, reason or "")
+        node = session.client.set_maintenance(enable, reason or "")
         session.report(node, _describe("the node", maintenance_reason(node["reason"]) if node["enabled"] else None))
     else:
         with suggesting_ids(session, service_id):
-            service = session.typed.set_service_maintenance(service_id, enable, reason or "")
+            service = session.client.set_service_maintenance(service_id, enable, reason or "")
         state = service["maintenance"]
         message = _describe(f"service {service_id}", state["reason"] if state else None)
         if state and state["scope"] == "node":
@@ -59,7 +59,7 @@ def _describe(subject: str, reason: str | None) -> str:
 
 
 def _show(session: Session, service_id: str | None) -> None:
-    node, registered = session.typed.maintenance(), session.typed.registrations()["registrations"]
+    node, registered = session.client.maintenance(), session.client.registrations()["registrations"]
     if service_id is not None and all(one["id"] != service_id for one in registered):
         raise Failure(f"no service with the ID {service_id!r} is registered on this agent")
     found = [{"scope": "node", "id": "", "reason": maintenance_reason(node["reason"])}] if node["enabled"] else []

@@ -2,18 +2,21 @@
 
 import re
 import time
-from typing import Any
 
 import click
 
+from shoal.api.native.answers import MemberAnswer, MembersAnswer, ProtocolAnswer
 from shoal.cli.completion import complete_members
 from shoal.cli.output import NO_REASON, UNKNOWN, format_duration, print_json, print_table, print_text, read_time
 from shoal.cli.parameter import TagParam
 from shoal.cli.session import Session, agent_command
-from shoal.client.members import MEMBERS_PATH, MemberProtocol, MemberRow, read_members
-from shoal.client.response import expect
 from shoal.protocol.escape import escape
 from shoal.protocol.status import Status
+
+COLUMNS = ("Name", "Address", "Status", "Since", "RTT", "Tags")
+DETAILED_COLUMNS = ("Name", "Id", *COLUMNS[1:-1], "Incarnation", "Version", "Protocol", "Region", "DC", "Tags")
+OPTIONAL_COLUMNS = ("Maintenance", "Note")
+"""Shown only if a member is in maintenance or restarting."""
 
 
 @click.command()
@@ -45,89 +48,67 @@ def members(
     """
     name = _compile(pattern)
     wanted = dict(tags)
-    response = session.client.get(MEMBERS_PATH)
-    is_object = isinstance(response, dict)
-    received = expect(response, list[dict[str, Any]], "a list of members", "members" if is_object else "")
-    if is_object and response.get("partial"):
-        _warn_partial(response)
-    found = [
-        (raw, row)
-        for raw, row in zip(received, read_members(received), strict=True)
-        if (not statuses or row.status in statuses)
-        and (name is None or name.fullmatch(row.name))
-        and wanted.items() <= row.tags.items()
+    response = session.client.members()
+    rows = [
+        row
+        for row in response["members"]
+        if (not statuses or row["status"] in statuses)
+        and (name is None or name.fullmatch(row["name"]))
+        and wanted.items() <= row["tags"].items()
     ]
+    if response.get("partial"):
+        _warn_partial(response)
     if session.as_json:
-        print_json([raw for raw, _ in found])
+        print_json(rows)
         return
-    rows = sorted((row for _, row in found), key=_natural_order)
     now = time.time()
-    if detailed:
-        _print_detailed(rows, now)
-    else:
-        headings = ("Name", "Address", "Status", "Since", "RTT", "Tags")
-        _print_members(headings, [_cells(row, now) for row in rows], rows)
+    described = [_describe(row, now) for row in sorted(rows, key=_natural_order)]
+    headings = [*(DETAILED_COLUMNS if detailed else COLUMNS)]
+    headings += [heading for heading in OPTIONAL_COLUMNS if any(cells[heading] for cells in described)]
+    print_table(headings, [[cells[heading] for heading in headings] for cells in described])
 
 
-def _warn_partial(response: dict[str, Any]) -> None:
+def _warn_partial(response: MembersAnswer) -> None:
     state = "is isolated from" if response.get("isolated") else "is not in sync with"
     print_text(f"shoal: the agent {state} its cluster: members that are failed or missing may be running", err=True)
-    if missing := expect(response, dict[str, str], "the missing members", "missing"):
+    if missing := response.get("missing"):
         print_text(f"shoal: missing: {escape(', '.join(sorted(missing.values())))}", err=True)
 
 
-def _print_members(headings: tuple[str, ...], cells: list[list[str]], rows: list[MemberRow]) -> None:
-    """Print the table, with extra columns if any member is in maintenance or restarting."""
-    if any(row.maintenance for row in rows):
-        headings = (*headings, "Maintenance")
-        for line, row in zip(cells, rows, strict=True):
-            line.append((row.maintenance.reason or NO_REASON) if row.maintenance else "")
-    if any(row.restarting_until for row in rows):
-        headings = (*headings, "Note")
-        for line, row in zip(cells, rows, strict=True):
-            until = read_time(row.restarting_until or "")
-            line.append("" if until is None else f"restarting, {format_duration(max(0.0, until - time.time()))} left")
-    print_table(headings, cells)
-
-
-def _natural_order(row: MemberRow) -> tuple[list[tuple[int, str]], str]:
+def _natural_order(row: MemberAnswer) -> tuple[list[tuple[int, str]], str]:
     """Return a sort key that puts n2 before n10."""
-    words = (word.lstrip("0") if word.isdecimal() else word for word in re.split(r"(\d+)", row.name))
-    return [(len(word) if word.isdecimal() else -1, word) for word in words], row.id
+    words = (word.lstrip("0") if word.isdecimal() else word for word in re.split(r"(\d+)", row["name"]))
+    return [(len(word) if word.isdecimal() else -1, word) for word in words], row["id"]
 
 
-def _cells(row: MemberRow, now: float) -> list[str]:
-    return [
-        f"{row.name} *" if row.is_local else row.name,
-        row.address,
-        row.status,
-        _age(row.changed_at, now),
-        UNKNOWN if row.rtt_s is None else format_duration(row.rtt_s),
-        ",".join(f"{key}={value}" for key, value in sorted(row.tags.items())),
-    ]
+def _describe(row: MemberAnswer, now: float) -> dict[str, str]:
+    """Return a member's cells by their headings."""
+    changed_at, back_at = read_time(row.get("changed_at")), read_time(row.get("restarting_until"))
+    rtt_s, maintenance = row.get("rtt_s"), row.get("maintenance")
+    return {
+        "Name": f"{row['name']} *" if row.get("is_local") else row["name"],
+        "Id": row["id"],
+        "Address": row["address"],
+        "Status": row["status"],
+        "Since": UNKNOWN if changed_at is None else format_duration(max(0.0, now - changed_at)),
+        "RTT": UNKNOWN if rtt_s is None else format_duration(rtt_s),
+        "Incarnation": str(row["incarnation"]),
+        "Version": row.get("version", ""),
+        "Protocol": _show_protocol(row.get("protocol")),
+        "Region": row.get("region", ""),
+        "DC": row.get("datacenter", ""),
+        "Tags": ",".join(f"{key}={value}" for key, value in sorted(row["tags"].items())),
+        "Maintenance": (maintenance["reason"] or NO_REASON) if maintenance else "",
+        "Note": "" if back_at is None else f"restarting, {format_duration(max(0.0, back_at - now))} left",
+    }
 
 
-def _print_detailed(rows: list[MemberRow], now: float) -> None:
-    versions = ("Incarnation", "Version", "Protocol")
-    headings = ("Name", "Id", "Address", "Status", "Since", "RTT", *versions, "Region", "DC", "Tags")
-    cells = []
-    for row in rows:
-        name, *shown, tags = _cells(row, now)
-        more = (str(row.incarnation), row.version, _show_protocol(row.protocol), row.region, row.datacenter)
-        cells.append([name, row.id, *shown, *more, tags])
-    _print_members(headings, cells, rows)
-
-
-def _show_protocol(protocol: MemberProtocol | None) -> str:
+def _show_protocol(protocol: ProtocolAnswer | None) -> str:
     """Return the version in use, followed by the highest supported one if that differs."""
     if protocol is None:
         return "-"
-    return str(protocol.current) + (f" (up to {protocol.max})" if protocol.max != protocol.current else "")
-
-
-def _age(changed_at: str, now: float) -> str:
-    at = read_time(changed_at)
-    return UNKNOWN if at is None else format_duration(max(0.0, now - at))
+    current, highest = protocol["current"], protocol["max"]
+    return str(current) + (f" (up to {highest})" if highest != current else "")
 
 
 def _compile(pattern: str | None) -> re.Pattern[str] | None:

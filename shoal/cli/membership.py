@@ -1,18 +1,16 @@
 """Commands that change the cluster: join, leave, force-leave, tags."""
 
-from typing import Any
-
 import click
 
+from shoal.api.native.answers import MemberAnswer
 from shoal.cli.completion import complete_members
 from shoal.cli.output import print_json, print_pairs, print_text
 from shoal.cli.parameter import AddressParam, TagParam
 from shoal.cli.root import Failure
-from shoal.cli.session import Session, agent_command
+from shoal.cli.session import JsonObject, Session, agent_command
 from shoal.client.error import ClientError, RefusedError
 from shoal.client.http import JOIN_TIMEOUT_S
-from shoal.client.members import MEMBERS_PATH, MemberRow, read_members
-from shoal.client.response import expect
+from shoal.client.typed import convert
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.config.text import split_items
 from shoal.protocol.escape import escape
@@ -32,8 +30,8 @@ def join(session: Session, addresses: tuple[str, ...]) -> None:
       shoal join 10.0.0.1:7946 10.0.0.2:7946
     """
     params = [("address", address) for address in addresses]
-    response = session.client.send("POST", "/v1/agent/join", params, timeout_s=JOIN_TIMEOUT_S)
-    joined = expect(response, int, "the result of a join", "num_joined")
+    response = session.client.request("POST", "/v1/agent/join", params, answer=JsonObject, timeout=JOIN_TIMEOUT_S)
+    joined = convert(response.get("num_joined"), int, "num_joined")
     if session.as_json:
         print_json(response)
     own = response.get("num_self", 0)
@@ -65,7 +63,7 @@ def leave(session: Session, stay: bool) -> None:
       shoal leave
       shoal leave --stay && shoal join 10.0.0.1:7946
     """
-    response = session.client.send("POST", "/v1/cluster/leave", {"stay": "true"} if stay else {})
+    response = session.client.leave(stay=stay)
     session.report(response, f"the agent has left and {'is still running' if stay else 'is exiting'}")
 
 
@@ -85,7 +83,8 @@ def force_leave(session: Session, node: str, prune: bool) -> None:
       shoal force-leave --prune n3
     """
     status, shown = _look_up(session, node)
-    session.client.call("PUT", "/v1/agent/force-leave", {"node": node} | ({"prune": "true"} if prune else {}))
+    params = {"node": node} | ({"prune": "true"} if prune else {})
+    session.client.request("PUT", "/v1/agent/force-leave", params, answer=bytes)  # the route that every release has
     if session.as_json:
         print_json({"node": node, "status_before": status, "prune": prune})
     elif status == "missing":
@@ -99,17 +98,17 @@ def force_leave(session: Session, node: str, prune: bool) -> None:
 def _look_up(session: Session, node: str) -> tuple[str, str]:
     """Return a member's status and an unambiguous label. Raises Failure if it is unknown, which the route accepts."""
     try:
-        response = session.client.get(MEMBERS_PATH)
+        response = session.client.members()
     except RefusedError as error:
         if error.status in (401, 403):
             return "", node
         raise
-    rows = read_members(response)
+    rows = response["members"]
     for row in rows:
-        if node in (row.name, f"{row.name}.{row.region}") or node.upper() == row.id:
-            is_shared = sum(one.name.partition("~")[0] == row.name.partition("~")[0] for one in rows) > 1
-            return row.status, f"{row.name} ({row.id} at {row.address})" if is_shared else node
-    missing = response.get("missing", {}) if isinstance(response, dict) else {}
+        if node in (row["name"], f"{row['name']}.{row['region']}") or node.upper() == row["id"]:
+            is_shared = sum(one["name"].partition("~")[0] == row["name"].partition("~")[0] for one in rows) > 1
+            return row["status"], f"{row['name']} ({row['id']} at {row['address']})" if is_shared else node
+    missing = response.get("missing", {})
     if node.upper() in missing or node in missing.values():
         return "missing", node
     raise Failure(f"no member is named {node!r}: `shoal members` lists them")
@@ -129,20 +128,19 @@ def tags(session: Session, changed: tuple[tuple[str, str], ...], deleted: tuple[
     """
     if changed or deleted:
         keys = [key for text in deleted for key in split_items(text)]
-        response = session.client.send("PUT", "/v1/cluster/tags", body={"set": dict(changed), "delete": keys})
-        current = expect(response, dict[str, Any], "a set of tags", "tags")
+        current = session.client.set_tags(dict(changed), keys)["tags"]
     else:
-        current = _local_row(session).tags
+        current = _local_row(session)["tags"]
     if session.as_json:
         print_json(current)
     elif current:
-        print_pairs((str(key), str(value)) for key, value in sorted(current.items()))
+        print_pairs(sorted(current.items()))
     else:
         print_text("shoal: the agent has no tags", err=True)
 
 
-def _local_row(session: Session) -> MemberRow:
-    for row in read_members(session.client.get(MEMBERS_PATH)):
-        if row.is_local:
+def _local_row(session: Session) -> MemberAnswer:
+    for row in session.client.members()["members"]:
+        if row["is_local"]:
             return row
     raise ClientError("the agent is missing from its own member list")

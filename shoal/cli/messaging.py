@@ -9,7 +9,7 @@ import click
 
 from shoal.api.native.answers import QueryDoneAnswer
 from shoal.cli.output import format_payload, print_json_line, print_text
-from shoal.cli.parameter import TagParam
+from shoal.cli.parameter import DurationParam, TagParam
 from shoal.cli.root import EXIT_FAILED, Failure
 from shoal.cli.session import Session, agent_command
 from shoal.protocol.escape import escape
@@ -65,13 +65,13 @@ def event(
       shoal event config --file settings.json
     """
     content = _read_payload(payload, source)
-    fired = session.typed.fire(name, content, nodes=nodes, tags=_tag_filter(tags), service=service, coalesce=coalesce)
+    fired = session.client.fire(name, content, nodes=nodes, tags=_tag_filter(tags), service=service, coalesce=coalesce)
     session.report(fired, f"fired {fired['name']} with ID {fired['id']}")
 
 
 @click.command()
 @_addressed
-@click.option("--timeout", metavar="DURATION", help="Wait at most this long for responses, such as 500ms or 30s.")
+@click.option("--timeout", type=DurationParam(), help="Wait at most this long for responses, such as 500ms or 30s.")
 @agent_command
 def query(
     *,
@@ -81,7 +81,7 @@ def query(
     source: BinaryIO | None,
     nodes: tuple[str, ...],
     tags: Tags,
-    timeout: str | None,
+    timeout: float | None,
 ) -> None:
     """Send a query to the members, and print their responses as they arrive.
 
@@ -97,8 +97,8 @@ def query(
       shoal query version --tag role=web --timeout 2s
       shoal query load --json | jq -r '.payload // empty | @base64d'
     """
-    content, timeout_s = _read_payload(payload, source), _read_timeout_s(timeout)
-    with session.typed.query(name, content, nodes=nodes, tags=_tag_filter(tags), timeout=timeout_s) as progress:
+    content = _read_payload(payload, source)
+    with session.client.query(name, content, nodes=nodes, tags=_tag_filter(tags), timeout=timeout) as progress:
         acknowledged = set()
         for item in progress:
             if session.as_json:
@@ -130,15 +130,6 @@ def _tag_filter(tags: Tags) -> dict[str, str]:
     if len(dict(tags)) < len(tags):
         raise click.BadParameter("duplicate key: use KEY='a|b' to accept several values", param_hint="--tag")
     return dict(tags)
-
-
-def _read_timeout_s(text: str | None) -> float | None:
-    from shoal.node.config.parse import parse_duration
-
-    try:
-        return None if text is None else parse_duration(text.strip())
-    except ValueError as error:
-        raise click.BadParameter(str(error), param_hint="--timeout") from None
 
 
 def _print_response(member: str, payload: bytes) -> None:

@@ -1,38 +1,27 @@
 """Signs statements with the operator key locally, so that the key is never sent to an agent."""
 
 from base64 import b64encode
-from dataclasses import dataclass
 from os import urandom
 from pathlib import Path
-from typing import Any, Self
 
-from shoal.cli.session import KEYS_PATH, Session
+from shoal.client.cluster_token import fetch_cluster_id
 from shoal.client.error import ClientError
+from shoal.client.http import Client
 from shoal.node.clock import unix_ms
 from shoal.node.storage.key_file import read_signing_key
 from shoal.protocol.license.operator_signature import sign_as_operator, sign_key_change
-from shoal.protocol.license.signing_key import SigningKey
-from shoal.protocol.ulid import ClusterId, MemberId, parse_ulid
+from shoal.protocol.ulid import MemberId, parse_ulid
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, SHUT_OUT_MAX, KeyStep, derive_key_id
 
 
-@dataclass(frozen=True, slots=True)
 class OperatorSignature:
     """Signs base64 statements for the agent's cluster."""
 
-    session: Session
-    key: SigningKey
-    cluster_id: ClusterId
-
-    @classmethod
-    def read(cls, session: Session, file: Path) -> Self:
+    def __init__(self, client: Client, file: Path) -> None:
         """Read the key file, and fetch the cluster ID from the agent."""
-        key = read_signing_key(file)
-        identity = session.client.get("/v1/cluster/identity")
-        try:
-            return cls(session, key, ClusterId(parse_ulid(str(identity["cluster_id"]))))
-        except (TypeError, LookupError, ValueError):
-            raise ClientError("the response has no cluster ID: is this a Shoal agent?") from None
+        self.client = client
+        self.key = read_signing_key(file)
+        self.cluster_id = fetch_cluster_id(client)
 
     def revocation(self, id: str, version: int, *, revoked: bool) -> str:
         subject = MemberId(parse_ulid(id))
@@ -51,7 +40,7 @@ class OperatorSignature:
     def rotation(self) -> list[str]:
         """Sign the statements that add and activate a new key, and retire all installed ones."""
         key = urandom(CLUSTER_KEY_SIZE)
-        held = [parse_key_id(row) for row in self.session.fetch_rows(KEYS_PATH, "keys")]
+        held = [parse_key_id(row["id"]) for row in self.client.keys()["keys"]]
         return [
             self.key_change(KeyStep.ADD, key, rotates=True, shut_out=self._fetch_revoked()),
             self.key_change(KeyStep.USE, derive_key_id(key), rotates=True),
@@ -60,18 +49,18 @@ class OperatorSignature:
 
     def _fetch_revoked(self) -> tuple[MemberId, ...]:
         """Return the most recently revoked IDs, for members that get the new key before those revocations."""
-        rows = self.session.fetch_rows("/v1/cluster/revocations", "revocations")
+        rows = self.client.revocations()["revocations"]
         try:
-            revoked = sorted((row["version"], str(row["id"])) for row in rows if row.get("revoked"))
+            revoked = sorted((row["version"], row["id"]) for row in rows if row.get("revoked"))
             return tuple(MemberId(parse_ulid(id)) for _, id in revoked[-SHUT_OUT_MAX:])
-        except (TypeError, LookupError, ValueError):
+        except ValueError:
             raise ClientError("the response has an invalid revocation: is this a Shoal agent?") from None
 
 
-def parse_key_id(row: dict[str, Any]) -> bytes:
+def parse_key_id(text: str) -> bytes:
     """Return the ID of a key in the agent's list, or raise ClientError."""
     try:
-        key_id = bytes.fromhex(str(row.get("id")))
+        key_id = bytes.fromhex(text)
     except ValueError:
         key_id = b""
     if len(key_id) != KEY_ID_SIZE:

@@ -7,18 +7,17 @@ name that recently belonged to another node, and show the ID for confirmation be
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from typing import Any
 
 import click
-import msgspec
 
+from shoal.api.native.answers import MemberAnswer, MembersAnswer
 from shoal.cli.output import format_duration, print_text, read_time
 from shoal.cli.root import Failure
-from shoal.cli.session import Session
+from shoal.cli.session import JsonObject, Session
 from shoal.client.error import ClientError, UnreachableError
 from shoal.client.event_feed import EVENTS_PATH
-from shoal.client.members import MEMBERS_PATH
-from shoal.client.response import expect
+from shoal.client.exchange import Params
+from shoal.client.http import Client
 from shoal.protocol.escape import escape
 from shoal.protocol.license.utc_time import DAY_S
 from shoal.protocol.ulid import parse_ulid
@@ -30,11 +29,9 @@ EVENTS_SILENCE_MAX_S = 2.0
 """Retained events arrive immediately, so silence means that there are none."""
 
 
-class MemberList(msgspec.Struct, frozen=True):
-    """The agent's member list, and the index of its latest event."""
-
-    members: list[dict[str, Any]]
-    index: int = 0
+def fetch_peers(client: Client, params: Params = ()) -> list[JsonObject]:
+    """Return the list of the Peers API."""
+    return client.request("GET", PEERS_PATH, params, answer=list[JsonObject])
 
 
 def is_id(text: str) -> bool:
@@ -48,7 +45,7 @@ def is_id(text: str) -> bool:
 
 def find_id(session: Session, text: str) -> str:
     """Return the ID for an ID or a name. Raises Failure if the name is unknown or ambiguous."""
-    return text if is_id(text) else _find(session, text, _fetch_members(session))[0]
+    return text if is_id(text) else _find(session, text, session.client.members())[0]
 
 
 def confirm_id(session: Session, text: str, answer: str | None) -> str:
@@ -57,7 +54,7 @@ def confirm_id(session: Session, text: str, answer: str | None) -> str:
         if answer is not None and answer.upper() != text.upper():
             raise Failure(f"--yes {answer} does not match {text}: nothing was done")
         return text
-    listed = _fetch_members(session)
+    listed = session.client.members()
     (peer_id, address), shown = _find(session, text, listed), escape(text)
     for id, at in _former_holders(session, text, peer_id, listed):
         ago = format_duration(max(0.0, time.time() - at))
@@ -78,7 +75,7 @@ def check_joined_since(session: Session, id: str, without: Sequence[str], *, may
 
     If the agent started after both joined, it compares the creation times in their IDs.
     """
-    rows = _fetch_members(session).members
+    rows = session.client.members()["members"]
     peer = next((row for row in rows if row.get("id") == id.upper()), None)
     if peer is None:
         return
@@ -96,7 +93,7 @@ def check_joined_since(session: Session, id: str, without: Sequence[str], *, may
         raise Failure("nothing was done")
 
 
-def _joined_after(row: dict[str, Any], peer: dict[str, Any]) -> bool:
+def _joined_after(row: MemberAnswer, peer: MemberAnswer) -> bool:
     joined, peer_joined = (read_time(one.get("first_seen_at")) or 0.0 for one in (row, peer))
     if abs(joined - peer_joined) < SAME_START_S:
         joined, peer_joined = (read_time(one.get("created_at")) or 0.0 for one in (row, peer))
@@ -108,12 +105,10 @@ def _is_interactive() -> bool:
     return sys.stdin.isatty()
 
 
-def _find(session: Session, name: str, listed: MemberList) -> tuple[str, str]:
+def _find(session: Session, name: str, listed: MembersAnswer) -> tuple[str, str]:
     """Find a peer by the name that `shoal peers list` or `shoal members` shows."""
-    called = {row.get("id") for row in listed.members if row.get("name") == name}
-    found = [
-        row for row in session.fetch_rows(PEERS_PATH, "peers") if row.get("name") == name or row.get("id") in called
-    ]
+    called = {row.get("id") for row in listed["members"] if row.get("name") == name}
+    found = [row for row in fetch_peers(session.client) if row.get("name") == name or row.get("id") in called]
     peers = [(str(row.get("id")), str(row.get("address"))) for row in found]
     if not peers:
         raise Failure(f"no peer is named {name!r}: `shoal peers list` lists them")
@@ -125,17 +120,17 @@ def _find(session: Session, name: str, listed: MemberList) -> tuple[str, str]:
     return peers[0]
 
 
-def _former_holders(session: Session, name: str, id: str, listed: MemberList) -> Iterator[tuple[str, float]]:
+def _former_holders(session: Session, name: str, id: str, listed: MembersAnswer) -> Iterator[tuple[str, float]]:
     """Yield each other ID that had this name within the last day, and when."""
     since = time.time() - DAY_S
-    for row in (*listed.members, *_past_events(session, listed.index)):
+    for row in (*map(dict, listed["members"]), *_past_events(session, listed["index"])):
         at = read_time(row.get("changed_at", row.get("time")))
         names = (str(row.get("name")).partition("~")[0], row.get("display_name"))
         if name in names and row.get("id") != id and at is not None and at > since:
             yield str(row.get("id")), at
 
 
-def _past_events(session: Session, until: int) -> Iterator[dict[str, Any]]:
+def _past_events(session: Session, until: int) -> Iterator[JsonObject]:
     """Yield the agent's retained member events, up to the index `until`."""
     try:
         for event in session.client.events(EVENTS_PATH, {"index": "0"}, EVENTS_SILENCE_MAX_S):
@@ -145,7 +140,3 @@ def _past_events(session: Session, until: int) -> Iterator[dict[str, Any]]:
                 return
     except UnreachableError:  # it has no history, so the stream stays silent
         return
-
-
-def _fetch_members(session: Session) -> MemberList:
-    return expect(session.client.get(MEMBERS_PATH), MemberList, "a list of members")

@@ -1,21 +1,21 @@
 """Commands for peers: peers list, get, add, update, delete, revoke, reinstate, revoked, remove-self."""
 
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 import click
 
+from shoal.api.native.answers import RevocationAnswer, RotationAnswer
 from shoal.cli.completion import complete_peer_ids, complete_peers, complete_revoked
 from shoal.cli.keys import print_rotation, rotate_key
 from shoal.cli.lazy_group import CommandGroup
 from shoal.cli.output import print_json, print_pairs, print_text
 from shoal.cli.parameter import AddressParam, operator_option
-from shoal.cli.peer_lookup import PEERS_PATH, check_joined_since, confirm_id, find_id, is_id
+from shoal.cli.peer_lookup import PEERS_PATH, check_joined_since, confirm_id, fetch_peers, find_id, is_id
 from shoal.cli.root import Failure
-from shoal.cli.session import Session, agent_command
+from shoal.cli.session import JsonObject, Session, agent_command
 from shoal.client.error import ClientError, RefusedError
 from shoal.client.exchange import segment
-from shoal.client.response import expect
 from shoal.node.clock import unix_ms
 
 REVOCATIONS_PATH = "/v1/cluster/revocations"
@@ -72,12 +72,12 @@ def list_peers(session: Session, is_local: bool | None) -> None:
     """
     params = {} if is_local is None else {"is_local": str(is_local).lower()}
     session.print_rows(
-        session.fetch_rows(PEERS_PATH, "peers", params),
+        fetch_peers(session.client, params),
         ("Name", "Id", "Address", "Local", "Created"),
         lambda peer: (
-            *(_text(peer, key) for key in ("name", "id", "address")),
+            *(str(peer.get(key, "")) for key in ("name", "id", "address")),
             "yes" if peer.get("is_local") else "",
-            _text(peer, "created_at"),
+            str(peer.get("created_at", "")),
         ),
         "no other peers",
     )
@@ -93,7 +93,7 @@ def get(session: Session, peer: str) -> None:
     Example:
       shoal peers get n2
     """
-    _show(session, session.client.get(f"{PEERS_PATH}/{segment(find_id(session, peer))}"))
+    _show(session, _request(session, "GET", find_id(session, peer)))
 
 
 @peers.command(short_help="Invite a node into the cluster.")
@@ -110,7 +110,9 @@ def add(session: Session, address: str) -> None:
       shoal peers add 10.0.0.2:7946
     """
     try:
-        peer = session.client.send("POST", PEERS_PATH, body={"address": address}, timeout_s=ADD_TIMEOUT_S)
+        peer = session.client.request(
+            "POST", PEERS_PATH, body={"address": address}, answer=JsonObject, timeout=ADD_TIMEOUT_S
+        )
     except RefusedError as error:
         if error.code != ALREADY_EXISTS:
             raise
@@ -133,7 +135,7 @@ def update(session: Session, peer: str, name: str) -> None:
     Example:
       shoal peers update n2 --name "Rack 3"
     """
-    _show(session, session.client.send("PUT", f"{PEERS_PATH}/{segment(find_id(session, peer))}", body={"name": name}))
+    _show(session, _request(session, "PUT", find_id(session, peer), {"name": name}))
 
 
 @peers.command(short_help="Revoke a peer.")
@@ -181,9 +183,11 @@ def delete(
             unsaved.append(str(error))  # a full disk must not spare the others
     if unsaved:
         raise Failure(f"{'; '.join(unsaved)}; the cluster key was not replaced: run this command on another member")
-    done = _rotate(session, id, operator_key) if rotate else {}
-    session.report({"deleted": True, **done}, f"{', '.join((id, *without))} {'are' if without else 'is'} revoked")
-    if rotate and not session.as_json:
+    done = _rotate(session, id, operator_key) if rotate else None
+    session.report(
+        {"deleted": True, **(done or {})}, f"{', '.join((id, *without))} {'are' if without else 'is'} revoked"
+    )
+    if done is not None and not session.as_json:
         print_rotation(done)
         print_text(
             "join tokens from before the revocation are revoked on every member that gets this key; "
@@ -194,7 +198,7 @@ def delete(
 def _revoke(session: Session, id: str, *, may_be_revoked: bool) -> None:
     """Revoke a peer. With `may_be_revoked`, an already revoked one is accepted, so that a rotation can be retried."""
     try:
-        session.client.send("DELETE", f"{PEERS_PATH}/{segment(id)}")
+        session.client.request("DELETE", f"{PEERS_PATH}/{segment(id)}", answer=object)
     except ClientError as error:
         if isinstance(error, RefusedError) and error.code == NOT_STORED:
             raise
@@ -204,7 +208,7 @@ def _revoke(session: Session, id: str, *, may_be_revoked: bool) -> None:
             raise
 
 
-def _rotate(session: Session, id: str, operator_key: Path | None) -> dict[str, Any]:
+def _rotate(session: Session, id: str, operator_key: Path | None) -> RotationAnswer:
     """Replace the cluster key after a revocation. An error also says that the revocation succeeded."""
     try:
         return rotate_key(session, operator_key)
@@ -253,12 +257,7 @@ def revoked(session: Session) -> None:
     session.print_rows(
         _fetch_revocations(session),
         ("Id", "State", "Since", "By"),
-        lambda row: (
-            _text(row, "id"),
-            "revoked" if row.get("revoked") else "reinstated",
-            _text(row, "at"),
-            _text(row, "issuer"),
-        ),
+        lambda row: (row["id"], "revoked" if row["revoked"] else "reinstated", row["at"], row["issuer"]),
         "no revocations",
     )
 
@@ -274,41 +273,41 @@ def remove_self(session: Session) -> None:
     Example:
       shoal peers remove-self
     """
-    response = session.client.send("DELETE", f"{PEERS_PATH}/self")
+    response = _request(session, "DELETE", "self")
     session.report(response, "the agent has left and is still running; to rejoin, run `shoal join ADDRESS`")
 
 
-def _set_revoked(session: Session, id: str, operator_key: Path | None, *, revoked: bool) -> Any:
+def _set_revoked(session: Session, id: str, operator_key: Path | None, *, revoked: bool) -> RevocationAnswer:
     """Revoke or reinstate an ID. With an operator key the statement is signed here, so the key is never sent."""
     if operator_key is None:
-        return session.client.send("POST", REVOCATIONS_PATH, body={"id": id, "revoked": revoked})
+        return session.client.revoke(id, revoked=revoked)
     from shoal.cli.operator_signature import OperatorSignature
 
-    signature = OperatorSignature.read(session, operator_key)
+    signature = OperatorSignature(session.client, operator_key)
     version = max(unix_ms(), _stored_version(session, id.upper()) + 1)
     statement = signature.revocation(id, version, revoked=revoked)
-    return session.client.send("POST", REVOCATIONS_PATH, body={"statement": statement})
+    return session.client.request("POST", REVOCATIONS_PATH, body={"statement": statement}, answer=RevocationAnswer)
 
 
 def _stored_version(session: Session, id: str) -> int:
     """Return the version of the agent's revocation of an ID, or 0 if there is none."""
-    version = next((row.get("version") for row in _fetch_revocations(session) if row.get("id") == id), 0)
-    if not (isinstance(version, int) and 0 <= version < VERSION_LIMIT):
+    version = next((row["version"] for row in _fetch_revocations(session) if row.get("id") == id), 0)
+    if not 0 <= version < VERSION_LIMIT:
         raise ClientError("the response has no revocation version: is this a Shoal agent?")
     return version
 
 
-def _fetch_revocations(session: Session) -> list[dict[str, Any]]:
-    return session.fetch_rows(REVOCATIONS_PATH, "revocations")
+def _fetch_revocations(session: Session) -> Sequence[RevocationAnswer]:
+    return session.client.revocations()["revocations"]
 
 
-def _show(session: Session, peer: Any) -> None:
+def _request(session: Session, method: str, id: str, body: object = None) -> JsonObject:
+    return session.client.request(method, f"{PEERS_PATH}/{segment(id)}", body=body, answer=JsonObject)
+
+
+def _show(session: Session, peer: JsonObject) -> None:
     if session.as_json:
         print_json(peer)
         return
-    fields = expect(peer, dict[str, Any], "a peer").items()
+    fields = peer.items()
     print_pairs((name, "yes" if value is True else "no" if value is False else str(value)) for name, value in fields)
-
-
-def _text(row: dict[str, Any], key: str) -> str:
-    return str(row.get(key, ""))

@@ -22,7 +22,9 @@ CHECK_INTERVAL = "5s"
 
 @click.command()
 @click.argument("name", metavar="[NAME]", required=False)
-@click.option("--port", metavar="P", type=click.IntRange(0, 65_535), help="The service's port, or 0 if it has none.")
+@click.option(
+    "--port", metavar="P", type=click.IntRange(0, 65_535), help="The service's port, or 0. Optional with --check-ttl."
+)
 @click.option("--id", "service_id", metavar="ID", default="", help="The instance's ID. Defaults to NAME.")
 @click.option("--address", metavar="HOST", default="", help="The service's address. Defaults to the node's.")
 @click.option("--tag", "tags", metavar="T", multiple=True, help="Add a tag. Repeatable.")
@@ -45,7 +47,7 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
     Examples:
       shoal services register web --port 8080 --tag v1 \\
         --check-http http://127.0.0.1:8080/health
-      shoal services register worker --port 0 --check-ttl 30s
+      shoal services register worker --check-ttl 30s
       shoal services register --file web.json
     """
     warnings: tuple[str, ...] = ()
@@ -62,12 +64,12 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
             print_text(f"shoal: {escape(warning)}", err=True)
     registered = []
     for definition in definitions:
-        registered.append(one := session.typed.register(**definition))
+        registered.append(one := session.client.register(**definition))
         for warning in one.get("warnings", ()):
             if not any(shown.endswith(warning) for shown in warnings):  # the agent repeats those about the file
                 print_text(f"shoal: {escape(warning)}", err=True)
         if not session.as_json:
-            is_waiting = any(check["status"] is CheckStatus.CRITICAL and not check["output"] for check in one["checks"])
+            is_waiting = any(check["status"] == CheckStatus.CRITICAL and not check["output"] for check in one["checks"])
             note = "; it is critical until its checks pass" if is_waiting and not one["maintenance"] else ""
             print_text(escape(f"registered {one['id']}{note}"))
     if session.as_json:
@@ -76,8 +78,8 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
 
 def _read_flags(**flags: Any) -> dict[str, Any]:
     """Return the arguments for `Client.register`."""
-    if not flags["name"] or flags["port"] is None:
-        raise click.UsageError("pass NAME and --port, or --file")
+    if not flags["name"] or (flags["port"] is None and flags["check_ttl"] is None):
+        raise click.UsageError("pass NAME with --port or --check-ttl, or pass --file")
     for name in ("check_interval", "check_ttl"):
         if flags[name] == 0:
             raise click.BadParameter("must be greater than 0", param_hint=f"--{name.replace('_', '-')}")
@@ -94,8 +96,14 @@ def _read_flags(**flags: Any) -> dict[str, Any]:
     checks = [{kind: target, "interval": interval} for kind in ("http", "tcp") for target in flags[f"check_{kind}"]]
     if flags["check_ttl"]:
         checks.append({"ttl": f"{flags['check_ttl']:f}s"})
-    copied = {name: flags[name] for name in ("name", "port", "address", "tags")}
-    return {**copied, "id": flags["service_id"], "meta": dict(flags["meta"]), "checks": checks}
+    copied = {name: flags[name] for name in ("name", "address", "tags")}
+    return {
+        **copied,
+        "port": flags["port"] or 0,
+        "id": flags["service_id"],
+        "meta": dict(flags["meta"]),
+        "checks": checks,
+    }
 
 
 @click.command()
@@ -111,7 +119,7 @@ def deregister(session: Session, service_id: str) -> None:
       shoal services deregister web
     """
     with suggesting_ids(session, service_id):
-        session.report(session.typed.deregister(service_id), f"deregistered {service_id}")
+        session.report(session.client.deregister(service_id), f"deregistered {service_id}")
 
 
 @click.command()
@@ -129,7 +137,7 @@ def heartbeat(session: Session, service_id: str, status: str, output: str) -> No
       shoal services heartbeat worker --status critical --output 'disk full'
     """
     with suggesting_ids(session, service_id):
-        session.report(session.typed.heartbeat(service_id, status, output), f"reported {service_id} as {status}")
+        session.report(session.client.heartbeat(service_id, status, output), f"reported {service_id} as {status}")
 
 
 @contextmanager
@@ -144,7 +152,7 @@ def suggesting_ids(session: Session, service_id: str) -> Iterator[None]:
     except RefusedError as error:
         if error.status == 404:
             with suppress(ClientError):  # the token may lack service:read
-                registered = session.typed.registrations()["registrations"]
+                registered = session.client.registrations()["registrations"]
                 ids = [one["id"] for one in registered if one["service"] == service_id]
                 if ids and service_id not in ids:
                     raise Failure(f"{service_id!r} is a service name: pass an instance ID ({', '.join(ids)})") from None

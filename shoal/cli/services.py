@@ -8,8 +8,8 @@ from time import sleep, strftime
 from typing import Any, NamedTuple
 
 import click
-import msgspec
 
+from shoal.api.native.answers import InstanceAnswer, ServiceAnswer
 from shoal.cli import output
 from shoal.cli.completion import complete_services
 from shoal.cli.lazy_group import LIST_WORDS
@@ -18,18 +18,12 @@ from shoal.cli.root import Failure
 from shoal.cli.session import Session, agent_command
 from shoal.client.error import RefusedError, UnreachableError
 from shoal.client.event_feed import RETRY_PAUSE_MAX_S
-from shoal.client.exchange import segment
-from shoal.client.members import Maintenance
-from shoal.client.response import expect
 from shoal.protocol.address import format_host_port
 from shoal.protocol.bounded import back_off
 from shoal.protocol.escape import escape
 
-SERVICES_PATH = "/v1/cluster/services"
 WAIT_S = 30
 """The duration of each blocking query."""
-WATCH_TIMEOUT_S = 45.0
-"""Allows for the agent's jitter of up to a sixteenth of the wait, and for a large response."""
 CHANGE_PAUSE_S = 0.25
 """Limits the refresh rate while the list keeps changing."""
 QUIET_PAUSE_S = 1.0
@@ -42,57 +36,6 @@ PARTIAL = "this list may be incomplete: the agent has not synced its catalog, or
 
 SERVICE_HEADINGS = ("Service", "Instances", "Passing", "Warning", "Critical", "Tags")
 INSTANCE_HEADINGS = ("Node", "Address", "Id", "Tags", "Status", "Output")
-
-
-class ServiceItem(msgspec.Struct, frozen=True):
-    """The displayed fields of a service."""
-
-    name: str
-    tags: list[str]
-    instances: int
-    passing: int
-    warning: int
-    critical: int
-    maintenance: int = 0
-    maintenance_reasons: list[str] = []
-
-
-class CheckItem(msgspec.Struct, frozen=True):
-    """The displayed fields of a check."""
-
-    id: str
-    status: str
-    output: str = ""
-
-
-class InstanceItem(msgspec.Struct, frozen=True):
-    """The displayed fields of an instance."""
-
-    node: str
-    node_id: str
-    address: str
-    port: int
-    id: str
-    tags: list[str]
-    status: str
-    checks: list[CheckItem]
-    maintenance: Maintenance | None = None
-
-
-class ServiceList(msgspec.Struct, frozen=True):
-    """The response of /v1/cluster/services."""
-
-    index: int
-    services: list[ServiceItem]
-    partial: bool = False
-
-
-class InstanceList(msgspec.Struct, frozen=True):
-    """The response of /v1/cluster/services/NAME."""
-
-    index: int
-    instances: list[InstanceItem]
-    partial: bool = False
 
 
 class Row(NamedTuple):
@@ -109,7 +52,7 @@ class Listing:
 
     index: int
     noun: str
-    items: list[Any]
+    items: Sequence[object]
     headings: Sequence[str]
     rows: list[Row]
     empty: str
@@ -220,61 +163,46 @@ def _warn(message: str) -> None:
     output.print_text(message, err=True)
 
 
-def _get(session: Session, path: str, params: list[tuple[str, str]], index: int | None) -> Any:
-    if index is None:
-        return session.client.get(path, params)
-    params = [*params, ("index", str(index)), ("wait", f"{WAIT_S}s")]
-    return session.client.call("GET", path, params, timeout_s=WATCH_TIMEOUT_S).json()
-
-
 def _fetch_services(session: Session, tags: Sequence[str], passing: bool, index: int | None) -> Listing:
-    response = _get(session, SERVICES_PATH, [], index)
-    listed = expect(response, ServiceList, "a list of services")
-    kept = [
-        (raw, item)
-        for raw, item in zip(response["services"], listed.services, strict=True)
-        if set(tags) <= set(item.tags) and (item.passing or not passing)
-    ]
-    has_maintenance = any(item.maintenance for _, item in kept)
+    listed = session.client.services(index, timeout=WAIT_S)
+    kept = [item for item in listed["services"] if set(tags) <= set(item["tags"]) and (item["passing"] or not passing)]
+    has_maintenance = any(item.get("maintenance") for item in kept)
     headings = (*SERVICE_HEADINGS, "Maintenance") if has_maintenance else SERVICE_HEADINGS
-    rows = [_service_row(item, has_maintenance) for _, item in kept]
+    rows = [_service_row(item, has_maintenance) for item in kept]
     empty = "no services match" if tags or passing else "no services are registered"
-    return Listing(listed.index, "services", [raw for raw, _ in kept], headings, rows, empty, listed.partial)
+    return Listing(listed["index"], "services", kept, headings, rows, empty, listed.get("partial", False))
 
 
 def _fetch_instances(session: Session, name: str, tags: Sequence[str], passing: bool, index: int | None) -> Listing:
-    params = [("tag", tag) for tag in tags] + ([("passing", "true")] if passing else [])
-    response = _get(session, f"{SERVICES_PATH}/{segment(name)}", params, index)
-    listed = expect(response, InstanceList, "a list of services")
-    rows = [_instance_row(item) for item in listed.instances]
-    empty = f"no instances of {escape(name)} {'match' if params else 'are registered'}"
-    return Listing(listed.index, "instances", response["instances"], INSTANCE_HEADINGS, rows, empty, listed.partial)
+    listed = session.client.instances(name, tags=tags, passing=passing, index=index, timeout=WAIT_S)
+    found = listed["instances"]
+    rows = [_instance_row(item) for item in found]
+    empty = f"no instances of {escape(name)} {'match' if tags or passing else 'are registered'}"
+    return Listing(listed["index"], "instances", found, INSTANCE_HEADINGS, rows, empty, listed.get("partial", False))
 
 
-def _service_row(item: ServiceItem, has_maintenance: bool) -> Row:
-    counts = [str(item.instances), str(item.passing), str(item.warning), str(item.critical - item.maintenance)]
-    nouns = ("instance" if item.instances == 1 else "instances", "passing", "warning", "critical")
+def _service_row(item: ServiceAnswer, has_maintenance: bool) -> Row:
+    maintenance = item.get("maintenance", 0)
+    counts = [str(item["instances"]), str(item["passing"]), str(item["warning"]), str(item["critical"] - maintenance)]
+    nouns = ("instance" if item["instances"] == 1 else "instances", "passing", "warning", "critical")
     words = [f"{count} {noun}" for count, noun in zip(counts, nouns, strict=True)]
-    tags = ",".join(item.tags)
-    cells = [item.name, *counts, tags]
-    reasons = f" ({_shorten('; '.join(item.maintenance_reasons))})" if item.maintenance_reasons else ""
+    tags = ",".join(item["tags"])
+    cells = [item["name"], *counts, tags]
+    reasons = f" ({_shorten('; '.join(item['maintenance_reasons']))})" if item.get("maintenance_reasons") else ""
     if has_maintenance:
-        cells.append(f"{item.maintenance}{reasons}")
-    if item.maintenance:
-        words.append(f"{item.maintenance} in maintenance{reasons}")
-    return Row(item.name, cells, (item.name, *words, tags))
+        cells.append(f"{maintenance}{reasons}")
+    if maintenance:
+        words.append(f"{maintenance} in maintenance{reasons}")
+    return Row(item["name"], cells, (item["name"], *words, tags))
 
 
-def _instance_row(item: InstanceItem) -> Row:
-    address = _join_address(item.address, item.port)
-    status, text = item.status, _worst_output(item)
-    if item.maintenance:
-        status, text = (
-            "maintenance",
-            _shorten(f"{item.maintenance.scope}: {item.maintenance.reason or output.NO_REASON}"),
-        )
-    cells = (item.node, address, item.id, ",".join(item.tags), status, text)
-    return Row(f"{item.node_id} {item.id}", cells, cells)
+def _instance_row(item: InstanceAnswer) -> Row:
+    address = _join_address(item["address"], item["port"])
+    status, text = str(item["status"]), _worst_output(item)
+    if state := item.get("maintenance"):
+        status, text = "maintenance", _shorten(f"{state['scope']}: {state['reason'] or output.NO_REASON}")
+    cells = (item["node"], address, item["id"], ",".join(item["tags"]), status, text)
+    return Row(f"{item['node_id']} {item['id']}", cells, cells)
 
 
 def _join_address(host: str, port: int) -> str:
@@ -282,13 +210,13 @@ def _join_address(host: str, port: int) -> str:
     return format_host_port(host, port) if port else host
 
 
-def _worst_output(item: InstanceItem) -> str:
+def _worst_output(item: InstanceAnswer) -> str:
     """Return the worst check's output on one line, with the number of other failing checks."""
-    failing = [check for check in item.checks if check.status != "passing"]
+    failing = [check for check in item["checks"] if check["status"] != "passing"]
     if not failing:
         return ""
-    worst = next((check for check in failing if check.status == item.status), failing[0])
-    text = _shorten(f"{worst.id}: {' '.join(worst.output.split()) or worst.status}")
+    worst = next((check for check in failing if check["status"] == item["status"]), failing[0])
+    text = _shorten(f"{worst['id']}: {' '.join(worst['output'].split()) or worst['status']}")
     return text if len(failing) == 1 else f"{text} (and {len(failing) - 1} more)"
 
 

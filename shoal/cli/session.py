@@ -3,9 +3,10 @@
 import functools
 import re
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any, TypeVar
 
 import click
 from click.core import ParameterSource
@@ -13,23 +14,27 @@ from click.core import ParameterSource
 from shoal.cli.output import json_option, print_json, print_table, print_text
 from shoal.cli.parameter import PathParam, VariableOption
 from shoal.cli.root import Failure
-from shoal.client.error import ClientError
-from shoal.client.exchange import DEFAULT_URL, HttpClient, Params
+from shoal.client.error import ClientError, RefusedError
+from shoal.client.exchange import DEFAULT_URL
+from shoal.client.http import Client
 from shoal.client.local_agent import find_certificate, find_local_agent
-from shoal.client.response import expect
+from shoal.client.response import Cause, Response, find_cause
 from shoal.client.token_file import find_owning_directory, find_token
+from shoal.client.tolerant import read_tolerantly
 from shoal.node.config.text import unquote
+from shoal.node.version import VERSION
 from shoal.protocol.escape import escape
 
-if TYPE_CHECKING:
-    from shoal.client.http import Client
+T = TypeVar("T")
 
-KEYS_PATH = "/v1/cluster/keys"
+JsonObject = dict[str, Any]
+"""A response that has no type in `answers`."""
+
 COMMANDS_BY_ROUTE = {
     "GET /v1/peers": "`shoal peers list`",
     "GET /v1/cluster/members": "`shoal members`",
     "GET /v1/agent/members": "`shoal members`",
-    f"GET {KEYS_PATH}": "`shoal keys list`",
+    "GET /v1/cluster/keys": "`shoal keys list`",
     "GET /v1/cluster/tokens": "`shoal token list`",
     "GET /v1/cluster/services": "`shoal services`",
     "DELETE /v1/peers/self": "`shoal peers remove-self`",
@@ -39,33 +44,22 @@ COMMANDS_BY_ROUTE = {
 _ROUTE = re.compile(r"(?:GET|POST|PUT|DELETE) /v1/[\w/-]+")
 
 
+class _TolerantClient(Client):
+    """A client whose responses stay whole, and may come from an agent of any version."""
+
+    def _decode(self, response: Response, answer: type[T]) -> T:
+        return read_tolerantly(response.json(), answer)
+
+
 @dataclass(frozen=True, slots=True)
 class Session:
     """A command's client for the agent, and its output format."""
 
-    client: HttpClient
+    client: Client
     as_json: bool
 
-    @property
-    def typed(self) -> "Client":
-        """The client with a method for each route. Most commands do without it, as its types are slow to import."""
-        from shoal.client.http import Client
-
-        typed = Client()
-        vars(typed).update(vars(self.client))
-        return typed
-
-    def fetch_rows(self, path: str, noun: str, params: Params = ()) -> list[dict[str, Any]]:
-        """Fetch a list of objects: either the whole response, or its field `noun`."""
-        response = self.client.get(path, params)
-        return expect(response, list[dict[str, Any]], f"a list of {noun}", noun if isinstance(response, dict) else "")
-
     def print_rows(
-        self,
-        rows: list[dict[str, Any]],
-        headings: Sequence[str],
-        cells: Callable[[dict[str, Any]], Sequence[str]],
-        nothing: str = "",
+        self, rows: Sequence[T], headings: Sequence[str], cells: Callable[[T], Sequence[str]], nothing: str = ""
     ) -> None:
         """Print a list as JSON or as a table. For an empty table, print the message `nothing` if one is given."""
         if self.as_json:
@@ -78,7 +72,7 @@ class Session:
     def report(self, response: Any, message: str) -> None:
         """Print the result of a change: the response with --json, and otherwise the message."""
         if self.as_json:
-            print_json(response if response is not None else {})
+            print_json(response)
         else:
             print_text(escape(message))
 
@@ -92,10 +86,23 @@ def agent_command(function: Callable[..., None]) -> Callable[..., None]:
         try:
             session = Session(connect(click.get_current_context()), as_json)
             function(session=session, **{name: value for name, value in options.items() if name not in AGENT_OPTIONS})
+        except RefusedError as error:
+            raise Failure(_explain_too_old(session.client, error) or name_commands(str(error))) from None
         except ClientError as error:
             raise Failure(name_commands(str(error))) from None
 
     return connection_options(command)
+
+
+def _explain_too_old(client: Client, error: RefusedError) -> str:
+    """Return the message for a route that an older agent lacks, or an empty string for any other error."""
+    if error.code and find_cause(error.status, error.sentence)[0] is Cause.UNKNOWN_ROUTE:
+        with suppress(ClientError):
+            version = client.identity()["version"]
+            theirs, ours = ([int(number) for number in re.findall(r"\d{1,9}", one)] for one in (version, VERSION))
+            if theirs < ours:
+                return f"the agent at {client.url} is too old for this command: upgrade it from {version} to {VERSION}"
+    return ""
 
 
 def connection_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -105,14 +112,14 @@ def connection_options(command: Callable[..., None]) -> Callable[..., None]:
     return command
 
 
-def connect(ctx: click.Context) -> HttpClient:
+def connect(ctx: click.Context) -> Client:
     """Create the client from a command's options. Raises a usage error, or ClientError for an unusable token file."""
     given = ctx.params
     url, data_dir = unquote(given["url"]), given["data_dir"]
     if ctx.get_parameter_source("url") is ParameterSource.DEFAULT:
         url, data_dir = find_local_agent(data_dir or find_owning_directory(given["token_file"]))
     try:
-        client = HttpClient(
+        client = _TolerantClient(
             url,
             ca_file=given["ca_file"],
             client_cert=given["client_cert"],

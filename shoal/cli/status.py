@@ -8,7 +8,6 @@ from shoal.api.native.answers import StatusAnswer
 from shoal.cli.output import paint_status, print_json, print_pairs, print_text
 from shoal.cli.root import EXIT_FAILED
 from shoal.cli.session import Session, agent_command
-from shoal.client.typed import convert
 from shoal.protocol.escape import escape
 
 VERDICT_COLORS = {"healthy": "green", "degraded": "yellow", "critical": "red"}
@@ -27,10 +26,9 @@ def status(session: Session) -> None:
       shoal status
       shoal status --json | jq -r '.findings[].summary'
     """
-    received = session.client.get("/v1/cluster/status")
-    answer = convert(received, StatusAnswer)
+    answer = session.client.status()
     if session.as_json:
-        print_json(received)
+        print_json(answer)
     else:
         _print_status(answer)
     if answer["findings"]:
@@ -40,7 +38,7 @@ def status(session: Session) -> None:
 def _print_status(answer: StatusAnswer) -> None:
     count, verdict = len(answer["findings"]), answer["verdict"]
     problems = f"{count or 'no'} problem{'' if count == 1 else 's'}"
-    painted = click.style(verdict, fg=VERDICT_COLORS[verdict], bold=True)
+    painted = click.style(escape(verdict), fg=VERDICT_COLORS.get(verdict), bold=True)
     print_text(f"The cluster is {painted}: {escape(answer['node'])} found {problems}.")
     missing = {"did not respond": len(answer["unresponsive"]), "too old to report": len(answer["outdated"])}
     rows = (

@@ -2,10 +2,10 @@
 
 import re
 from pathlib import Path
-from typing import Any
 
 import click
 
+from shoal.api.native.answers import TokenAnswer
 from shoal.cli.completion import complete_tokens
 from shoal.cli.lazy_group import CommandGroup
 from shoal.cli.output import print_json, print_text
@@ -13,11 +13,8 @@ from shoal.cli.parameter import NEVER, PathParam, read_lifetime_ms
 from shoal.cli.root import Failure
 from shoal.cli.session import Session, agent_command
 from shoal.client.error import RefusedError
-from shoal.client.exchange import segment
-from shoal.client.response import expect
 from shoal.protocol.escape import escape
 
-TOKENS_PATH = "/v1/cluster/tokens"
 CLUSTER_LIFETIME = "90d"
 _ID = re.compile(r"[0-9a-f]{1,16}")
 
@@ -69,16 +66,11 @@ def create(
     if is_cluster != (operator_key is not None):
         raise click.UsageError("a cluster token needs both --cluster and --operator-key FILE")
     if operator_key is not None:
-        from shoal.client.cluster_token import create_cluster_token
-
-        lifetime_s = _read_cluster_lifetime_s(expires)
-        response: dict[str, Any] = dict(create_cluster_token(session.client, operator_key, name, wanted, lifetime_s))
+        response = session.client.create_cluster_token(operator_key, name, wanted, _read_cluster_lifetime_s(expires))
     else:
-        body: dict[str, object] = {"name": name, "scopes": wanted}
-        if expires is not None and (lifetime_ms := read_lifetime_ms(expires)) is not None:
-            body["expires_in"] = f"{lifetime_ms}ms"
-        response = session.client.send("POST", TOKENS_PATH, body=body)
-    secret = expect(response, str, "a token", "token")
+        lifetime_ms = None if expires is None else read_lifetime_ms(expires)
+        response = session.client.create_token(name, wanted, None if lifetime_ms is None else lifetime_ms / 1000)
+    secret = response["token"]
     if session.as_json:
         print_json({key: response.get(key) for key in ("token", "id", "scopes")})
         return
@@ -116,7 +108,7 @@ def list_tokens(session: Session) -> None:
       shoal token list
     """
     headings = ("Id", "Name", "Scopes", "Created", "Expires", "Last used")
-    rows = session.fetch_rows(TOKENS_PATH, "tokens")
+    rows = session.client.tokens()["tokens"]
     if any(row.get("cluster") or row.get("revoked") for row in rows):
         session.print_rows(rows, (*headings, "Kind"), lambda row: [*_cells(row), _kind(row)])
     else:
@@ -142,45 +134,33 @@ def revoke(session: Session, token_id: str) -> None:
     """
     if not token_id or _ID.fullmatch(token_id):  # `segment` rejects an empty one
         try:
-            _revoke(session, token_id, token_id)
+            session.report(session.client.revoke_token(token_id), f"token {token_id} is revoked")
         except RefusedError as error:
             if error.status != 404:  # otherwise it may be a name, such as "db"
                 raise
         else:
             return
     id = _find_id(session, token_id)
-    _revoke(session, id, f"{token_id} ({id})")
-
-
-def _revoke(session: Session, id: str, shown: str) -> None:
-    session.report(session.client.send("DELETE", f"{TOKENS_PATH}/{segment(id)}"), f"token {shown} is revoked")
+    session.report(session.client.revoke_token(id), f"token {token_id} ({id}) is revoked")
 
 
 def _find_id(session: Session, name: str) -> str:
     """Return the ID of the only token with a name. A revoked token counts only if there is no other."""
-    named = [row for row in session.fetch_rows(TOKENS_PATH, "tokens") if row.get("name") == name]
+    named = [row for row in session.client.tokens()["tokens"] if row.get("name") == name]
     found = [row for row in named if not row.get("revoked")] or named[-1:]
     if not found:  # the name is not quoted, because it may be a secret that was passed by mistake
         raise Failure("no token has this name or ID: `shoal token list` lists them")
     if len(found) > 1:
         choices = ", ".join(f"{row.get('id')} ({_kind(row)}, created {row.get('created_at')})" for row in found)
         raise Failure(f"{len(found)} tokens are named {name!r}, so none was revoked: pass one of the IDs {choices}")
-    return expect(found[0], str, "a token", "id")
+    return found[0]["id"]
 
 
-def _cells(row: dict[str, Any]) -> list[str]:
-    scopes = row.get("scopes")
-    expires = str(row.get("expires_at") or "never")
-    return [
-        str(row.get("id")),
-        str(row.get("name")),
-        ",".join(map(str, scopes)) if isinstance(scopes, list) else "",
-        str(row.get("created_at")),
-        f"expired {expires}" if row.get("expired") else expires,
-        str(row.get("last_used_at") or "-"),
-    ]
+def _cells(row: TokenAnswer) -> list[str]:
+    expires = ("expired " if row.get("expired") else "") + (row["expires_at"] or "never")
+    return [row["id"], row["name"], ",".join(row["scopes"]), row["created_at"], expires, row.get("last_used_at") or "-"]
 
 
-def _kind(row: dict[str, Any]) -> str:
+def _kind(row: TokenAnswer) -> str:
     kind = "cluster" if row.get("cluster") else "local"
     return f"{kind}, revoked" if row.get("revoked") else kind

@@ -6,10 +6,9 @@ import sys
 
 import click
 
-from shoal.cli.output import print_json, print_text
+from shoal.api.native.answers import CodeAnswer
+from shoal.cli.output import print_text
 from shoal.cli.session import Session, agent_command
-from shoal.client.response import expect
-from shoal.protocol.escape import escape
 
 
 @click.command()
@@ -27,12 +26,8 @@ def ui(session: Session, is_opened: bool) -> None:
     """
     url = f"{session.client.url}/ui/"
     if _requires_token(session):
-        response = session.client.send("POST", "/v1/cluster/sign-in/codes")
-        url += "#code=" + expect(response, str, "a sign-in code", "code")
-    if session.as_json:
-        print_json({"url": url})
-    else:
-        click.echo(escape(url))
+        url += "#code=" + session.client.request("POST", "/v1/cluster/sign-in/codes", answer=CodeAnswer)["code"]
+    session.report({"url": url}, url)
     if is_opened and not _open(url):
         print_text("could not start a browser; open the URL manually", err=True)
 

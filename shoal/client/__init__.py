@@ -5,7 +5,7 @@
 Reading order: `http` (`Client`, with a typed method for each route), `typed` (validation), `async_client`, `exchange`
 (one request and its limits), `deadline`, `response` and `error`, `server_event`, `event_feed` and `stream` (streaming),
 `token_file`, `directory_token`, `cluster_token` and `tls` (credentials), `local_agent`, `waiting`, `service_watch`,
-`arguments`, `members` (the fields that tables show).
+`arguments`, `tolerant` (responses of other versions).
 """
 
 from importlib import import_module
@@ -146,7 +146,7 @@ _SOURCES = (".error", ".stream", ".typed", ".waiting", ".http", "shoal.api.nativ
 if not TYPE_CHECKING:  # a type checker would accept any misspelled name
 
     def __getattr__(name: str) -> object:
-        """Import on first use: commands such as `shoal members` need only a small part of this package."""
+        """Import on first use: commands such as `shoal backup` need only a small part of this package."""
         if name in __all__:
             for source in _SOURCES:
                 if hasattr(module := import_module(source, __name__), name):

@@ -87,7 +87,8 @@ class EventFeed(Iterator[ServerEvent]):
                 met = met or isinstance(error, StreamBrokenError)
                 if not met:
                     raise
-                reason = str(error).partition(": start an agent")[0]  # the agent may only be restarting
+                is_down = isinstance(error.__cause__, ConnectionRefusedError)  # no advice: it may only be restarting
+                reason = f"nothing is listening at {self._client.url}" if is_down else str(error)
             if not self._closed.is_set():
                 if self.when_broken is not None:
                     self.when_broken(reason, pause_s)

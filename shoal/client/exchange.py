@@ -5,7 +5,7 @@ import http.client
 import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
@@ -15,9 +15,7 @@ from shoal.client.directory_token import DirectoryToken
 from shoal.client.error import ClientError, StreamBrokenError, UnreachableError
 from shoal.client.response import Response, rejection_error
 from shoal.client.server_event import ServerEvent, read_events
-
-if TYPE_CHECKING:
-    from ssl import SSLContext
+from shoal.protocol.address import format_host_port
 
 DEFAULT_URL = "http://127.0.0.1:4646"
 REQUEST_TIMEOUT_S = 10.0
@@ -43,7 +41,7 @@ class HttpClient:
         client_key: Path | None = None,
     ) -> None:
         self._tls, self._host, self._port = _split_url(url)
-        self.url = f"{'https' if self._tls else 'http'}://{_bracket(self._host)}:{self._port}"
+        self.url = f"{'https' if self._tls else 'http'}://{format_host_port(self._host, self._port)}"
         self.token = token
         self.token_origin = "given with --token"
         """Where the token came from. Error messages put this after "the token"."""
@@ -92,7 +90,7 @@ class HttpClient:
         deadline = deadline or Deadline(timeout_s or self.timeout_s)
         with self._translate_errors(deadline), contextlib.closing(self._connection(deadline)) as connection:
             response = self._request(connection, method, path, params, body)
-            return Response(response.status, _read_body(response))
+            return _read_response(response)
 
     def events(
         self,
@@ -115,7 +113,7 @@ class HttpClient:
             method = "GET" if body is None else "POST"
             response = self._request(connection, method, path, params, body, accept="text/event-stream")
             if response.status != 200:
-                self.refuse(Response(response.status, _read_body(response)))
+                self.refuse(_read_response(response))
             deadline.limit_s = silence_max_s
             deadline.renew()
             with self._translate_errors(deadline, StreamBrokenError):
@@ -127,8 +125,13 @@ class HttpClient:
 
     def _connection(self, deadline: Deadline) -> http.client.HTTPConnection:
         if self._tls:
+            from shoal.client.tls import trust  # loads OpenSSL, which plain HTTP does not need
+
             connection: http.client.HTTPConnection = self._connect_pinned(deadline) or http.client.HTTPSConnection(
-                self._host, self._port, timeout=deadline.limit_s, context=self._trust()
+                self._host,
+                self._port,
+                timeout=deadline.limit_s,
+                context=trust(self._ca_file, self._client_cert, self._client_key),
             )
         else:
             connection = http.client.HTTPConnection(self._host, self._port, timeout=deadline.limit_s)
@@ -166,11 +169,6 @@ class HttpClient:
                 undo.pop_all()
                 return connection
         return None
-
-    def _trust(self) -> "SSLContext":
-        from shoal.client.tls import trust  # loads OpenSSL, which plain HTTP does not need
-
-        return trust(self._ca_file, self._client_cert, self._client_key)
 
     def _request(
         self,
@@ -219,11 +217,9 @@ class HttpClient:
         """Convert the exceptions of `socket` and `http.client` to ClientError."""
         try:
             yield
-        except ConnectionRefusedError:
-            raise kind(
-                f"nothing is listening at {self.url}: start an agent with `shoal agent`, "
-                "or select another with --http URL or SHOAL_HTTP_ADDR"
-            ) from None
+        except ConnectionRefusedError as error:
+            advice = "start an agent with `shoal agent`, or select another with --http URL or SHOAL_HTTP_ADDR"
+            raise kind(f"nothing is listening at {self.url}: {advice}") from error
         except TimeoutError:
             raise kind(f"{self.url} did not respond within {deadline.limit_s:g} s") from None
         except socket.gaierror:
@@ -293,14 +289,10 @@ def _split_url(url: str) -> tuple[bool, str, int]:
     return tls, host, port if port is not None else (443 if tls else 4646)
 
 
-def _bracket(host: str) -> str:
-    return f"[{host}]" if ":" in host else host
-
-
-def _read_body(response: http.client.HTTPResponse) -> bytes:
+def _read_response(response: http.client.HTTPResponse) -> Response:
     body = response.read(BODY_SIZE_MAX + 1)
     if len(body) > BODY_SIZE_MAX:
         raise ValueError(f"body exceeds {BODY_SIZE_MAX >> 20} MiB")
     if response.length:  # read(n) does not report a body that ended early
         raise http.client.IncompleteRead(body, response.length)
-    return body
+    return Response(response.status, body)

@@ -1,7 +1,7 @@
 """`Client`, with a typed method for each route of the native API."""
 
 import os
-from collections.abc import Generator, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from http import HTTPMethod
 from pathlib import Path
@@ -21,16 +21,14 @@ from shoal.client.arguments import (
     choose_timeout,
     member_filters,
 )
-from shoal.client.deadline import Deadline
-from shoal.client.error import ClientError, StreamBrokenError
+from shoal.client.error import ClientError
 from shoal.client.event_feed import EventFeed
 from shoal.client.exchange import DEFAULT_URL, HttpClient, Params, segment
 from shoal.client.inbox import MESSAGES_PATH, InboxReader
-from shoal.client.local_agent import find_certificate, find_local_agent
-from shoal.client.response import expect
+from shoal.client.local_agent import client_from_environ
+from shoal.client.response import Response
 from shoal.client.service_watch import watch_instances
-from shoal.client.stream import QUERIES_PATH, Query, Stream, payload_fields
-from shoal.client.token_file import find_owning_directory, find_token
+from shoal.client.stream import QUERIES_PATH, Query, Stream, open_stream, payload_fields
 from shoal.client.typed import (
     ClusterEvent,
     ClusterEvents,
@@ -38,12 +36,13 @@ from shoal.client.typed import (
     MemberEvents,
     convert,
     decode_json,
+    log_records,
+    query_progress,
     typed_events,
 )
 from shoal.client.waiting import WaitResult, wait_until_ready
 from shoal.node.arguments import Addresses
 from shoal.node.config.secret_text import guard_path
-from shoal.node.config.text import read_path, unquote, unquote_path
 
 JOIN_TIMEOUT_S = 30.0
 """A join may need a handshake with each of the given addresses."""
@@ -112,31 +111,7 @@ class Client(HttpClient):
         Raises:
             ClientError: if the URL, a path or the token file is unusable.
         """
-
-        def path(variable: str) -> Path | None:
-            try:
-                text = unquote_path(environ.get(variable, ""))
-                return read_path(text, holds_secret=variable == "SHOAL_TOKEN_FILE") if text else None
-            except ValueError as error:
-                raise ClientError(f"{variable}: {error}") from None
-
-        url, data_dir = unquote(environ.get("SHOAL_HTTP_ADDR", "")), path("SHOAL_DATA_DIR")
-        token = unquote(environ.get("SHOAL_TOKEN", ""))
-        token_file, has_address = None if token else path("SHOAL_TOKEN_FILE"), bool(url)
-        if not has_address:
-            url, data_dir = find_local_agent(data_dir or find_owning_directory(token_file))
-        client = cls(
-            url,
-            token,
-            ca_file=path("SHOAL_CA_FILE"),
-            client_cert=path("SHOAL_CLIENT_CERT"),
-            client_key=path("SHOAL_CLIENT_KEY"),
-        )
-        client.find_certificate = partial(find_certificate, client.url, data_dir)
-        client.token_origin = "in SHOAL_TOKEN"
-        if not client.token:
-            client.token, client.token_origin = find_token(client.url, token_file, data_dir, has_address=has_address)
-        return client
+        return client_from_environ(cls, environ)
 
     def request(
         self,
@@ -154,8 +129,11 @@ class Client(HttpClient):
         `answer` can be any type that msgspec supports, such as a TypedDict, a dataclass or `list[str]`. Pass `bytes` to
         get the body unchanged.
         """
-        received = self.call(method, path, params, body, choose_timeout(timeout, timeout_s)).body
-        return cast(T, received) if answer is bytes else decode_json(received, answer)
+        response = self.call(method, path, params, body, choose_timeout(timeout, timeout_s))
+        return cast(T, response.body) if answer is bytes else self._decode(response, answer)
+
+    def _decode(self, response: Response, answer: type[T]) -> T:
+        return decode_json(response.body, answer)
 
     # --- members ----------------------------------------------------------------------------------
 
@@ -188,7 +166,7 @@ class Client(HttpClient):
         """
         params = [("address", address) for address in as_addresses(addresses)]
         report = self.request("POST", "/v1/agent/join", params, answer=dict[str, object], timeout=timeout)
-        joined: int = expect(report, int, "the result of a join", "num_joined")
+        joined = convert(report.get("num_joined"), int, "num_joined")
         if not joined:
             raise ClientError(str(report.get("error") or report.get("warning") or "no address responded").strip())
         return joined
@@ -314,18 +292,7 @@ class Client(HttpClient):
             UnreachableError: from the iteration, if the connection breaks.
         """
         params = {"level": level, "lines": str(lines), "follow": "true" if follow else "false"}
-        deadline = Deadline(self.timeout_s)
-        events = self.events("/v1/cluster/logs", params, deadline=deadline)
-        next(events, None)  # sends the request
-
-        def records() -> Generator[answers.LogAnswer]:
-            try:
-                yield from (convert(event.data, answers.LogAnswer) for event in events if event.kind == "log")
-            except StreamBrokenError:
-                if not deadline.is_ended:
-                    raise
-
-        return Stream(records(), deadline.end)
+        return open_stream(self, "/v1/cluster/logs", log_records, params)
 
     def debug(self) -> answers.DebugAnswer:
         """Return a support bundle, which contains no keys, tokens or handler secrets."""
@@ -504,22 +471,7 @@ class Client(HttpClient):
         body = _addressed(name, payload, nodes, tags) | {
             "timeout": None if timeout is None else f"{as_seconds('timeout', timeout):f}s"
         }
-        deadline = Deadline(self.timeout_s)
-        events = self.events(QUERIES_PATH, deadline=deadline, body=body)
-        next(events, None)  # sends the request
-
-        def progress() -> Generator[answers.QueryProgressAnswer]:
-            try:
-                for item in typed_events(events):
-                    yield item
-                    if item["event"] == "done":
-                        return
-                raise StreamBrokenError(f"{self.url} closed the stream before the query finished")
-            except StreamBrokenError:
-                if not deadline.is_ended:
-                    raise
-
-        return Stream(progress(), deadline.end)
+        return open_stream(self, QUERIES_PATH, partial(query_progress, self.url), body=body)
 
     def respond(self, name: str | None = None) -> Stream[Query]:
         """Register as a responder, and iterate over the queries for the agent's node, reconnecting as needed.

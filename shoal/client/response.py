@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import re
 from dataclasses import dataclass
+from enum import Enum
 from typing import Any, TypeVar
 
 import msgspec
@@ -15,11 +16,16 @@ ERROR_TEXT_LENGTH_MAX = 400
 
 T = TypeVar("T")
 
-_TOKEN_ERROR = re.compile(r"token|Permission denied|ACL")
-"""Matches a rejected token in any of the agent's APIs. Other 403 responses are about the client's address."""
-_UNKNOWN = re.compile(r"not found|not known")
-_MISSING_SCOPE = re.compile(r"(?<=the right )\S+|\S+(?= scope)")
-"""The wording depends on the agent's version."""
+
+class Cause(Enum):
+    """Causes of an error that share a status and a `code` with others.
+
+    Each value matches the messages of every release and dialect. Nothing else in the client reads a message.
+    """
+
+    UNKNOWN_TOKEN = r"ACL (?:token )?not found"
+    MISSING_SCOPE = r"Permission denied|this token does not (?:carry the right|have the) ([\w.:]*\w)"
+    UNKNOWN_ROUTE = r"(?:there is )?no such path|there is no \S+ here: under|Invalid method"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +63,7 @@ def rejection_error(url: str, response: Response, token_origin: str, is_withheld
             "pass the right --data-dir, or --http with --token or --token-file"
         )
     elif response.status in (401, 403):
-        text = _explain_token(url, token_origin, response.status, reason) or text
+        text = _explain_token(url, token_origin, *find_cause(response.status, reason)) or text
     return RefusedError(text, response.status, code, reason)
 
 
@@ -68,17 +74,26 @@ def _reason(body: bytes) -> str:
     return line if len(line) <= ERROR_TEXT_LENGTH_MAX else line[:ERROR_TEXT_LENGTH_MAX] + "..."
 
 
-def _explain_token(url: str, origin: str, status: int, reason: str) -> str:
+def find_cause(status: int, message: str) -> tuple[Cause | None, str]:
+    """Return the cause of an error response, and the missing scope if it names one."""
+    if status == 401:
+        return Cause.UNKNOWN_TOKEN, ""
+    for cause in Cause:
+        if found := re.match(cause.value, message):
+            return cause, "".join(found.groups(""))
+    return None, ""
+
+
+def _explain_token(url: str, origin: str, cause: Cause | None, scope: str) -> str:
     """Explain a 401 or 403 response, or return an empty string if the token was not the cause."""
-    if status == 403 and not _TOKEN_ERROR.search(reason):
+    if cause is None:
         return ""
     if not origin:
         return (
             f"the agent at {url} requires a token: pass --token, set SHOAL_TOKEN, or pass --data-dir DIR if it is local"
         )
-    if status == 403 and not _UNKNOWN.search(reason):
-        scope = _MISSING_SCOPE.search(reason)
-        return f"the token {origin} does not have the {scope[0] if scope else 'required'} scope"
+    if cause is Cause.MISSING_SCOPE:
+        return f"the token {origin} does not have the {scope or 'required'} scope"
     return (
         f"the agent at {url} does not recognize the token {origin}: it may be expired, revoked or from another agent; "
         "pass a valid one with --token or --data-dir"

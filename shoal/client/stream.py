@@ -5,7 +5,10 @@ from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass, field
 from typing import Self, TypeVar
 
-from shoal.client.exchange import HttpClient
+from shoal.client.deadline import Deadline
+from shoal.client.error import StreamBrokenError
+from shoal.client.exchange import HttpClient, Params
+from shoal.client.server_event import ServerEvent
 
 QUERIES_PATH = "/v1/cluster/queries"
 
@@ -33,6 +36,28 @@ class Stream(Iterator[T]):
         self._disconnect()
         with contextlib.suppress(ValueError):  # another thread waits in it, and will find it disconnected
             self._items.close()
+
+
+def open_stream(
+    client: HttpClient,
+    path: str,
+    read: Callable[[Iterator[ServerEvent]], Iterator[T]],
+    params: Params = (),
+    body: object = None,
+) -> Stream[T]:
+    """Open a stream that does not reconnect. `read` turns its events into items."""
+    deadline = Deadline(client.timeout_s)
+    events = client.events(path, params, deadline=deadline, body=body)
+    next(events, None)  # sends the request
+
+    def items() -> Generator[T]:
+        try:
+            yield from read(events)
+        except StreamBrokenError:
+            if not deadline.is_ended:
+                raise
+
+    return Stream(items(), deadline.end)
 
 
 @dataclass(frozen=True, slots=True)

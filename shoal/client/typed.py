@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from shoal.api.native import answers
-from shoal.client.error import ClientError
+from shoal.client.error import ClientError, StreamBrokenError
 from shoal.client.event_feed import EventFeed
 from shoal.client.server_event import ServerEvent
 
@@ -90,21 +90,38 @@ def typed_events(events: Iterable[ServerEvent]) -> Generator[Any]:
             yield convert({"event": event.kind} | convert(event.data, dict), _MESSAGING_TYPES[event.kind])
 
 
+def log_records(events: Iterable[ServerEvent]) -> Iterator[answers.LogAnswer]:
+    """Validate the records of the log stream."""
+    return (convert(event.data, answers.LogAnswer) for event in events if event.kind == "log")
+
+
+def query_progress(url: str, events: Iterable[ServerEvent]) -> Iterator[answers.QueryProgressAnswer]:
+    """Validate the events of a query, which must end with "done"."""
+    for item in typed_events(events):
+        yield item
+        if item["event"] == "done":
+            return
+    raise StreamBrokenError(f"{url} closed the stream before the query finished")
+
+
 def decode_json(body: bytes, kind: type[T]) -> T:
     """Decode a body as `kind`, or raise `ClientError`."""
     try:
         return msgspec.json.decode(body, type=kind)
     except msgspec.DecodeError as error:
-        raise _unexpected(error) from None
+        raise unexpected(error) from None
 
 
-def convert(value: object, kind: type[T]) -> T:
+def convert(value: object, kind: type[T], field: str = "") -> T:
     """Check that decoded JSON is a `kind`, or raise `ClientError`."""
     try:
         return msgspec.convert(value, kind)
     except msgspec.ValidationError as error:
-        raise _unexpected(error) from None
+        raise unexpected(error, field) from None
 
 
-def _unexpected(error: Exception) -> ClientError:
-    return ClientError(f"unexpected response, possibly from another version of Shoal: {error}")
+def unexpected(problem: object, field: str = "") -> ClientError:
+    """Return the error for a response, or one of its fields, that does not have the declared type."""
+    where = f" - at `{field}`" if field else ""
+    message = f"unexpected response, possibly from another version of Shoal: {problem}{where}"
+    return ClientError(f"{message} (is this a Shoal agent?)")

@@ -1,16 +1,14 @@
 """Polls an agent until the cluster is ready for a program to start."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from http import HTTPStatus
 from typing import TypedDict
 
-import msgspec
-
+from shoal.api.native.answers import InstancesAnswer, MemberAnswer, MembersAnswer
 from shoal.client.error import ClientError, RefusedError, UnreachableError, WaitTimeoutError
 from shoal.client.exchange import HttpClient, segment
-from shoal.client.members import MEMBERS_PATH, MemberRow, read_members
-from shoal.client.response import expect
+from shoal.client.tolerant import read_tolerantly
 
 POLL_S = 0.25
 REQUEST_TIMEOUT_MIN_S = 1.0
@@ -27,11 +25,6 @@ class WaitResult(TypedDict):
     datacenters: list[str]
     """The datacenters of those instances, sorted. An older agent may not report them."""
     waited_s: float
-
-
-class _Instance(msgspec.Struct, frozen=True):
-    node_id: str = ""
-    datacenter: str = ""
 
 
 class _NotReadyError(Exception):
@@ -84,8 +77,9 @@ def _check(
         raise _NotReadyError(error) from None
     timeout_s = max(REQUEST_TIMEOUT_MIN_S, min(client.timeout_s, deadline - time.monotonic()))
 
-    def list_members(**filters: str) -> list[MemberRow]:
-        return read_members(client.call("GET", MEMBERS_PATH, filters, timeout_s=timeout_s).json())
+    def list_members(**filters: str) -> Sequence[MemberAnswer]:
+        listed = client.call("GET", "/v1/cluster/members", filters, timeout_s=timeout_s)
+        return read_tolerantly(listed.json(), MembersAnswer)["members"]
 
     def is_wanted(name: str) -> bool:
         return datacenter is None or name.lower() == datacenter.lower()
@@ -94,17 +88,17 @@ def _check(
     if members is None and service is None:
         client.call("GET", "/readyz", timeout_s=timeout_s)
     if members is not None:
-        alive = sum(is_wanted(member.datacenter) for member in list_members(status="alive"))
+        alive = sum(is_wanted(member["datacenter"]) for member in list_members(status="alive"))
         if alive < members:
             raise _NotReadyError(f"{alive} of {members} members {'is' if alive == 1 else 'are'} alive{where}")
     if service is None:
         return alive, []
     found = client.call("GET", f"/v1/cluster/services/{segment(service)}", {"passing": "true"}, timeout_s=timeout_s)
-    instances = expect(found.json(), list[_Instance], "a list of instances", "instances")
-    datacenters = [instance.datacenter for instance in instances]
+    instances = read_tolerantly(found.json(), InstancesAnswer)["instances"]
+    datacenters = [instance.get("datacenter", "") for instance in instances]
     if datacenter is not None and not all(datacenters):  # an older agent reports datacenters only for members
-        by_id = {member.id: member.datacenter for member in list_members()}
-        datacenters = [by_id[instance.node_id] for instance in instances if instance.node_id in by_id]
+        by_id = {member["id"]: member["datacenter"] for member in list_members()}
+        datacenters = [by_id[instance["node_id"]] for instance in instances if instance["node_id"] in by_id]
     if passing := list(filter(is_wanted, datacenters)):
         return alive, passing
     elsewhere = f", only in {', '.join(sorted(set(datacenters)))}" if datacenters else ""

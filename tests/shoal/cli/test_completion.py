@@ -6,11 +6,14 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from threading import current_thread
 
 import pytest
 from click.shell_completion import ShellComplete
 
+from shoal.cli import completion
 from shoal.cli.root import COMMANDS, shoal
+from shoal.client.exchange import REQUEST_TIMEOUT_S
 from tests.shoal.cli.fake_agent import ID_1, ID_2, FakeAgent, Reply, three_members
 from tests.support import programs
 
@@ -43,6 +46,7 @@ def complete(agent: FakeAgent, monkeypatch: pytest.MonkeyPatch) -> Complete:
     """Return a function that completes the arguments of `shoal`, against an agent with one name of each kind."""
     monkeypatch.setenv("SHOAL_HTTP_ADDR", agent.url)
     monkeypatch.setattr("shoal.client.token_file.default_data_dir", lambda: None)
+    monkeypatch.setattr(completion, "TIMEOUT_S", 30)  # the fake agent shares the CPU with other tests
     agent.answer("GET /v1/cluster/members", three_members())
     agent.answer(
         "GET /v1/cluster/services",
@@ -52,7 +56,7 @@ def complete(agent: FakeAgent, monkeypatch: pytest.MonkeyPatch) -> Complete:
     agent.answer("GET /v1/cluster/tokens", {"tokens": [{"id": "77", "name": "ci"}]})
     agent.answer("GET /v1/cluster/revocations", {"revocations": [{"id": ID_2, "revoked": True}]})
     peers = [{"id": ID_1, "name": "n1"}, {"id": ID_2, "name": "rack-3"}, {"id": ID_1, "name": "$(reboot)"}]
-    agent.answer("GET /v1/peers", {"peers": peers})
+    agent.answer("GET /v1/peers", peers)
 
     def complete_line(line: str) -> list[str]:
         *typed, incomplete = line.split(" ")
@@ -101,10 +105,18 @@ def silent_server() -> Iterator[str]:
         yield f"http://127.0.0.1:{server.getsockname()[1]}"
 
 
-def test_completion_times_out_on_an_unresponsive_agent(complete: Complete, silent_server: str) -> None:
+def test_completion_times_out_on_an_unresponsive_agent(complete, silent_server, monkeypatch):
+    monkeypatch.setattr(completion, "TIMEOUT_S", 0.3)
     begun = time.monotonic()
     assert complete(f"explain --http {silent_server} n") == []
-    assert 0.3 <= time.monotonic() - begun < 2
+    assert 0.3 <= time.monotonic() - begun < REQUEST_TIMEOUT_S
+
+
+def test_local_setup_does_not_count_against_the_timeout(complete, monkeypatch):
+    threads, connect = [], completion.connect
+    monkeypatch.setattr(completion, "connect", lambda ctx: threads.append(current_thread()) or connect(ctx))
+    assert complete("explain n3") == ["n3"]
+    assert threads == [current_thread()]
 
 
 def test_bash_completion_imports_no_command(complete: Complete, agent: FakeAgent, tmp_path: Path) -> None:

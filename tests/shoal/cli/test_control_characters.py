@@ -56,7 +56,7 @@ ROUTES: dict[str, Any] = {
     "GET /v1/cluster/revocations": {"revocations": [REVOCATION]},
     "POST /v1/cluster/revocations": REVOCATION,
     "POST /v1/cluster/keys/rotate": {"key": SPITE} | {key: [SPITE] for key in ("missing", "away", "left_out", "added")},
-    "GET /v1/cluster/keys": {"keys": [{"id": SPITE, "state": SPITE, "shown_count": SPITE, "member_count": SPITE}]},
+    "GET /v1/cluster/keys": {"keys": [{"id": SPITE, "state": SPITE, "shown_count": 1, "member_count": 1}]},
     "POST /v1/cluster/keys": {"id": SPITE},
     "GET /v1/cluster/tokens": {"tokens": [TOKEN]},
     "POST /v1/cluster/tokens": TOKEN,

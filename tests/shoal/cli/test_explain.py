@@ -85,7 +85,7 @@ def test_explain_rejects_a_malformed_response(agent: FakeAgent, run: Run, answer
     result = run("explain", "n3")
 
     assert result.exit_code == 1
-    assert "not a member's history" in result.stderr
+    assert "unexpected response" in result.stderr
 
 
 @pytest.mark.parametrize("name_length", [2, 64])

@@ -26,13 +26,17 @@ ROUTES: dict[str, Any] = {
     "GET /v1/agent/health": {"client": {"ok": True, "message": 1}},
     "GET /v1/peers": [{"id": ID_1, "name": 1, "address": 2, "is_local": False, "created_at": 3}],
     f"GET /v1/peers/{ID_2}": {"id": ID_1, "name": 1, "created_at": 3},
-    "GET /v1/cluster/revocations": {"revocations": [{"id": ID_2, "revoked": True, "version": 1, "issuer": 2, "at": 3}]},
-    "GET /v1/cluster/keys": {"keys": [{"id": 1, "state": 2, "shown_count": 3, "member_count": 4}]},
-    "GET /v1/cluster/tokens": {"tokens": [{"id": 1, "name": 2, "scopes": [3], "created_at": 4, "expires_at": 5}]},
+    "GET /v1/cluster/revocations": {
+        "revocations": [{"id": ID_2, "revoked": True, "version": 1, "issuer": "2", "at": "3"}]
+    },
+    "GET /v1/cluster/keys": {"keys": [{"id": "1", "state": "2", "shown_count": 3, "member_count": 4}]},
+    "GET /v1/cluster/tokens": {
+        "tokens": [{"id": "1", "name": "2", "scopes": ["3"], "created_at": "4", "expires_at": "5"}]
+    },
     "GET /v1/cluster/license": {"license": {"license_id": 1, "max_nodes": 2, "seats_taken": 3, "issued_at": 4}},
     "POST /v1/agent/join": {"num_joined": 1, "num_self": 1, "error": "", "warning": ""},
-    "PUT /v1/cluster/tags": {"tags": {"a": 1}},
-    "POST /v1/cluster/keys/rotate": {"key": 1, "missing": [2], "away": [3], "left_out": 4},
+    "PUT /v1/cluster/tags": {"tags": {"a": "1"}},
+    "POST /v1/cluster/keys/rotate": {"key": "1", "missing": ["2"], "away": ["3"], "left_out": ["4"]},
     f"DELETE /v1/peers/{ID_2}": {"deleted": True},
 }
 COMMANDS = (

@@ -107,4 +107,4 @@ def test_keys_list_rejects_a_malformed_response(agent: FakeAgent, run: Run, answ
     result = run("keys", "list")
 
     assert (result.exit_code, result.stdout) == (1, "")
-    assert "the response is not a list of keys" in result.stderr
+    assert "unexpected response" in result.stderr

@@ -315,7 +315,7 @@ def test_peers_delete_rotates_for_an_already_revoked_peer(agent: FakeAgent, run:
 
 def test_empty_peer_list_prints_a_message(agent: FakeAgent, run: Run) -> None:
     agent.answer(f"GET {REVOCATIONS}", {"revocations": []})
-    agent.answer(f"GET {PEERS}", {"peers": []})
+    agent.answer(f"GET {PEERS}", [])
     assert run("peers", "revoked").stdout == "no revocations\n"
     assert run("peers", "list", "--remote").stdout == "no other peers\n"
 
@@ -357,8 +357,7 @@ def test_malformed_peer_list_is_rejected(agent: FakeAgent, run: Run, arguments: 
     agent.answer(f"GET {REVOCATIONS}", answer)
     result = run("peers", *arguments)
     assert result.exit_code == 1
-    noun = {"list": "peers", "revoked": "revocations"}[arguments[0]]
-    assert f"the response is not a list of {noun}" in result.stderr
+    assert "unexpected response" in result.stderr
 
 
 @pytest.mark.parametrize(

@@ -31,6 +31,13 @@ async def agent(node=None):
         yield AsyncClient(url, token=ADMIN_TOKEN), run
 
 
+async def test_service_with_a_ttl_check_needs_no_port():
+    async with agent() as (client, run):
+        (job,) = await run("services register job --check-ttl 30s --json")
+        assert (job["port"], [check["kind"] for check in job["checks"]]) == (0, ["ttl"])
+        assert (await client.register("job", checks=[{"ttl": "30s"}]))["port"] == 0
+
+
 async def test_service_is_registered_kept_alive_and_removed():
     async with agent() as (client, run):
         await run("services register web --id a/b --port 80 --tag v1 --meta k=v --check-ttl 1m")

@@ -195,7 +195,7 @@ def test_services_rejects_a_malformed_response(agent: FakeAgent, run: Run, answe
     result = run("services", *flags)
 
     assert result.exit_code == 1
-    assert "the response is not a list of services" in result.stderr
+    assert "unexpected response" in result.stderr
     assert result.stdout == ""
 
 
@@ -249,7 +249,7 @@ def test_watch_uses_blocking_queries(agent: FakeAgent, run: Run, monkeypatch: py
 
     assert [asked.params for asked in agent.asked] == [
         [("tag", "v1")],
-        *([("tag", "v1"), ("index", index), ("wait", f"{WAIT_S}s")] for index in ("9", "9", "12")),
+        *([("tag", "v1"), ("index", index), ("wait", f"{WAIT_S * 1000}ms")] for index in ("9", "9", "12")),
     ]
 
 

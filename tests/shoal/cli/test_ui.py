@@ -28,4 +28,4 @@ def test_ui_rejects_a_response_without_a_code(agent: FakeAgent, run: Run) -> Non
     agent.answer(CODES, {}, 201)
     result = run("ui")
     assert result.exit_code == 1
-    assert "not a sign-in code" in result.stderr
+    assert "unexpected response" in result.stderr
