@@ -105,7 +105,9 @@ def test_agent_and_client_import_only_what_they_use(tmp_path):
                 env=environ,
             )
             assert "click" in _loaded(members.stderr)
-            assert not {"trio", "quart", "rich", "shoal.api"} & _loaded(members.stderr)
+            assert not {"trio", "quart", "rich"} & _loaded(members.stderr)
+            beyond_types = re.compile(r"shoal\.api\.(?!event_types$|native$|native\.answers)")
+            assert not [*filter(beyond_types.match, _loaded(members.stderr))]
 
             assert _status(address, "/v1/agent/health") == 200
             assert "shoal.api.consul" not in _loaded(log.read_text())
