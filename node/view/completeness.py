@@ -95,11 +95,14 @@ class Completeness:
     def unready_reason(self) -> str:
         """Why clients should be sent elsewhere. Isolation is no reason, since the clients may be cut off too."""
         peers = self._peers
-        if peers.first_sync is FirstSync.JOINING and self._membership.live_count > 1 and not self._is_stopping:
-            return "" if self.view is View.WAITING else NOT_SYNCED  # its join is syncing, and reads wait for that
+        is_joining = peers.first_sync is FirstSync.JOINING and self._membership.live_count > 1
+        has_everyone = peers.first_sync is FirstSync.DONE and all(map(self._membership.is_live, peers.ids(AWAITED)))
+        if self.view is View.WAITING and (is_joining or has_everyone) and not self._is_stopping:
+            return ""  # the remaining facts are on their way, and reads wait for them
         awaited = filter(None, map(self._membership.get, peers.ids(AWAITED)))
         unsynced = [one for one in awaited if one.first_seen > peers.doubted_since - SPREAD_S]
-        return self.unreadable_reason or (NOT_SYNCED if unsynced and len(unsynced) >= len(peers.ids(LIVE)) else "")
+        is_behind = is_joining or (unsynced and len(unsynced) >= len(peers.ids(LIVE)))
+        return self.unreadable_reason or (NOT_SYNCED if is_behind else "")
 
     def missing(self) -> list[MemberId]:
         """Return the peers in doubt."""
