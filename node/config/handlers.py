@@ -19,7 +19,7 @@ from shoal.node.config.handler_spec import (
     read_script,
     read_url,
 )
-from shoal.node.config.parse import ConfigError, parse_duration, reported_at
+from shoal.node.config.parse import ConfigError, has_shape, parse_duration, reported_at
 from shoal.node.config.suggestion import describe_unknown
 from shoal.node.config.text import quote_value, read_path
 
@@ -117,8 +117,7 @@ def _check_shape(table: Mapping[str, Any]) -> None:
         if key not in _KEYS:
             raise ValueError(describe_unknown("key", key, _KEYS))
         types, wanted = _KEYS[key]
-        parts = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
-        if type(value) not in types or not all(isinstance(part, str) for part in parts):
+        if not has_shape(value, *types):
             raise ValueError(f"{key}: {quote_value(value)} is not {wanted}")
     if ("script" in table) == ("url" in table):
         raise ValueError("set either script or url")

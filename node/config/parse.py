@@ -70,6 +70,7 @@ _PATTERNS = {
     Kind.HTTP_SERVER: re.compile(r"(h11|hypercorn)\Z"),
     Kind.TLS_VERSION: re.compile(r"1\.[23]\Z"),
 }
+_RANGES = {Kind.PROTOCOL: range(PROTOCOL.lowest, PROTOCOL.highest + 1), Kind.COUNT: range(65_536)}
 _HOST = re.compile(r"(\*\.)?[A-Za-z0-9]([A-Za-z0-9.-]{0,252})\Z")
 _DOMAIN = re.compile(r"[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*\Z")
 _SIZE = re.compile(r"(\d{1,10}(?:\.\d{1,9})?) ?(?:([kmg])i?)?b?")
@@ -122,7 +123,7 @@ def _convert_text(setting: Setting, parts: tuple[str, ...], *, is_listed: bool) 
 
 def read_value(setting: Setting, value: Any, where: str) -> Any:
     """Validate a typed value from TOML or a program. Raises a ConfigError whose message starts with `where`."""
-    has_shape, read = _READERS[setting.kind]
+    types, read = _READERS[setting.kind]
     if isinstance(value, Path | Address):
         value = os.fspath(value) if isinstance(value, Path) else str(value)
     elif isinstance(value, tuple):
@@ -130,7 +131,7 @@ def read_value(setting: Setting, value: Any, where: str) -> Any:
     elif isinstance(value, Mapping):
         value = dict(value)
     with reported_at(where):
-        if not has_shape(value):
+        if not has_shape(value, *types):
             raise ValueError(_explain_shape(setting, value))
         return read(setting, value)
 
@@ -141,6 +142,14 @@ def parse_duration(text: str) -> float:
         if not text.startswith("-"):
             return parse_seconds(text)
     raise ValueError(f"{quote_value(text)} is not {Kind.DURATION.value}")
+
+
+def has_shape(value: object, *types: type) -> bool:
+    """Return whether a value has one of these types. A list or table may hold only strings, and a bool is no number."""
+    if isinstance(value, bool):
+        return bool in types
+    parts = [*value, *value.values()] if isinstance(value, dict) else value if isinstance(value, list) else []
+    return isinstance(value, types) and all(isinstance(part, str) for part in parts)
 
 
 def check_tag_count(count: int) -> None:
@@ -279,13 +288,6 @@ def _read_key(text: str) -> str:
     return text.strip()
 
 
-def _read_protocol(setting: Setting, value: int | str) -> int:
-    version = value if isinstance(value, int) else int(value) if value.isdecimal() and len(value) <= 3 else -1
-    if not PROTOCOL.lowest <= version <= PROTOCOL.highest:
-        raise ValueError(f"{quote_value(value)} is not {setting.kind.value}")
-    return version
-
-
 def _read_level(setting: Setting, text: str) -> str:
     if text.lower() not in _LEVELS:
         raise ValueError(f"{quote_value(text)} is not {setting.kind.value}")
@@ -371,11 +373,11 @@ def _read_network(text: str) -> str:
     return str(network)
 
 
-def _read_count(setting: Setting, value: int | str) -> int:
-    count = value if isinstance(value, int) else int(value) if value.isdecimal() and len(value) <= 5 else -1
-    if not 0 <= count <= 65_535:
+def _read_integer(setting: Setting, value: int | str) -> int:
+    number = value if isinstance(value, int) else int(value) if value.isdecimal() and len(value) <= 5 else -1
+    if number not in _RANGES[setting.kind]:
         raise ValueError(f"{quote_value(value)} is not {setting.kind.value}")
-    return count
+    return number
 
 
 def _read_size(setting: Setting, value: int | str) -> int:
@@ -396,54 +398,34 @@ def _read_handlers(_setting: Setting, texts: list[str]) -> tuple[str, ...]:
     return tuple(texts)
 
 
-def _is_text(value: object) -> bool:
-    return isinstance(value, str)
-
-
-def _is_texts(value: object) -> bool:
-    return isinstance(value, list) and all(isinstance(part, str) for part in value)
-
-
-def _is_table(value: object) -> bool:
-    return isinstance(value, dict) and all(isinstance(k, str) and isinstance(v, str) for k, v in value.items())
-
-
-def _is_whole(value: object) -> bool:
-    return isinstance(value, str | int) and not isinstance(value, bool)
-
-
-def _is_time(value: object) -> bool:
-    return isinstance(value, str | int | float) and not isinstance(value, bool)
-
-
-_READERS: dict[Kind, tuple[Callable[[object], bool], Callable[[Setting, Any], Any]]] = {
-    Kind.NAME: (_is_text, _read_name),
-    Kind.PLACE: (_is_text, _read_matching),
-    Kind.TEXT: (_is_text, lambda setting, text: check_display_name(text, setting.key.replace("_", " "))),
-    Kind.SECRET: (_is_text, lambda _, text: text),  # parsed when it is needed, so that a restart can ignore it
-    Kind.FLAG: (lambda value: isinstance(value, bool), lambda _, value: value),
-    Kind.BIND: (_is_text, _read_bind),
-    Kind.LISTENER: (_is_text, _read_listener),
-    Kind.SEEDS: (_is_texts, lambda _, texts: _read_many(texts, _read_seed, "seeds", SEEDS_MAX, split_seeds)),
-    Kind.HOSTS: (_is_texts, lambda _, texts: _read_many(texts, _read_host, "host names", HOSTS_MAX)),
-    Kind.KEY: (_is_text, lambda _, text: _read_key(text)),
-    Kind.KEYS: (_is_texts, lambda _, texts: _read_many(texts, _read_key, "public keys", ISSUERS_MAX)),
-    Kind.PATH: (_is_text, lambda setting, text: read_path(text, holds_secret=setting.key.endswith("_file"))),
-    Kind.PROFILE: (_is_text, _read_matching),
-    Kind.HTTP_SERVER: (_is_text, _read_matching),
-    Kind.TLS_VERSION: (_is_text, _read_matching),
-    Kind.PROTOCOL: (_is_whole, _read_protocol),
-    Kind.LEVEL: (_is_text, _read_level),
-    Kind.TAGS: (_is_table, _read_tags),
-    Kind.DURATION: (_is_time, _read_duration),
-    Kind.GRACE: (_is_time, _read_grace),
-    Kind.DOMAINS: (_is_texts, _read_domains),
-    Kind.TTL: (_is_time, lambda _, value: _read_ttl(value)),
-    Kind.TTLS: (_is_texts, lambda _, texts: _read_many(texts, _read_service_ttl, "TTLs", TTLS_MAX)),
-    Kind.SERVERS: (_is_texts, _read_servers),
-    Kind.NETWORKS: (_is_texts, lambda _, texts: _read_many(texts, _read_network, "networks", NETWORKS_MAX)),
-    Kind.SIZE: (_is_whole, _read_size),
-    Kind.COUNT: (_is_whole, _read_count),
-    Kind.HANDLERS: (_is_texts, _read_handlers),
+_READERS: dict[Kind, tuple[tuple[type, ...], Callable[[Setting, Any], Any]]] = {
+    Kind.NAME: ((str,), _read_name),
+    Kind.PLACE: ((str,), _read_matching),
+    Kind.TEXT: ((str,), lambda setting, text: check_display_name(text, setting.key.replace("_", " "))),
+    Kind.SECRET: ((str,), lambda _, text: text),  # parsed when it is needed, so that a restart can ignore it
+    Kind.FLAG: ((bool,), lambda _, value: value),
+    Kind.BIND: ((str,), _read_bind),
+    Kind.LISTENER: ((str,), _read_listener),
+    Kind.SEEDS: ((list,), lambda _, texts: _read_many(texts, _read_seed, "seeds", SEEDS_MAX, split_seeds)),
+    Kind.HOSTS: ((list,), lambda _, texts: _read_many(texts, _read_host, "host names", HOSTS_MAX)),
+    Kind.KEY: ((str,), lambda _, text: _read_key(text)),
+    Kind.KEYS: ((list,), lambda _, texts: _read_many(texts, _read_key, "public keys", ISSUERS_MAX)),
+    Kind.PATH: ((str,), lambda setting, text: read_path(text, holds_secret=setting.key.endswith("_file"))),
+    Kind.PROFILE: ((str,), _read_matching),
+    Kind.HTTP_SERVER: ((str,), _read_matching),
+    Kind.TLS_VERSION: ((str,), _read_matching),
+    Kind.PROTOCOL: ((str, int), _read_integer),
+    Kind.LEVEL: ((str,), _read_level),
+    Kind.TAGS: ((dict,), _read_tags),
+    Kind.DURATION: ((str, int, float), _read_duration),
+    Kind.GRACE: ((str, int, float), _read_grace),
+    Kind.DOMAINS: ((list,), _read_domains),
+    Kind.TTL: ((str, int, float), lambda _, value: _read_ttl(value)),
+    Kind.TTLS: ((list,), lambda _, texts: _read_many(texts, _read_service_ttl, "TTLs", TTLS_MAX)),
+    Kind.SERVERS: ((list,), _read_servers),
+    Kind.NETWORKS: ((list,), lambda _, texts: _read_many(texts, _read_network, "networks", NETWORKS_MAX)),
+    Kind.SIZE: ((str, int), _read_size),
+    Kind.COUNT: ((str, int), _read_integer),
+    Kind.HANDLERS: ((list,), _read_handlers),
 }
-"""Each kind's type check and parser. msgspec could do the type checks, but would add 1.3 MiB to a node without HTTP."""
+"""Each kind's types and parser. msgspec could do the type checks, but would add 1.3 MiB to a node without HTTP."""

@@ -14,7 +14,7 @@ from textwrap import wrap
 from typing import Any
 
 from shoal.node.config.config import BY_KEY
-from shoal.node.config.parse import ConfigError, parse_duration, read_value
+from shoal.node.config.parse import ConfigError, has_shape, parse_duration, read_value
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, Kind, show_value
 from shoal.node.config.seed_source import parse_source, split_seeds
 from shoal.node.config.suggestion import suggest
@@ -90,7 +90,7 @@ def read_serf_files(texts: Mapping[Path, str]) -> dict[str, Any]:
             key = name.lower()
             if key not in TRANSLATED:
                 merged[key] = None
-            elif value is not None and not _has_type(value, TRANSLATED[key]):
+            elif value is not None and not has_shape(value, TRANSLATED[key]):
                 found = _describe_wrong(value, TRANSLATED[key])
                 raise ConfigError(f"in {file}: {key} must be {_TYPE_NAMES[TRANSLATED[key]]}, {found}")
             elif value and isinstance(value, list):
@@ -100,11 +100,6 @@ def read_serf_files(texts: Mapping[Path, str]) -> dict[str, Any]:
             elif value:
                 merged[key] = value
     return merged
-
-
-def _has_type(value: object, expected: type) -> bool:
-    items = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
-    return isinstance(value, expected) and all(isinstance(item, str) for item in items)
 
 
 def _describe_wrong(value: Any, expected: type) -> str:
