@@ -1,17 +1,14 @@
-"""The `Node` class: it connects the components of a running node and is their public interface.
+"""The `Node` class: the public interface of a running node.
 
     async with open_node(Config.lan(name="n1", join=["10.0.0.1"])) as node:
         print(node.local, node.members())
         async for batch in node.changes():
             ...
 
-The logic lives in the components. Each one subscribes to the engine effects (`Driver.subscribe`) and member events
-(`EventBus.subscribe`) that it needs. Storage and the catalog know neither, so `Node._connect` subscribes them.
+The logic lives in the components, which `components` creates and connects.
 """
 
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
-from functools import partial
-from typing import get_args
 
 import trio
 
@@ -24,72 +21,27 @@ from shoal.node.arguments import (
     as_texts,
 )
 from shoal.node.cluster.attempt import Attempt
-from shoal.node.cluster.cluster_tokens import ClusterTokens
-from shoal.node.cluster.dialer import Caller, Dialer
-from shoal.node.cluster.display_names import PeerNames
-from shoal.node.cluster.invitation import Inviter
-from shoal.node.cluster.join_tokens import JoinTokens
-from shoal.node.cluster.keyring import ClusterKeys
-from shoal.node.cluster.license import ClusterLicense
-from shoal.node.cluster.older_members import warn_if_older
-from shoal.node.cluster.operator_key import operator_key
-from shoal.node.cluster.presence import JOIN_TIMEOUT_S, Presence
-from shoal.node.cluster.revoker import Revoker
-from shoal.node.cluster.tags import Tags
+from shoal.node.cluster.presence import JOIN_TIMEOUT_S
+from shoal.node.components import Components
+from shoal.node.components import NodeEnded as NodeEnded  # noqa: PLC0414
 from shoal.node.config.config import Config
-from shoal.node.config.inherited import inherit_settings, share_settings
-from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
+from shoal.node.config.inherited import inherit_settings
 from shoal.node.deprecation import warn_deprecated
-from shoal.node.effect_log import log_effects
 from shoal.node.events.bus import EventBus
 from shoal.node.events.event import ChangeBatch, parse_kinds
-from shoal.node.journal.entry import Retention
-from shoal.node.journal.file import JournalFile
-from shoal.node.journal.journal import Journal
-from shoal.node.journal.recorder import Recorder
-from shoal.node.messaging.messaging import Messaging
 from shoal.node.process import log
-from shoal.node.runtime.host import wall_time
-from shoal.node.services.catalog import Catalog
-from shoal.node.services.checks.alias import Aliases
-from shoal.node.services.external_registry import ExternalRegistry
-from shoal.node.services.registry import ServiceRegistry
-from shoal.node.services.split_facts import SplitFacts
-from shoal.node.storage.external import ExternalStore
-from shoal.node.storage.new_files import JOURNAL_NAME
-from shoal.node.storage.state import PersistEffect, State
 from shoal.node.storage.tokens import TokenStore
-from shoal.node.transport.address_watch import AddressWatch
-from shoal.node.transport.driver import Driver, MembersChanged
-from shoal.node.transport.resolver import Resolver
-from shoal.node.transport.tcp import StreamServer
-from shoal.node.view.completeness import Completeness
-from shoal.node.view.member_list import MemberList
 from shoal.protocol.address import Address
-from shoal.protocol.swim.effects import (
-    Changed,
-    ChangeKind,
-    Cloned,
-    FactDropped,
-    FactMerged,
-    KeyChangeReceived,
-    OthersDropped,
-)
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.members.large_values import require_large_values
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
-from shoal.protocol.ulid import MemberId, format_ulid
+from shoal.protocol.ulid import format_ulid
 
 LIVE_AFTER_S = 5.0
 """How long the engine's timer may be overdue before `/livez` fails."""
 
 
-class NodeEnded(Exception):
-    """Raised when the node has stopped or cannot continue. The message gives the reason."""
-
-
-class Node:
+class Node(Components):
     """A running cluster member. Use `open_node` to create one.
 
     Synchronous methods read from memory and never block. When an async method returns, its changes are on disk. Like
@@ -109,141 +61,10 @@ class Node:
         ended: The `NodeEnded` error if the node cannot continue, otherwise None.
     """
 
-    def __init__(
-        self,
-        config: Config,
-        state: State,
-        driver: Driver,
-        streams: StreamServer,
-        keyring: ClusterKeys,
-        licensing: ClusterLicense | None = None,
-        *,
-        services: ServiceRegistry,
-    ) -> None:
-        self.config = config
-        self.driver = driver
-        self.streams = streams
-        self.keyring = keyring
-        self.licensing = licensing if licensing is not None else ClusterLicense(None, (), state.store)
-        self.started_at = wall_time()
-        self.is_reloaded = True
-        """Whether the last configuration reload succeeded."""
-        self.ended: NodeEnded | None = None
-        self.ending = trio.Event()
-        self.record_lock = trio.Lock()
-        """Held while a change to this node's record is validated and applied: all fields share one size limit."""
-        self._state = state
-        self._changes = 1
-        self._resolver = Resolver()
-        first_index, membership = int(self.started_at * 1000), driver.engine.membership
-        self.event_log = events = EventBus(first_index, driver.clock)
-
-        self.services = services
-        self.catalog = Catalog(membership, first_index, on_change=events.publish)
-        self.member_list = MemberList(driver, state)
-        self.completeness = self.catalog_sync = Completeness(driver, self.member_list, self._on_sync_state)
-        self._split_facts = SplitFacts(membership, driver.publish, self.catalog.handle_fact)
-        services.publish = publish = self._split_facts.publish
-        services.mirror_from(Aliases(self.catalog, membership, self.completeness))
-        self.external = ExternalRegistry(
-            ExternalStore(state.store), self.catalog.external, publish, self._live_ids, membership.own_id
-        )
-        services.require_large_values = self.external.require_large_values = partial(require_large_values, membership)
-        self._connect()
-
-        self.messaging = messaging = Messaging(driver, state, events, services)
-        self.fire, self.subscribe = messaging.fire, messaging.subscribe
-        self.query, self.respond = messaging.query, messaging.respond
-        self.send, self.messages = messaging.send, messaging.messages
-
-        self.caller = Caller(driver, streams)
-        self.dialer = self.dialler = Dialer(self.resolve, self.caller.join)
-        self.presence = Presence(driver, state, config.join, self.dialer, self.completeness)
-        self.seeds = self.presence.seeds
-        self._tags = Tags(driver, state, self.record_lock)
-        self.address_watch = AddressWatch(driver, config.advertise, self.record_lock)
-        self.peer_names = PeerNames(driver, events, state, self.record_lock)
-        self.cluster_tokens = ClusterTokens(config, driver, state.store, events, self.completeness)
-        self.revoker = Revoker(driver, state, operator_key(config))
-        self.inviter = Inviter(
-            driver, self.caller, self.dialer, self.revoker, events, partial(state.flush, "the peer is in the cluster")
-        )
-        self.join_tokens = JoinTokens(driver, state.store, self.keyring, self._describe_cluster)
-        self._create_journal()
-        streams.join_secrets, streams.redeem = self.join_tokens.secrets, self.join_tokens.redeem
-        self.follow_log_level()
-
-    def _create_journal(self) -> None:
-        store, name = self._state.store, self.config.name
-        file = JournalFile(store.path.with_name(JOURNAL_NAME), name, store.is_in_place)
-        self.history = Journal(file, name, lambda: Retention(self.config.journal_max_age, self.config.journal_max_size))
-        self._recorder = Recorder(self.history, self.driver, self.member_list, self.completeness, self.unix_time)
-        self.event_log.taps.append(self._recorder.handle_event)
-        self.services.on_edit = self._recorder.handle_edit
-        self.join_tokens.record_action = self.history.record_action
-
-    def run_components(self, nursery: trio.Nursery) -> None:
-        """Start the tasks that need a running transport. `open_node` calls this for you."""
-        nursery.start_soon(self.messaging.events.run)
-        nursery.start_soon(self.history.run)
-        nursery.start_soon(self._recorder.run)
-        nursery.start_soon(self.keyring.run)
-        nursery.start_soon(self.revoker.run)
-        nursery.start_soon(self.join_tokens.run)
-        nursery.start_soon(self.cluster_tokens.run)
-        nursery.start_soon(self.address_watch.run)
-        nursery.start_soon(self.licensing.run, lambda: self.membership.seats_taken)
-
-    def _describe_cluster(self) -> tuple[str, str]:
-        license = self.licensing.current
-        return "" if license is None else license.text, share_settings(self.config)
-
     def inherit(self, config: Config) -> Config:
         """Return a configuration with the settings added that this node received for its join token."""
         inheritance = self._state.inheritance
         return config if inheritance is None else inherit_settings(config, inheritance.settings)
-
-    def _connect(self) -> None:
-        on_effect, on_event = self.driver.subscribe, self.event_log.subscribe
-        on_effect(self._on_changed, Changed)
-        on_effect(self.event_log.notify_members_changed, MembersChanged)
-        on_event(lambda change: log.log_change(change, self.driver.names.find))
-        log_effects(self.driver)
-
-        on_effect(self._persist, *get_args(PersistEffect))
-        on_effect(lambda _: self._state.put_keyring(self.driver.keyring), KeyChangeReceived)
-        on_effect(self._on_others_dropped, OthersDropped)
-        on_effect(self._on_cloned, Cloned)
-        on_event(lambda _: self.streams.refusals.clear(), ChangeKind.JOIN)
-
-        on_event(self.catalog.nodes.handle_change)
-        on_effect(self.catalog.nodes.handle_members_changed, MembersChanged)
-        on_effect(self._split_facts.handle_fact, FactMerged, FactDropped)
-        warn = partial(warn_if_older, self.engine, self.services.large_services, self.external.large_nodes)
-        on_event(warn, ChangeKind.JOIN, ChangeKind.RESTART)
-
-    def _on_changed(self, effect: Changed) -> None:
-        if self.member_list.is_news(effect.change):
-            self.event_log.handle_changed(effect)
-        else:
-            self.catalog.nodes.handle_change(effect.change)
-
-    def _persist(self, effect: PersistEffect) -> None:
-        self._changes += 1
-        self._state.put(effect)
-
-    def _on_others_dropped(self, _: OthersDropped) -> None:
-        self._changes += 1
-        self.catalog.rebuild()
-        self.event_log.cut(wall_time())
-
-    def _on_sync_state(self) -> None:
-        """Invalidate cached responses and wake blocking queries: the known-leader header may have changed."""
-        self._changes += 1
-        self.catalog.topics.touch_all()
-
-    def _live_ids(self) -> tuple[MemberId, ...]:
-        return () if self.is_leaving else self.membership.live_ids()
 
     # --- members and events ---------------------------------------------------------------------
 
@@ -308,10 +129,6 @@ class Node:
     async def wait_members_changed(self) -> None:
         """Wait for the next change to the member list, including changes that are not reported as events."""
         await self.event_log.wait_members_changed()
-
-    def unix_time(self, at: float) -> float:
-        """Convert a time on the engine's monotonic clock, such as `Member.since`, to Unix time."""
-        return wall_time() - (self.driver.now - at)
 
     # --- health ---------------------------------------------------------------------------------
 
@@ -387,14 +204,6 @@ class Node:
         self.engine.context.traces = log.is_tracing()
 
     # --- joining and leaving --------------------------------------------------------------------
-
-    async def resolve(self, text: str) -> list[Address]:
-        """Resolve "host", "host:port" or "[IPv6]:port". The default port is 7946, whichever port this node uses.
-
-        Raises:
-            InvalidRequest: if the text is malformed or the name cannot be resolved.
-        """
-        return await self._resolver.resolve(text, DEFAULT_GOSSIP_PORT)
 
     async def join(self, addresses: Sequence[str], timeout_s: float = JOIN_TIMEOUT_S) -> list[Attempt]:
         """Join a cluster by contacting existing members, eight at a time.
@@ -549,12 +358,6 @@ class Node:
 
     # --- ending ---------------------------------------------------------------------------------
 
-    def end(self, reason: str) -> None:
-        """Stop the node without leaving. The `open_node` block raises `NodeEnded` with `reason` as its message."""
-        if self.ended is None:
-            self.ended = NodeEnded(reason)
-        self.ending.set()
-
     async def wait_ended(self) -> None:
         """Wait until the node has left for good or cannot continue.
 
@@ -564,13 +367,6 @@ class Node:
         await self.ending.wait()
         if self.ended is not None:
             raise self.ended
-
-    def _on_cloned(self, effect: Cloned) -> None:
-        where = "" if effect.address is None else f" at {effect.address}"
-        self.end(
-            f"another process{where} is running with this node's identity and takes precedence: "
-            "the data directory was copied or moved there; start this node with a different --data-dir"
-        )
 
     # --- deprecated names -----------------------------------------------------------------------
 

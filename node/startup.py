@@ -10,9 +10,8 @@ import trio
 
 from shoal.node.clock import unix_ms
 from shoal.node.cluster.discovery import require_mdns
-from shoal.node.cluster.enrollment import enroll, has_join_token, renew_keys_on_rejection
-from shoal.node.cluster.keyring import ClusterKeys
-from shoal.node.cluster.license import ClusterLicense, open_licensing, trusted_issuers
+from shoal.node.cluster.enrollment import enroll
+from shoal.node.cluster.license import open_licensing, trusted_issuers
 from shoal.node.cluster.license_file import read_license_file
 from shoal.node.cluster.operator_key import operator_key
 from shoal.node.config.config import Config
@@ -24,29 +23,23 @@ from shoal.node.process.green_threads import reject_green_threads
 from shoal.node.process.inherited_loop import close_event_loop_in_children
 from shoal.node.process.repeat_limit import REPEATS
 from shoal.node.runtime.host import current_host, new_rng, random_bytes, run_in_thread, wall_time
-from shoal.node.services.restore import open_services
-from shoal.node.storage.error import StoreError, describe_damage
 from shoal.node.storage.secret_file import is_placeholder
 from shoal.node.storage.state import State, open_state
-from shoal.node.transport import idle_loop
 from shoal.node.transport.driver import CipherLink, Driver
 from shoal.node.transport.nonce_bytes import draw_nonce_bytes
 from shoal.node.transport.resolver import advertise_address
-from shoal.node.transport.tcp import StreamServer
 from shoal.node.transport.udp import DatagramSocket, bind_pair
 from shoal.node.version import VERSION
 from shoal.protocol.address import Address
-from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
+from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.license import License
 from shoal.protocol.security.datagram import DatagramCipher
 from shoal.protocol.security.identity import StatementSigner
 from shoal.protocol.security.verifier import Verifier
-from shoal.protocol.swim.effects import PersistPresence
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.admission import Terms
 from shoal.protocol.swim.own_record import Profile, first_incarnation
 from shoal.protocol.version import PROTOCOL
-from shoal.protocol.wire.statement import Revocation
 
 N = TypeVar("N", bound=Node)
 
@@ -116,7 +109,8 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
             node = await _make_node(config, state, datagrams, advertised, node_type)
             stream_listener = trio.SocketListener(current_host().to_trio_socket(listener))
             async with trio.open_nursery() as nursery:
-                await _start_tasks(nursery, node, state, stream_listener)
+                nursery.start_soon(REPEATS.run)
+                await node.run_components(nursery, stream_listener)
                 try:
                     yield node
                 except* StartFailed:
@@ -137,29 +131,16 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
                 await run_in_thread(log_queue.flush)
 
 
-async def _start_tasks(nursery: trio.Nursery, node: Node, state: State, stream_listener: trio.SocketListener) -> None:
-    nursery.start_soon(REPEATS.run)
-    nursery.start_soon(state.run)
-    nursery.start_soon(state.files.run)
-    nursery.start_soon(state.tokens.run)
-    nursery.start_soon(node.services.run)
-    nursery.start_soon(node.catalog.run)
-    nursery.start_soon(node.completeness.run)
-    nursery.start_soon(node.external.run)
-    nursery.start_soon(idle_loop.serve, node.driver, node.driver.datagrams)
-    await nursery.start(node.streams.run, stream_listener)  # else a join made at once could not dial
-    # After the last checkpoint, so that the caller can attach a journal before any event is delivered.
-    node.run_components(nursery)
-    if node.presence.discovery is not None:
-        nursery.start_soon(node.presence.discovery.run)
-
-
 async def _make_node(
     config: Config, state: State, datagrams: DatagramSocket, advertised: Address, node_type: type[Node] = Node
 ) -> Node:
     """Create the components, and start the engine once its incarnation is reserved on disk."""
+
+    def change_terms(license: License) -> None:
+        engine.change_terms(Terms(license.identity, license.max_nodes, expired=licensing.has_expired(wall_time())))
+
     identity, keyring = state.identity, state.keyring
-    licensing, services = open_licensing(config, state.store), await open_services(config, state.store)
+    licensing = open_licensing(config, state.store, change_terms)
     license_id = licensing.current.identity if licensing.current is not None else ""
     incarnation = first_incarnation(state.reserve, unix_ms())
     await state.start_with_tags(config.tags)
@@ -181,38 +162,11 @@ async def _make_node(
         credit=link.credit,
     )
 
-    _follow_license(licensing, engine)
-    driver = Driver(engine, cipher, verifier, keyring, datagrams)
-    streams, cluster_keys = StreamServer(driver, identity), ClusterKeys(driver, state)
-    node = node_type(config, state, driver, streams, cluster_keys, licensing, services=services)
-    renew_keys_on_rejection(config, state, driver, node.dialer)
-    revocations = _open_revocations(state, verifier)
-    await state.commit_start(incarnation)  # the last step that may fail: a refused start leaves no trace
-    # A join token stands in for --join, which also brings back a node that has left.
-    rejoins = config.rejoin_after_leave or (state.inheritance is not None and has_join_token(config))
-    effects = engine.start(
-        driver.now,
-        state.contacts,
-        left=state.left and not rejoins,
-        stays_out=state.left and config.stay_out,
-        revocations=revocations,
-        former_members=state.store.load_former_members(),
-        cursors=state.cursors,
-        joined_at=state.joined_at(driver.now),
-    )
-    driver.perform(effects)
-    node.catalog.nodes.update_member(engine.context.own_id)
-    services.publish_all()
-    node.external.publish_all()
-    node.member_list.restore()
-    if state.left and config.stay_out:
-        node.seeds.pause()
-    elif state.left and rejoins:
-        state.put(PersistPresence(left=False))
-    if config.discover is not None:
-        node.presence.enable_discovery(config.discover)
-    node.start_catalog_sync()
-    driver.keys.update_engine(driver.now)
+    if licensing.current is not None:
+        change_terms(licensing.current)
+    node = node_type(config, state, Driver(engine, cipher, verifier, keyring, datagrams), licensing)
+    node.follow_log_level()
+    await node.start_engine(incarnation)
     return node
 
 
@@ -231,28 +185,3 @@ def _compose_profile(config: Config, state: State, advertised: Address, license_
         display_name=config.display_name if changed_name is None else changed_name,
         tags=config.replace(tags=state.changed_tags(config.tags)).record_tags(),
     )
-
-
-def _follow_license(licensing: ClusterLicense, engine: Engine) -> None:
-    """Set the engine's limits by the license in force, now and whenever it is renewed or expires."""
-
-    def change_terms(license: License) -> None:
-        expired = licensing.has_expired(wall_time())
-        engine.change_terms(Terms(license.identity, license.max_nodes, expired=expired))
-
-    licensing.on_change = change_terms
-    if licensing.current is not None:
-        change_terms(licensing.current)
-
-
-def _open_revocations(state: State, verifier: Verifier) -> list[Revocation]:
-    """Load the stored revocations. Those signed by a former operator key are skipped but stay on disk.
-
-    Raises:
-        StoreError: one of them is damaged.
-    """
-    try:
-        found = [verifier.open_statement(raw) for raw in state.store.load_revocations()]
-    except (MalformedMessage, BadSignature) as error:
-        raise StoreError(describe_damage(f"invalid revocation: {error}", state.store.path)) from None
-    return [statement for statement in found if isinstance(statement, Revocation)]

@@ -35,6 +35,8 @@ RETRY_FIRST_S = 0.2
 CLEAR_REFUSALS_MAX = 3
 """Cleartext rejections by one seed after which an interactive join gives up. That takes under a second."""
 
+Join = Callable[[Address], Awaitable[Attempt]]
+
 _log = logging.getLogger("shoal.node")
 
 
@@ -104,9 +106,7 @@ class Caller:
 class Dialer:
     """Joins through names, and remembers when it last tried each address."""
 
-    def __init__(
-        self, resolve: Callable[[str], Awaitable[list[Address]]], join: Callable[[Address], Awaitable[Attempt]]
-    ) -> None:
+    def __init__(self, resolve: Callable[[str], Awaitable[list[Address]]], join: Join) -> None:
         self.resolve = resolve
         self.join = join
         self._tried_at: OrderedDict[Address, float] = OrderedDict()

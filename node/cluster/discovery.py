@@ -106,7 +106,6 @@ class Discovery:
         """Limited to the addresses that are announced."""
         self._changed = trio.Event()
         self._session = trio.CancelScope()
-        seeds.on_pause_change = lambda: self._session.cancel()  # noqa: PLW0108  # the scope is replaced
         driver.subscribe(lambda _: self._wake(), MembersChanged)
 
     @property
@@ -120,15 +119,15 @@ class Discovery:
             with trio.CancelScope() as self._session:
                 self._retries.clear()
                 self._seeds.discovery_refusal = ""
-                if self._seeds.is_paused or self._driver.engine.local.has_left:
-                    await self._wait_until_back()
+                # A node that starts revoked has left without pausing its seeds.
+                while self._seeds.is_paused or self._driver.engine.local.has_left:
+                    self._changed = trio.Event()
+                    await self._changed.wait()
                 await self._run_session()
 
-    async def _wait_until_back(self) -> None:
-        """Wait until this node is a member again. A node that starts revoked has left without pausing its seeds."""
-        while self._seeds.is_paused or self._driver.engine.local.has_left:
-            self._changed = trio.Event()
-            await self._changed.wait()
+    def restart(self) -> None:
+        """Start over, because the seeds were paused or resumed."""
+        self._session.cancel()
 
     def _wake(self) -> None:
         self._changed.set()

@@ -11,7 +11,7 @@ from contextlib import suppress
 import trio
 
 from shoal.node.cluster.attempt import Attempt
-from shoal.node.cluster.dialer import Dialer
+from shoal.node.cluster.dialer import Join
 from shoal.node.config.config import Config
 from shoal.node.config.inherited import read_shared_settings
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
@@ -122,21 +122,21 @@ async def enroll(config: Config, store: Store, identity: Identity, given: Keyrin
     return await _redeem(config, token, store, identity, RETRY_FOR_S)
 
 
-def renew_keys_on_rejection(config: Config, state: State, driver: Driver, dialer: Dialer) -> None:
-    """Make a join whose keys are rejected redeem an unused join token and try again. The settings stay as they are.
+def renew_keys_on_rejection(config: Config, state: State, driver: Driver, join: Join) -> Join:
+    """Wrap `join` to redeem an unused join token and try again if the keys are rejected. The settings do not change.
 
     Anyone can forge that rejection, but only the token's issuer can supply keys.
     """
     try:
         token = read_join_token(config)
     except InvalidRequest:  # `enroll` has reported it
-        return
+        return join
     if token is None or token.issuer == state.identity.id or token.cluster_id != state.keyring.cluster_id:
-        return
+        return join
     is_spent = state.inheritance is not None and state.inheritance.token_id == token.id
     if token.address not in state.seeds and not (is_spent and state.contacts):
         state.seeds.append(token.address)  # the members that this node remembers may all be gone
-    join, lock = dialer.join, trio.Lock()
+    lock = trio.Lock()
 
     async def join_or_renew(address: Address) -> Attempt:
         nonlocal is_spent
@@ -147,7 +147,7 @@ def renew_keys_on_rejection(config: Config, state: State, driver: Driver, dialer
             is_spent = is_spent or await _renew_keys(config.name, token, state, driver)
         return attempt if driver.keyring.digest == keys else await join(address)
 
-    dialer.join = join_or_renew
+    return join_or_renew
 
 
 async def _renew_keys(name: str, token: JoinToken, state: State, driver: Driver) -> bool:

@@ -17,7 +17,6 @@ from math import inf
 import trio
 from msgspec.structs import replace
 
-from shoal.node.cluster.keyring import ClusterKeys
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.runtime.host import random_bytes, wall_time
 from shoal.node.storage.error import StoreError, already_in_effect
@@ -65,13 +64,16 @@ class JoinTokens:
     """Creates, revokes and redeems join tokens."""
 
     def __init__(
-        self, driver: Driver, store: Store, keys: ClusterKeys, describe_cluster: Callable[[], tuple[str, str]]
+        self,
+        driver: Driver,
+        store: Store,
+        describe_cluster: Callable[[], tuple[str, str]],
+        record_action: Callable[[str, str, str], None],
     ) -> None:
-        """`describe_cluster` returns the license and the settings for a `Handover`."""
+        """`describe_cluster` returns the license and settings for a `Handover`. `record_action` is the journal's."""
         self._driver = driver
         self._store = store
-        self.record_action: Callable[[str, str, str], None] = lambda *_: None
-        """Called with an event, a name and a description for the journal."""
+        self._record_action = record_action
         self._describe_cluster = describe_cluster
         self._tokens = {token.id: token for token in store.load_join_tokens()}
         self._lock = trio.Lock()
@@ -79,15 +81,14 @@ class JoinTokens:
         """When tokens expire on the monotonic clock, so that setting the wall clock back does not extend them."""
         self._unsaved: set[str] = set()
         self._changed = trio.Event()
-        keys.on_change = self._check_keys
-        driver.subscribe(lambda _: self._check_keys(), KeyChangeReceived)
+        driver.subscribe(lambda _: self.check_keys(), KeyChangeReceived)
         for token in self._tokens.values():
             if (remaining_s := token.expires_at - wall_time()) > 0:
                 self._deadlines[token.id] = driver.now + remaining_s
 
     async def run(self) -> None:
         """Store the changes that time and new keys make to tokens. Runs until canceled."""
-        self._check_keys()
+        self.check_keys()
         while True:
             with trio.move_on_at(min(self._deadlines.values(), default=inf)):
                 await self._changed.wait()
@@ -140,7 +141,7 @@ class JoinTokens:
             self._tokens[token.id], self._deadlines[token.id] = stored, self._driver.now + expires_in_s
             self._changed.set()
         _log.info("join token %s was created: uses=%d", token.id, uses)
-        self.record_action("join-token-create", token.id, f"was created as a join token (uses: {uses})")
+        self._record_action("join-token-create", token.id, f"was created as a join token (uses: {uses})")
         return encode_join_token(token), stored
 
     async def revoke(self, id: str) -> bool:
@@ -171,7 +172,7 @@ class JoinTokens:
                     rejection = Rejection.NOT_STORED
                 else:
                     self._tokens[id] = replace(self._tokens[id], used_by=used_by)
-                    self.record_action("join-token-use", peer.name, f"used join token {id} from {peer.address.host}")
+                    self._record_action("join-token-use", peer.name, f"used join token {id} from {peer.address.host}")
         rejection = rejection or self._check_use(peer)  # a key may have arrived during the write
         if rejection is not None:
             _log.warning("rejected join token %s from %s (%s): %s", id, peer.name, peer.address.host, rejection.value)
@@ -181,14 +182,14 @@ class JoinTokens:
 
     def _check_use(self, peer: PeerHello) -> Rejection | None:
         self._expire(now := wall_time())
-        self._check_keys()
+        self.check_keys()
         if (token := self._tokens.get(peer.key_id.hex())) is None:  # evicted during the handshake
             return Rejection.EXPIRED
         if self._driver.engine.membership.revocations.is_revoked(peer.id):
             return Rejection.NODE_REVOKED
         return Rejection.ISSUER_LEFT if self._is_away else find_rejection(token, now, format_ulid(peer.id))
 
-    def _check_keys(self) -> None:
+    def check_keys(self) -> None:
         """Extend each token to the keys that are new to it, or revoke it if they may follow an expulsion."""
         keyring = self._driver.keyring
         adds = {change.key_id: change for change in keyring.changes if change.step is KeyStep.ADD}
@@ -221,7 +222,7 @@ class JoinTokens:
     def _revoke(self, token: StoredJoinToken, reason: str) -> None:
         self._update(replace(token, is_revoked=True, revocations=()))
         _log.info("join token %s was revoked (%s)", token.id, reason)
-        self.record_action("join-token-revoke", token.id, f"was revoked as a join token ({reason})")
+        self._record_action("join-token-revoke", token.id, f"was revoked as a join token ({reason})")
 
     def _expire(self, unix_time: float = -inf) -> None:
         """Mark the tokens that are past their deadline, or that are about to be reported as expired at a Unix time."""

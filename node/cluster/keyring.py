@@ -32,15 +32,15 @@ _RESULTS = {KeyStep.ADD: "installed", KeyStep.USE: "in use", KeyStep.RETIRE: "re
 class ClusterKeys:
     """Signs key changes, and stores the resulting keyring before applying them."""
 
-    def __init__(self, driver: Driver, state: State) -> None:
+    def __init__(self, driver: Driver, state: State, on_change: Callable[[], None] = lambda: None) -> None:
+        """`on_change` is called when a change that was requested on this node takes effect."""
         self._driver = driver
         self._state = state
         self._added = trio.Event()
         self._lock = trio.Lock()
         self._rotation_lock = trio.Lock()
         """Serializes rotations."""
-        self.on_change: Callable[[], None] = lambda: None
-        """Called when a change that was requested on this node takes effect."""
+        self._on_change = on_change
 
     @property
     def keyring(self) -> Keyring:
@@ -134,7 +134,7 @@ class ClusterKeys:
             follows = driver.keys.apply(driver.now, change)
             self._state.put_keyring(self.keyring)
             driver.perform(follows or [])
-            self.on_change()
+            self._on_change()
             with already_in_effect(f"key {change.key_id.hex()} is {_RESULTS[change.step]}"):
                 await self._state.flush()
         if change.step is KeyStep.ADD:

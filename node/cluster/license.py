@@ -47,7 +47,8 @@ class ClusterLicense:
         `is_inherited` means that a join token's issuer supplied the license, so that it needs no file.
         """
         self._is_inherited = is_inherited
-        self._current = current
+        self.current = current
+        """The license in effect, or None for the open license."""
         self._file = file if file is not None else current
         self._trusted = frozenset(trusted)
         self._store = store
@@ -61,18 +62,13 @@ class ClusterLicense:
 
     # --- reading ---------------------------------------------------------------------------------
 
-    @property
-    def current(self) -> License | None:
-        """The license in effect, or None for the open license."""
-        return self._current
-
     def has_expired(self, now: float) -> bool:
         """Return whether the license has expired at a Unix time."""
-        return self._current is not None and _seconds_left(self._current, now) <= 0
+        return self.current is not None and _seconds_left(self.current, now) <= 0
 
     def warnings(self, now: float, seats_taken: int) -> tuple[str, ...]:
         """Return the warnings for an operator at a Unix time."""
-        return () if self._current is None else tuple(_warnings(self._current, now, seats_taken))
+        return () if self.current is None else tuple(_warnings(self.current, now, seats_taken))
 
     # --- changing -------------------------------------------------------------------------------
 
@@ -100,15 +96,15 @@ class ClusterLicense:
         Raises:
             InvalidRequest: unreadable, or not a renewal of the license in force; nothing changed.
         """
-        if config.license is None or self._current is None:
+        if config.license is None or self.current is None:
             if config.license is not None:
                 raise InvalidRequest("switching from the open license to a license file requires a restart")
-            if self._current is not None and not self._is_inherited:
+            if self.current is not None and not self._is_inherited:
                 raise InvalidRequest("removing the license requires a restart without --license")
             return lambda: None
         trusted = trusted_issuers(config)
         fresh = read_license_file(config.license, trusted)
-        is_new = fresh not in (self._file, self._current)
+        is_new = fresh not in (self._file, self.current)
         if is_new:
             try:
                 self._check_renewal(fresh)
@@ -124,14 +120,14 @@ class ClusterLicense:
         return apply
 
     def _check_renewal(self, fresh: License) -> None:
-        if self._current is None:
+        if self.current is None:
             raise InvalidRequest(
                 "this node runs under the open license, which cannot be renewed: start it with --license"
             )
-        renews(self._current, fresh)
+        renews(self.current, fresh)
 
     def _activate(self, fresh: License) -> None:
-        self._current, self._reported_expired = fresh, False
+        self.current, self._reported_expired = fresh, False
         _log.info("license %s was renewed: %d nodes, %s", fresh.license_id, fresh.max_nodes, describe_expiry(fresh))
         self._renewed.set()
         self.on_change(fresh)
@@ -142,7 +138,7 @@ class ClusterLicense:
         """Log new warnings, and call `on_change` when the license expires, until canceled."""
         while True:
             self.check(now(), seats_taken())
-            left_s = 0.0 if self._current is None else _seconds_left(self._current, now())
+            left_s = 0.0 if self.current is None else _seconds_left(self.current, now())
             self._renewed = trio.Event()
             with trio.move_on_after(min(CHECK_INTERVAL_S, left_s) if left_s > 0 else CHECK_INTERVAL_S):
                 await self._renewed.wait()
@@ -154,12 +150,12 @@ class ClusterLicense:
             if warning not in self._logged:
                 _log.warning("%s", warning)
         self._logged = warnings
-        if self._current is not None and self.has_expired(now) != self._reported_expired:
+        if self.current is not None and self.has_expired(now) != self._reported_expired:
             self._reported_expired = not self._reported_expired
-            self.on_change(self._current)
+            self.on_change(self.current)
 
 
-def open_licensing(config: Config, store: Store) -> ClusterLicense:
+def open_licensing(config: Config, store: Store, on_change: Callable[[License], None] | None = None) -> ClusterLicense:
     """Read the license of a configuration or else of a join token, and the renewal that the database may hold.
 
     Raises:
@@ -179,7 +175,7 @@ def open_licensing(config: Config, store: Store) -> ClusterLicense:
     stored = _load_renewal(store)
     is_renewed = stored is not None and stored.identity == file.identity and stored.issued_at_ms > file.issued_at_ms
     return ClusterLicense(
-        stored if is_renewed else file, trusted, store, file=file, is_inherited=config.license is None
+        stored if is_renewed else file, trusted, store, on_change, file=file, is_inherited=config.license is None
     )
 
 

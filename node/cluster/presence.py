@@ -14,6 +14,7 @@ from shoal.node.cluster.dialer import Dialer
 from shoal.node.cluster.discovery import Discovery
 from shoal.node.cluster.seed_list import resolve_source
 from shoal.node.cluster.seeds import Seeds
+from shoal.node.config.config import Config
 from shoal.node.config.seed_source import parse_source
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
@@ -33,27 +34,32 @@ class Presence:
     """Joins and leaves on behalf of a `Node`, whose methods document the contract."""
 
     def __init__(
-        self,
-        driver: Driver,
-        state: State,
-        configured_seeds: tuple[str, ...],
-        dialer: Dialer,
-        completeness: Completeness,
+        self, driver: Driver, state: State, config: Config, dialer: Dialer, completeness: Completeness
     ) -> None:
         self._driver = driver
         self._engine = driver.engine
         self._membership = driver.engine.membership
         self._peers = driver.engine.context.peers
         self._state = state
-        self._configured_seeds = configured_seeds
+        self._configured_seeds = config.join
         self._dialer = dialer
         self._completeness = completeness
         self._leave_ended = trio.Event()
         self._restart_announced = trio.Event()
         # A failed member counts as known, so that a node keeps running through a network outage.
-        self.seeds = Seeds(dialer, self._live_addresses, lambda: len(self._membership) > 1, self._resolve_seed)
-        self.seeds.on_first = self._on_only_own_seeds
+        self.seeds = Seeds(
+            dialer,
+            self._live_addresses,
+            lambda: len(self._membership) > 1,
+            self._resolve_seed,
+            self._on_only_own_seeds,
+            lambda: self.discovery.restart() if self.discovery else None,
+        )
         self.discovery: Discovery | None = None
+        if config.discover is not None:
+            self.discovery = Discovery(
+                config.discover, driver, dialer, self.seeds, self._live_addresses, self._on_nobody_discovered
+            )
         driver.subscribe(lambda _: self._leave_ended.set(), LeaveEnded)
         driver.subscribe(lambda _: self._restart_announced.set(), RestartAnnounced)
         driver.subscribe(self._on_synced, Synced)
@@ -82,12 +88,6 @@ class Presence:
         """Return the configured seeds, or else the stored ones unless the node has left."""
         has_left = self._engine.local.has_left or self._engine.reconnector.waits
         return self._configured_seeds or (() if has_left else tuple(self._state.seeds))
-
-    def enable_discovery(self, name: str) -> None:
-        """Also find seeds by mDNS. Call this before `start_catalog_sync`, and then run `discovery`."""
-        self.discovery = Discovery(
-            name, self._driver, self._dialer, self.seeds, self._live_addresses, self._on_nobody_discovered
-        )
 
     def start_catalog_sync(self) -> None:
         """Delay cluster-wide reads until the first sync, unless this node is meant to be alone."""

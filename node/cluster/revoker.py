@@ -12,7 +12,7 @@ import trio
 
 from shoal.node.clock import unix_ms
 from shoal.node.cluster.operator_key import OperatorKeyRequired
-from shoal.node.storage.error import StoreError, already_in_effect
+from shoal.node.storage.error import StoreError, already_in_effect, describe_damage
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
@@ -53,6 +53,18 @@ class Revoker:
         """Set when this node itself was revoked."""
         driver.subscribe(lambda _: self.expelled.set(), Expelled)
         driver.subscribe(self._on_revocation, RevocationMerged)
+
+    def load_stored(self) -> list[Revocation]:
+        """Load the stored revocations. Those signed by a former operator key are skipped but stay on disk.
+
+        Raises:
+            StoreError: one of them is damaged.
+        """
+        try:
+            found = [self._driver.verifier.open_statement(raw) for raw in self._state.store.load_revocations()]
+        except (MalformedMessage, BadSignature) as error:
+            raise StoreError(describe_damage(f"invalid revocation: {error}", self._state.store.path)) from None
+        return [statement for statement in found if isinstance(statement, Revocation)]
 
     def _on_revocation(self, effect: RevocationMerged) -> None:
         """Drop the session with a revoked member, and retire the cluster keys that it issued."""

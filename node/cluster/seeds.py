@@ -68,6 +68,8 @@ class Seeds:
         live_addresses: Callable[[], Container[Address]],
         knows_members: Callable[[], bool],
         resolve: Callable[[str], Awaitable[list[Address]]] | None = None,
+        on_first: Callable[[], None] = lambda: None,
+        on_pause_change: Callable[[], None] = lambda: None,
     ) -> None:
         """`live_addresses` returns the addresses of the other live members. `resolve` defaults to the dialer's."""
         self._dialer = dialer
@@ -76,9 +78,9 @@ class Seeds:
         self._knows_members = knows_members
         self.answered = False
         """Whether any join has succeeded since the start."""
-        self.on_first: Callable[[], None] = lambda: None
+        self._on_first = on_first
         """Called when the seeds turn out to point only to this node."""
-        self.on_pause_change: Callable[[], None] = lambda: None
+        self._on_pause_change = on_pause_change
         """Called by `pause` and `resume`."""
         self.started = trio.Event()
         """Set by `run`: the node is ready to join."""
@@ -148,14 +150,14 @@ class Seeds:
         """Stop trying seeds until `resume`. Cancels attempts in progress, which would undo a leave."""
         self.is_paused, self.answered = True, False
         self._attempts.cancel()
-        self.on_pause_change()
+        self._on_pause_change()
 
     def resume(self) -> None:
         """Try the seeds again, including those whose rejection was final."""
         if self.is_paused:
             self.is_paused = False
             self._forget_refusals()
-            self.on_pause_change()
+            self._on_pause_change()
 
     def _forget_refusals(self) -> None:
         self._refused.clear()
@@ -272,7 +274,7 @@ class Seeds:
             _log.info("found only this node at %s: waiting for others to join", mask_seed(seed))
         self._states[seed] = state
         if self.is_first:
-            self.on_first()
+            self._on_first()
 
     def _is_final(self, seed: str, refusal: Refusal) -> bool:
         match refusal.finality:

@@ -58,13 +58,14 @@ class ExternalRegistry:
         live_ids: Callable[[], tuple[MemberId, ...]],
         own_id: MemberId,
         unix_ms: Callable[[], int] = unix_ms,
+        require_large_values: Callable[[str], None] = lambda _: None,
     ) -> None:
         """Load the stored entries. `live_ids` returns all live members, including this one unless it has left.
 
         Raises:
             StoreError: the database cannot be read.
         """
-        self.require_large_values: Callable[[str], None] = lambda _: None
+        self._require_large_values = require_large_values
         """Raises InvalidRequest if a member cannot read a large entry."""
         self._store = store
         self._entries = entries
@@ -98,7 +99,7 @@ class ExternalRegistry:
             edit = {key: self._next_entry(key, body) for key, body in bodies.items() if self._entries.body(key) != body}
             for key, entry in edit.items():
                 if excess := _describe_excess(key, entry.body):
-                    self.require_large_values(excess)
+                    self._require_large_values(excess)
             if edit:
                 await self._save(edit)
 

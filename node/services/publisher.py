@@ -55,8 +55,8 @@ class _Published:
 class ServicePublisher:
     """Calls `publish` once for each change. Call `flush` after a batch of changes."""
 
-    def __init__(self, unix_time: Callable[[], float] = wall_time) -> None:
-        self.publish: Publish = lambda *_: None
+    def __init__(self, publish: Publish, unix_time: Callable[[], float] = wall_time) -> None:
+        self.publish = publish
         self._unix_time = unix_time
         self._services: dict[str, bytes] = {}
         self._checks: dict[str, _Published] = {}

@@ -43,7 +43,7 @@ _log = logging.getLogger("shoal.service")
 
 
 class ServiceRegistry:
-    """Registers, stores, publishes and runs services and checks. Create it with `node.services.restore.open_services`.
+    """Registers, stores, publishes and runs services and checks. `node.services.restore` loads the stored ones.
 
     Every method that changes something raises StoreError if the write fails.
     """
@@ -56,38 +56,29 @@ class ServiceRegistry:
         scripts_enabled: bool,
         unix_time: Callable[[], float] = wall_time,
         perform: Perform = perform,
+        publish: Publish = lambda *_: None,
+        aliases: Aliases | None = None,
+        require_large_values: Callable[[str], None] = lambda _: None,
+        on_edit: Callable[[Edit], None] = lambda _: None,
     ) -> None:
         self.scripts_enabled = scripts_enabled
         self.result_count = 0
         """How often the status or output of a check has changed."""
-        self.require_large_values: Callable[[str], None] = lambda _: None
+        self._require_large_values = require_large_values
         """Raises InvalidRequest if a member cannot read a large service. At startup, no member is known yet."""
         self.authorize: Callable[[str, str], None] = lambda _id, _name: None
         """Raises if the caller may not change a service, given its ID and, for a registration, its name."""
-        self.on_edit: Callable[[Edit], None] = lambda _: None
+        self._on_edit = on_edit
         """Called for each change, once it is stored."""
-        self._store = store
+        self.store = store
         self._inventory = Inventory()
-        self._publisher = ServicePublisher(unix_time)
+        self._publisher = ServicePublisher(publish, unix_time)
         self._ttls = Timers()
         self._states = CheckStates(store, unix_time)
-        self._runner = CheckRunner(self._handle_result, rng, perform)
+        self._runner = CheckRunner(self._handle_result, rng, perform, aliases)
         self._lock = trio.Lock()
 
     # --- reading --------------------------------------------------------------------------------
-
-    @property
-    def publish(self) -> Publish:
-        """The function that publishes facts; a no-op until it is set. `run` starts by publishing everything."""
-        return self._publisher.publish
-
-    @publish.setter
-    def publish(self, publish: Publish) -> None:
-        self._publisher.publish = publish
-
-    def mirror_from(self, aliases: Aliases) -> None:
-        """Connect alias checks to the catalog. Call this before `run`."""
-        self._runner.aliases = aliases
 
     def publish_all(self) -> None:
         """Publish all services and checks again."""
@@ -234,11 +225,11 @@ class ServiceRegistry:
                 self.authorize(id, service.name if (service := edit.services.get(id)) else "")
         for id, service in edit.services.items():
             if service is not None and service != self.service(id) and (excess := service.describe_excess()):
-                self.require_large_values(excess)
+                self._require_large_values(excess)
         edit.states |= {id: None for id, one in edit.checks.items() if one and self._invalidates_result(one)}
         with trio.CancelScope(shield=True):  # what is on disk must also be in memory
-            await self._store.save(edit)
-            self.on_edit(edit)
+            await self.store.save(edit)
+            self._on_edit(edit)
             self.add_token_ids({("services", id): edit.token_id for id in edit.services})
             self.add_token_ids({("checks", id): edit.token_id for id in edit.checks})
             for number, step in enumerate(self._steps(edit), 1):

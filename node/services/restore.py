@@ -44,7 +44,18 @@ async def open_services(
     *,
     is_dry_run: bool = False,
 ) -> ServiceRegistry:
-    """Return a registry with the stored and the configured services. The caller starts its `run`.
+    """Return a restored registry that belongs to no node, and so publishes nothing."""
+    registry = ServiceRegistry(
+        ServiceStore(store), rng or new_rng(), scripts_enabled=config.enable_script_checks, unix_time=unix_time
+    )
+    await restore_services(registry, config, unix_time, is_dry_run=is_dry_run)
+    return registry
+
+
+async def restore_services(
+    registry: ServiceRegistry, config: Config, unix_time: Callable[[], float] = wall_time, *, is_dry_run: bool = False
+) -> None:
+    """Fill an empty registry with the stored and the configured services. The caller starts its `run`.
 
     With `is_dry_run`, no check is run.
 
@@ -52,9 +63,7 @@ async def open_services(
         InvalidRequest: the configured definitions exceed the quota.
         StoreError: the database cannot be read or written.
     """
-    services = ServiceStore(store)
-    rng = rng or new_rng()
-    registry = ServiceRegistry(services, rng, scripts_enabled=config.enable_script_checks, unix_time=unix_time)
+    services = registry.store
     found = services.load()
     now, heartbeat = unix_time(), services.load_heartbeat()
     changed = _changed_checks(found, config.definitions)
@@ -72,7 +81,6 @@ async def open_services(
     await services.save_heartbeat(now)
     is_upgrade = heartbeat is None and bool(found.checks) and not is_dry_run
     await registry.resume({id: state.status for id, state in states.items()}, UPGRADE_WAIT_S if is_upgrade else 0.0)
-    return registry
 
 
 def _changed_checks(found: StoredServices, definitions: Definitions) -> dict[str, CheckDefinition]:

@@ -147,7 +147,8 @@ class DirectoryLock:
             os.close(descriptor)
             by = f" (process {holder})" if holder.isdecimal() else ""
             raise StoreError(
-                f"{directory} is in use by another agent{by}: each agent needs its own --data-dir"
+                f"{directory} is in use by another agent{by}: each agent needs its own --data-dir "
+                "(to embed a node in each of several workers, pass is_temporary=True)"
             ) from None
         except OSError as error:
             os.close(descriptor)

@@ -60,10 +60,15 @@ _log = logging.getLogger("shoal.stream")
 class StreamServer:
     """Owns all TCP streams. The engine refers to each by number."""
 
-    def __init__(self, driver: Driver, identity: Identity, entropy: Callable[[int], bytes] = random_bytes) -> None:
+    def __init__(
+        self,
+        driver: Driver,
+        identity: Identity,
+        join_secrets: Callable[[], Mapping[bytes, bytes]],
+        redeem: Callable[[PeerHello], Awaitable[bytes]],
+    ) -> None:
         self._driver = driver
         self._identity = identity
-        self._entropy = entropy
         self._connections: dict[int, StreamConnection] = {}
         self.nursery: trio.Nursery | None = None
         """Has the tasks of all connections, once `run` has started."""
@@ -73,9 +78,9 @@ class StreamServer:
         )
         self._dialed: Counter[Purpose] = Counter()
         self._dials: dict[int, trio.CancelScope] = {}
-        self.join_secrets: Callable[[], Mapping[bytes, bytes]] = dict
+        self._join_secrets = join_secrets
         """Returns the secrets of this node's join tokens, by key ID."""
-        self.redeem: Callable[[PeerHello], Awaitable[bytes]] | None = None
+        self._redeem = redeem
         """Returns the frame for a peer that has authenticated with one of them."""
         self.refusals = ContactRefusals()
         self.handshakes: Counter[str] = Counter()
@@ -167,7 +172,7 @@ class StreamServer:
             if error.errno not in PEER_DOWN_ERRORS:
                 _log.warning("cannot open a TCP connection to %s: %s", effect.address, describe_error(error))
             if error.errno == errno.ECONNREFUSED:
-                self._report_refused(effect.stream, reason)
+                driver.perform(driver.engine.handle_port_refused(driver.now, effect.stream, reason))
             elif error.errno in HOST_DOWN_ERRORS:
                 driver.perform(driver.engine.handle_host_unreachable(driver.now, effect.stream, reason))
             else:
@@ -179,14 +184,14 @@ class StreamServer:
         if effect.purpose is Purpose.WATCH:
             _enable_keepalive(stream)
         hello = self.compose_hello(effect.purpose)
-        machine = Initiator(self._identity, self._driver.keyring, hello, self._entropy, effect.to)
+        machine = Initiator(self._identity, self._driver.keyring, hello, random_bytes, effect.to)
         connection = StreamConnection(self._driver, stream, effect.stream, machine, effect.purpose, self._lock)
         await self._run(stream, effect.stream, connection, effect)
 
     async def _accept(self, stream: trio.SocketStream) -> None:
         number = self._driver.engine.new_stream()
-        keys = TokenKeys(self._driver.keyring.cluster_id, self.join_secrets(), self._driver.keyring)
-        machine = Responder(self._identity, keys, self.compose_hello(), self._entropy)
+        keys = TokenKeys(self._driver.keyring.cluster_id, self._join_secrets(), self._driver.keyring)
+        machine = Responder(self._identity, keys, self.compose_hello(), random_bytes)
         connection = StreamConnection(
             self._driver, stream, number, machine, None, self._lock, self._admit, keys.secrets
         )
@@ -221,8 +226,7 @@ class StreamServer:
                     await connection.open(dialled=dialled is not None)
                     self.handshakes["ok"] += 1
                     if (holder := connection.token_holder) is not None:
-                        if self.redeem is not None:
-                            await connection.hand_over(await self.redeem(holder))
+                        await connection.hand_over(await self._redeem(holder))
                         raise ConnectionEnded("the peer presented a join token")
                     if connection.is_watch:
                         self._slots.close(number)
@@ -269,10 +273,6 @@ class StreamServer:
     def _report_closed(self, number: int, refusal: Refusal | None, reason: str, own_echo: bool = False) -> None:
         driver = self._driver
         driver.perform(driver.engine.handle_stream_closed(driver.now, number, refusal, reason, own_echo=own_echo))
-
-    def _report_refused(self, number: int, reason: str) -> None:
-        driver = self._driver
-        driver.perform(driver.engine.handle_port_refused(driver.now, number, reason))
 
 
 async def connect(address: Address, timeout_s: float) -> trio.SocketStream:

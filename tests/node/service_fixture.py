@@ -70,7 +70,7 @@ class ServiceFixture:
             data_dir=self.directory, enable_script_checks=self.scripts_enabled, definitions=self.definitions
         )
         registry = await open_services(config, self.store, Random(1), self.unix_time)
-        registry.publish = self.publish
+        registry._publisher.publish = self.publish
         self.published.clear()
         self._scope = trio.CancelScope()
         self._nursery.start_soon(self._run, registry, self._scope)

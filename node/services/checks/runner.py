@@ -74,9 +74,15 @@ class _Job:
 class CheckRunner:
     """Runs the checks of this node, and calls `report` with a check's ID for each result that meets its thresholds."""
 
-    def __init__(self, report: Callable[[str, CheckResult], None], rng: Random, perform: Perform = perform) -> None:
-        self.aliases: Aliases | None = None
-        """Must be set before alias checks start, or they keep their status."""
+    def __init__(
+        self,
+        report: Callable[[str, CheckResult], None],
+        rng: Random,
+        perform: Perform = perform,
+        aliases: Aliases | None = None,
+    ) -> None:
+        self.aliases = aliases
+        """Without it, alias checks keep their status."""
         self._report = report
         self._rng = rng
         self._perform = perform

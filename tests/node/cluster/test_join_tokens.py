@@ -136,16 +136,16 @@ async def test_start_that_fails_after_the_handover_can_be_retried(issuer, config
 async def test_lost_handover_is_requested_again(issuer, config, monkeypatch):
     monkeypatch.setattr(enrollment, "RETRY_EVERY_S", 0)
     text, _ = await issuer.join_tokens.create()
-    redeem = issuer.streams.redeem
+    redeem = issuer.streams._redeem
 
     async def lose(peer):
         await redeem(peer)
-        issuer.streams.redeem = redeem
+        issuer.streams._redeem = redeem
         for connection in issuer.streams._connections.values():
             connection.scope.cancel()
         await trio.lowlevel.checkpoint()
 
-    issuer.streams.redeem = lose
+    issuer.streams._redeem = lose
     async with joined(config("new", join_token=text)):
         pass
 

@@ -25,8 +25,7 @@ class Rig(FedNode):
         super().__init__()
         self.changes, self.sent, self.version = [], [], 0
         self.catalog = Catalog(self.engine.membership, 1, on_change=self.changes.append)
-        self.publisher = ServicePublisher()
-        self.publisher.publish = self._publish
+        self.publisher = ServicePublisher(self._publish)
         self.receive(SUBJECT.record(FIRST, name="other"))
 
     def _publish(self, key, value, metadata=b""):

@@ -52,7 +52,7 @@ class Owner(FedNode):
     async def start(self):
         """Start the registries, or restart them from the disk."""
         self.registry = await self.fixture.start()
-        self.registry.publish = self.publish
+        self.registry._publisher.publish = self.publish
         self.registry.publish_all()
         store, live = ExternalStore(self.fixture.store), lambda: (SUBJECT.id, ACCUSER.id)
         self.external = ExternalRegistry(store, self.catalog.external, self.publish, live, self.id)

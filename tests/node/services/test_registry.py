@@ -257,7 +257,7 @@ async def test_output_alone_is_published_every_ten_seconds(autojump_clock: MockC
         if key == check_key("c"):
             received.append((round(trio.current_time() - start), Check.decode("c", value).output))
 
-    registry.publish = receive
+    registry._publisher.publish = receive
     for second in range(1, 26):
         await trio.sleep(1)
         await registry.update_ttl("c", PASSING, str(second))
@@ -285,7 +285,7 @@ async def test_publish_failure_is_logged_and_keeps_the_service(
     def refuse(key: bytes, value: bytes | None, metadata: bytes) -> None:
         raise InvalidRequest("too much")
 
-    registry.publish = refuse
+    registry._publisher.publish = refuse
     await registry.register_service(WEB)
     assert list(registry.services()) == ["web1"]
     assert "too much" in caplog.text
@@ -414,7 +414,7 @@ async def test_registration_restarts_the_deregistration_timer(autojump_clock, fi
     """A failing service stays while it is registered repeatedly, and is deregistered once that stops."""
     fixture.outcomes["c"] = CheckResult(CRITICAL, "")
     registry = await fixture.start()
-    registry.mirror_from(MissingService())
+    registry._runner.aliases = MissingService()
     await registry.register_service(WEB)
     for _ in range(4):
         await register(registry, definition)

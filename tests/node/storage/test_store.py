@@ -226,7 +226,9 @@ async def test_close_writes_pending_saves(store: Store) -> None:
 def test_store_admits_one_agent(store: Store) -> None:
     """A second agent is rejected with the process id of the first, and admitted after its close."""
     directory = store.path.parent
-    with pytest.raises(StoreError, match=rf"in use by another agent \(process {os.getpid()}\): .*--data-dir"):
+    with pytest.raises(
+        StoreError, match=rf"in use by another agent \(process {os.getpid()}\): .*--data-dir.*is_temporary"
+    ):
         Store.open(directory)
     store.close()
     Store.open(directory).close()

@@ -37,7 +37,7 @@ class Served:
 
     def __init__(self, parts: NodeHarness) -> None:
         self.parts = parts
-        self.server = StreamServer(parts.driver, parts.identity)
+        self.server = StreamServer(parts.driver, parts.identity, dict, lambda _: pytest.fail("there is no join token"))
         self.joins: list[JoinEnded] = []
         self.joined = trio.Event()
         parts.driver.subscribe(self._on_join_ended, JoinEnded)

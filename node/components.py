@@ -1,0 +1,278 @@
+"""Creates, connects and starts the components of a node. `Node` adds the public interface.
+
+Each component gets what it needs through its constructor, and subscribes to engine effects (`Driver.subscribe`) and
+member events (`EventBus.subscribe`). Storage and the catalog know neither, so `Components._connect` subscribes them.
+"""
+
+from functools import partial
+from typing import get_args
+
+import trio
+
+from shoal.node.cluster.cluster_tokens import ClusterTokens
+from shoal.node.cluster.dialer import Caller, Dialer
+from shoal.node.cluster.display_names import PeerNames
+from shoal.node.cluster.enrollment import has_join_token, renew_keys_on_rejection
+from shoal.node.cluster.invitation import Inviter
+from shoal.node.cluster.join_tokens import JoinTokens
+from shoal.node.cluster.keyring import ClusterKeys
+from shoal.node.cluster.license import ClusterLicense
+from shoal.node.cluster.older_members import warn_if_older
+from shoal.node.cluster.operator_key import operator_key
+from shoal.node.cluster.presence import Presence
+from shoal.node.cluster.revoker import Revoker
+from shoal.node.cluster.tags import Tags
+from shoal.node.config.config import Config
+from shoal.node.config.inherited import share_settings
+from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
+from shoal.node.effect_log import log_effects
+from shoal.node.events.bus import EventBus
+from shoal.node.journal.entry import Retention
+from shoal.node.journal.file import JournalFile
+from shoal.node.journal.journal import Journal
+from shoal.node.journal.recorder import Recorder
+from shoal.node.messaging.messaging import Messaging
+from shoal.node.process import log
+from shoal.node.runtime.host import new_rng, wall_time
+from shoal.node.services.catalog import Catalog
+from shoal.node.services.checks.alias import Aliases
+from shoal.node.services.external_registry import ExternalRegistry
+from shoal.node.services.registry import ServiceRegistry
+from shoal.node.services.restore import restore_services
+from shoal.node.services.split_facts import SplitFacts
+from shoal.node.storage.external import ExternalStore
+from shoal.node.storage.new_files import JOURNAL_NAME
+from shoal.node.storage.services import ServiceStore
+from shoal.node.storage.state import PersistEffect, State
+from shoal.node.transport import idle_loop
+from shoal.node.transport.address_watch import AddressWatch
+from shoal.node.transport.driver import Driver, MembersChanged
+from shoal.node.transport.resolver import Resolver
+from shoal.node.transport.tcp import StreamServer
+from shoal.node.view.completeness import Completeness
+from shoal.node.view.member_list import MemberList
+from shoal.protocol.address import Address
+from shoal.protocol.swim.effects import (
+    Changed,
+    ChangeKind,
+    Cloned,
+    FactDropped,
+    FactMerged,
+    KeyChangeReceived,
+    OthersDropped,
+    PersistPresence,
+)
+from shoal.protocol.swim.members.large_values import require_large_values
+from shoal.protocol.ulid import MemberId
+
+
+class NodeEnded(Exception):
+    """Raised when the node has stopped or cannot continue. The message gives the reason."""
+
+
+class Components:
+    """The parts of a node, and the callbacks between them."""
+
+    def __init__(self, config: Config, state: State, driver: Driver, licensing: ClusterLicense) -> None:
+        self.config = config
+        self.driver = driver
+        self.licensing = licensing
+        self.started_at = wall_time()
+        self.is_reloaded = True
+        """Whether the last configuration reload succeeded."""
+        self.ended: NodeEnded | None = None
+        self.ending = trio.Event()
+        self.record_lock = trio.Lock()
+        """Held while a change to this node's record is validated and applied: all fields share one size limit."""
+        self._state = state
+        self._changes = 1
+        self._has_started = False
+        self._resolver = Resolver()
+        first_index, membership = int(self.started_at * 1000), driver.engine.membership
+        self.event_log = events = EventBus(first_index, driver.clock)
+
+        self.catalog = Catalog(membership, first_index, on_change=events.publish)
+        self.member_list = MemberList(driver, state)
+        self.completeness = self.catalog_sync = Completeness(driver, self.member_list, self._on_sync_state)
+        self._split_facts = SplitFacts(membership, driver.publish, self.catalog.handle_fact)
+        self._connect()
+
+        file = JournalFile(state.data_dir / JOURNAL_NAME, config.name, state.store.is_in_place)
+        self.history = Journal(
+            file, config.name, lambda: Retention(self.config.journal_max_age, self.config.journal_max_size)
+        )
+        self._recorder = Recorder(self.history, driver, self.member_list, self.completeness, self.unix_time)
+        events.taps.append(self._recorder.handle_event)
+
+        require_large = partial(require_large_values, membership)
+        self.services = services = ServiceRegistry(
+            ServiceStore(state.store),
+            new_rng(),
+            scripts_enabled=config.enable_script_checks,
+            publish=self._publish_entry,
+            aliases=Aliases(self.catalog, membership, self.completeness),
+            require_large_values=require_large,
+            on_edit=self._recorder.handle_edit,
+        )
+        self.external = ExternalRegistry(
+            ExternalStore(state.store),
+            self.catalog.external,
+            self._publish_entry,
+            self._live_ids,
+            membership.own_id,
+            require_large_values=require_large,
+        )
+        warn = partial(warn_if_older, driver.engine, services.large_services, self.external.large_nodes)
+        events.subscribe(warn, ChangeKind.JOIN, ChangeKind.RESTART)
+
+        self.messaging = messaging = Messaging(driver, state, events, services)
+        self.fire, self.subscribe = messaging.fire, messaging.subscribe
+        self.query, self.respond = messaging.query, messaging.respond
+        self.send, self.messages = messaging.send, messaging.messages
+        self._create_cluster_operations(config, state, driver, events)
+
+    def _create_cluster_operations(self, config: Config, state: State, driver: Driver, events: EventBus) -> None:
+        self.join_tokens = JoinTokens(driver, state.store, self._describe_cluster, self.history.record_action)
+        self.keyring = ClusterKeys(driver, state, self.join_tokens.check_keys)
+        self.streams = StreamServer(driver, state.identity, self.join_tokens.secrets, self.join_tokens.redeem)
+        self.caller = Caller(driver, self.streams)
+        join = renew_keys_on_rejection(config, state, driver, self.caller.join)
+        self.dialer = self.dialler = Dialer(self.resolve, join)
+        self.presence = Presence(driver, state, config, self.dialer, self.completeness)
+        self.seeds = self.presence.seeds
+        self._tags = Tags(driver, state, self.record_lock)
+        self.address_watch = AddressWatch(driver, config.advertise, self.record_lock)
+        self.peer_names = PeerNames(driver, events, state, self.record_lock)
+        self.cluster_tokens = ClusterTokens(config, driver, state.store, events, self.completeness)
+        self.revoker = Revoker(driver, state, operator_key(config))
+        self.inviter = Inviter(
+            driver, self.caller, self.dialer, self.revoker, events, partial(state.flush, "the peer is in the cluster")
+        )
+
+    async def start_engine(self, incarnation: int) -> None:
+        """Restore the stored state, and start the engine once its incarnation is reserved. `open_node` calls this."""
+        config, state, driver, engine = self.config, self._state, self.driver, self.driver.engine
+        await restore_services(self.services, config)
+        revocations = self.revoker.load_stored()
+        await state.commit_start(incarnation)  # the last step that may fail: a refused start leaves no trace
+        # A join token stands in for --join, which also brings back a node that has left.
+        rejoins = config.rejoin_after_leave or (state.inheritance is not None and has_join_token(config))
+        effects = engine.start(
+            driver.now,
+            state.contacts,
+            left=state.left and not rejoins,
+            stays_out=state.left and config.stay_out,
+            revocations=revocations,
+            former_members=state.store.load_former_members(),
+            cursors=state.cursors,
+            joined_at=state.joined_at(driver.now),
+        )
+        driver.perform(effects)
+        self._has_started = True
+        self.catalog.nodes.update_member(engine.context.own_id)
+        self.services.publish_all()
+        self.external.publish_all()
+        self.member_list.restore()
+        if state.left and config.stay_out:
+            self.seeds.pause()
+        elif state.left and rejoins:
+            state.put(PersistPresence(left=False))
+        self.presence.start_catalog_sync()
+        driver.keys.update_engine(driver.now)
+
+    async def run_components(self, nursery: trio.Nursery, stream_listener: trio.SocketListener) -> None:
+        """Start the components' tasks. `open_node` calls this."""
+        nursery.start_soon(self._state.run)
+        nursery.start_soon(self._state.files.run)
+        nursery.start_soon(self._state.tokens.run)
+        nursery.start_soon(self.services.run)
+        nursery.start_soon(self.catalog.run)
+        nursery.start_soon(self.completeness.run)
+        nursery.start_soon(self.external.run)
+        nursery.start_soon(idle_loop.serve, self.driver, self.driver.datagrams)
+        await nursery.start(self.streams.run, stream_listener)  # else a join made at once could not dial
+        # After the last checkpoint, so that the caller can attach a journal before any event is delivered.
+        nursery.start_soon(self.messaging.events.run)
+        nursery.start_soon(self.history.run)
+        nursery.start_soon(self._recorder.run)
+        nursery.start_soon(self.keyring.run)
+        nursery.start_soon(self.revoker.run)
+        nursery.start_soon(self.join_tokens.run)
+        nursery.start_soon(self.cluster_tokens.run)
+        nursery.start_soon(self.address_watch.run)
+        nursery.start_soon(self.licensing.run, lambda: self.driver.engine.membership.seats_taken)
+        if self.presence.discovery is not None:
+            nursery.start_soon(self.presence.discovery.run)
+
+    def _describe_cluster(self) -> tuple[str, str]:
+        license = self.licensing.current
+        return "" if license is None else license.text, share_settings(self.config)
+
+    def _publish_entry(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
+        if self._has_started:  # the services are restored first, and then published all at once
+            self._split_facts.publish(key, value, metadata)
+
+    def _connect(self) -> None:
+        on_effect, on_event = self.driver.subscribe, self.event_log.subscribe
+        on_effect(self._on_changed, Changed)
+        on_effect(self.event_log.notify_members_changed, MembersChanged)
+        on_event(lambda change: log.log_change(change, self.driver.names.find))
+        log_effects(self.driver)
+
+        on_effect(self._persist, *get_args(PersistEffect))
+        on_effect(lambda _: self._state.put_keyring(self.driver.keyring), KeyChangeReceived)
+        on_effect(self._on_others_dropped, OthersDropped)
+        on_effect(self._on_cloned, Cloned)
+        on_event(lambda _: self.streams.refusals.clear(), ChangeKind.JOIN)
+
+        on_event(self.catalog.nodes.handle_change)
+        on_effect(self.catalog.nodes.handle_members_changed, MembersChanged)
+        on_effect(self._split_facts.handle_fact, FactMerged, FactDropped)
+
+    def _on_changed(self, effect: Changed) -> None:
+        if self.member_list.is_news(effect.change):
+            self.event_log.handle_changed(effect)
+        else:
+            self.catalog.nodes.handle_change(effect.change)
+
+    def _persist(self, effect: PersistEffect) -> None:
+        self._changes += 1
+        self._state.put(effect)
+
+    def _on_others_dropped(self, _: OthersDropped) -> None:
+        self._changes += 1
+        self.catalog.rebuild()
+        self.event_log.cut(wall_time())
+
+    def _on_sync_state(self) -> None:
+        """Invalidate cached responses and wake blocking queries: the known-leader header may have changed."""
+        self._changes += 1
+        self.catalog.topics.touch_all()
+
+    def _live_ids(self) -> tuple[MemberId, ...]:
+        return () if self.driver.engine.local.has_left else self.driver.engine.membership.live_ids()
+
+    def unix_time(self, at: float) -> float:
+        """Convert a time on the engine's monotonic clock, such as `Member.since`, to Unix time."""
+        return wall_time() - (self.driver.now - at)
+
+    async def resolve(self, text: str) -> list[Address]:
+        """Resolve "host", "host:port" or "[IPv6]:port". The default port is 7946, whichever port this node uses.
+
+        Raises:
+            InvalidRequest: if the text is malformed or the name cannot be resolved.
+        """
+        return await self._resolver.resolve(text, DEFAULT_GOSSIP_PORT)
+
+    def end(self, reason: str) -> None:
+        """Stop the node without leaving. The `open_node` block raises `NodeEnded` with `reason` as its message."""
+        if self.ended is None:
+            self.ended = NodeEnded(reason)
+        self.ending.set()
+
+    def _on_cloned(self, effect: Cloned) -> None:
+        where = "" if effect.address is None else f" at {effect.address}"
+        self.end(
+            f"another process{where} is running with this node's identity and takes precedence: "
+            "the data directory was copied or moved there; start this node with a different --data-dir"
+        )
