@@ -143,7 +143,7 @@ class Components:
         self._tags = Tags(driver, state, self.record_lock)
         self.address_watch = AddressWatch(driver, config.advertise, self.record_lock)
         self.peer_names = PeerNames(driver, events, state, self.record_lock)
-        self.cluster_tokens = ClusterTokens(config, driver, state.store, events, self.completeness)
+        self.cluster_tokens = ClusterTokens(config, driver, state, events, self.completeness)
         self.revoker = Revoker(driver, state, operator_key(config))
         self.inviter = Inviter(
             driver, self.caller, self.dialer, self.revoker, events, partial(state.flush, "the peer is in the cluster")
@@ -189,7 +189,7 @@ class Components:
         nursery.start_soon(self.catalog.run)
         nursery.start_soon(self.completeness.run)
         nursery.start_soon(self.external.run)
-        nursery.start_soon(idle_loop.serve, self.driver, self.driver.datagrams)
+        nursery.start_soon(idle_loop.serve, self.driver)
         await nursery.start(self.streams.run, stream_listener)  # else a join made at once could not dial
         # After the last checkpoint, so that the caller can attach a journal before any event is delivered.
         nursery.start_soon(self.messaging.events.run)

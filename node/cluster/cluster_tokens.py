@@ -24,9 +24,9 @@ from shoal.node.cluster.token_replicas import TokenReplicas
 from shoal.node.config.config import Config
 from shoal.node.events.bus import STATUS_CHANGES, EventBus
 from shoal.node.runtime.host import wall_time
-from shoal.node.storage.error import StoreError, already_in_effect
-from shoal.node.storage.store import Store, StoredToken
-from shoal.node.storage.token_records import TokenRecordStore
+from shoal.node.storage.error import already_in_effect
+from shoal.node.storage.state import State
+from shoal.node.storage.store import StoredToken
 from shoal.node.storage.tokens import HeldToken, check_name, hash_secret
 from shoal.node.transport.driver import Driver
 from shoal.node.view.completeness import Completeness
@@ -55,9 +55,9 @@ class _Entry:
 
 
 class ClusterTokens:
-    """This node's copy of the cluster's tokens. `run` stores and replicates it."""
+    """This node's copy of the cluster's tokens. `run` replicates it."""
 
-    def __init__(self, config: Config, driver: Driver, store: Store, events: EventBus, sync: Completeness) -> None:
+    def __init__(self, config: Config, driver: Driver, state: State, events: EventBus, sync: Completeness) -> None:
         """Load the stored records. Those signed by a former operator key are skipped, and stay on disk.
 
         Raises:
@@ -75,18 +75,17 @@ class ClusterTokens:
         self._sync = sync
         self._started_ms = int(wall_time() * 1000)
         self._cluster_id = driver.keyring.cluster_id
-        self._store = TokenRecordStore(store, self._cluster_id)
+        self._state = state
         self._replicas = TokenReplicas(driver, sync)
         self._entries: dict[str, _Entry] = {}
         self._presented: dict[bytes, HeldToken] = {}
         """By `secret_hash`, so that a repeated request needs no decoding. It has at most one item per entry."""
-        self._unsaved: dict[str, TokenRecord | None] = {}
         self._removed: dict[str, TokenRecord] = {}
         """Records that have left the table, and that this node may still publish."""
         self._changed = trio.Event()
         if self._operator_key is None:
             return
-        for record in self._store.load():
+        for record in state.store.load_token_records(self._cluster_id):
             if self._is_authentic(record.grant):
                 self._entries[record.grant.id] = _Entry.of(record)
         driver.subscribe(self._handle_fact, FactMerged, FactDropped)
@@ -144,11 +143,11 @@ class ClusterTokens:
         self._check_new(grant)
         record = TokenRecord(grant)
         if grant.id not in self._entries:
-            await self._store.add(record)
+            await self._state.store.save_token_record(self._cluster_id, record)
             self._merge(record)
         entry = self._entries.get(grant.id)
         if entry is None:
-            self._unsaved[grant.id] = None
+            self._store(grant.id, None)
             raise _table_full()
         with suppress(InvalidRequest):  # the quota of facts is used up: members learn the token when it is presented
             self._replicas.publish(entry.record)
@@ -190,9 +189,8 @@ class ClusterTokens:
         try:
             self._announce_revocation(record)
         finally:
-            self._unsaved[id] = record  # so that a repeated revocation also reports whether it is saved
             with already_in_effect("the token is revoked"):
-                await self._save()
+                await self._state.store.flush()
         return True
 
     def _announce_revocation(self, record: TokenRecord) -> None:
@@ -239,7 +237,7 @@ class ClusterTokens:
             for evicted in evictions:
                 self._remove(evicted)
             self._entries[id] = _Entry.of(record)
-        self._unsaved[id] = record
+        self._store(id, record)
         self._changed.set()
         what = "revoked" if record.is_revoked else f"added: {' '.join(record.grant.scopes)!a}"
         _log.info("cluster token %s (%s) was %s", id, ascii(record.grant.name), what)
@@ -259,30 +257,20 @@ class ClusterTokens:
         """Forget a record. Its fact is withdrawn by `run`, because this may be called from an effect handler."""
         entry = self._entries.pop(record.grant.id)
         self._presented.pop(entry.secret_hash, None)
-        self._unsaved[record.grant.id] = None
+        self._store(record.grant.id, None)
         self._removed[record.grant.id] = record
 
     # --- storing and replicating ----------------------------------------------------------------
 
     async def run(self) -> None:
-        """Store changes and keep the records replicated, until canceled."""
-        try:
-            while True:
-                self._changed = trio.Event()
-                wait_s = await self._maintain()
-                with trio.move_on_after(wait_s):
-                    await self._changed.wait()
-        finally:
-            with trio.CancelScope(shield=True), suppress(StoreError):
-                await self._save()
-
-    async def _maintain(self) -> float:
-        """Do what is due, and return the seconds until the next check."""
-        while self._removed:
-            self._replicas.withdraw(self._removed.popitem()[1])
-        with suppress(StoreError):  # the store logs the failure and retries
-            await self._save()
-        return await self._replicas.reconcile(self._records()) if self._entries else inf
+        """Keep the records replicated, until canceled."""
+        while True:
+            self._changed = trio.Event()
+            while self._removed:
+                self._replicas.withdraw(self._removed.popitem()[1])
+            wait_s = await self._replicas.reconcile(self._records()) if self._entries else inf
+            with trio.move_on_after(wait_s):
+                await self._changed.wait()
 
     def _records(self) -> Iterator[TokenRecord]:
         """Yield the current records. The table may change between two of them."""
@@ -290,10 +278,9 @@ class ClusterTokens:
             if (entry := self._entries.get(id)) is not None:
                 yield entry.record
 
-    async def _save(self) -> None:
-        edit, self._unsaved = self._unsaved, {}
-        if edit:
-            await self._store.save(edit)
+    def _store(self, id: str, record: TokenRecord | None) -> None:
+        self._state.store.put_token_record(self._cluster_id, id, record)
+        self._state.write_soon()
 
 
 def _has_expired(grant: Grant) -> bool:

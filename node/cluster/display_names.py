@@ -81,7 +81,7 @@ class PeerNames:
             if self._is_canceled(rename):
                 return False
             with trio.CancelScope(shield=True):
-                await self._state.save_display_name(rename.id, rename.name)
+                await self._state.store.save_display_name(rename.id, rename.name)
             if self._is_canceled(rename):
                 with trio.CancelScope(shield=True):
                     await self._restore(rename.id)
@@ -96,9 +96,10 @@ class PeerNames:
     async def _restore(self, id: MemberId) -> None:
         """Roll the stored name back to the one in memory."""
         if id in self._overrides:
-            await self._state.save_display_name(id, self._overrides[id])
+            await self._state.store.save_display_name(id, self._overrides[id])
         else:
-            self._state.put_forgotten_name(id)
+            self._state.store.put_deletion("display_names", id)
+            self._state.write_soon()
 
     def _is_canceled(self, rename: _Rename) -> bool:
         """Return whether the peer was removed since, even if it is back."""
@@ -118,4 +119,5 @@ class PeerNames:
             rename.is_canceled = rename.is_canceled or rename.id == id
         if self._overrides.pop(id, None) is not None:
             self.version += 1
-            self._state.put_forgotten_name(id)
+            self._state.store.put_deletion("display_names", id)
+            self._state.write_soon()

@@ -69,7 +69,6 @@ class _Search:
     since: int
     gossip: Invitation | None = None
     http: Invitation | None = None
-    error: InvalidRequest | StoreError | None = None
     dialed: set[Address] = field(default_factory=set)
     waits: set[Address] = field(default_factory=set)
     """Addresses for which it is still queued."""
@@ -121,8 +120,6 @@ class Inviter:
             search = _Search(address, since)
             with trio.move_on_after(INVITE_LONGEST_S) as limit:
                 await self._find_peer(search)
-            if search.error is not None:
-                raise search.error
             found = search.found()
             if limit.cancelled_caught and (found is None or not found.is_conclusive):
                 found = self._result_at_timeout(search) or _too_late(search)
@@ -170,16 +167,14 @@ class Inviter:
                 if search.http.is_conclusive:
                     nursery.cancel_scope.cancel()
 
-        async def keep_error(try_: Callable[[], Awaitable[None]]) -> None:
-            try:
-                await try_()
-            except (InvalidRequest, StoreError) as error:
-                search.error = search.error or error
-                nursery.cancel_scope.cancel()
-
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(keep_error, try_gossip)
-            nursery.start_soon(keep_error, try_http)
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(try_gossip)
+                nursery.start_soon(try_http)
+        except BaseExceptionGroup as group:
+            raise next(
+                (one for one in group.exceptions if isinstance(one, InvalidRequest | StoreError)), group
+            ) from None
 
     # --- handshakes -----------------------------------------------------------------------------
 

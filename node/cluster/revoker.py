@@ -231,7 +231,7 @@ class Revoker:
     async def _store_and_spread(self, revocation: Revocation) -> Revocation:
         with trio.CancelScope(shield=True):
             try:
-                await self._state.store.save_revocations([RevocationMerged(revocation)])
+                await self._state.store.save_revocation(RevocationMerged(revocation))
             except StoreError:
                 if not revocation.revoked:
                     raise

@@ -3,7 +3,6 @@
 import math
 from collections.abc import Callable
 from functools import partial
-from typing import Self
 
 from shoal.node.messaging.filters import Matcher
 from shoal.node.messaging.mailbox import Mailbox
@@ -74,7 +73,7 @@ class RunningQuery(Mailbox[QueryResult]):
             )
             unfinished = tuple(sorted(unfinished + self._skipped.unfinished))
             self._put(QuerySummary(responded, declined, unfinished, self._skipped.unsupported))
-            self._end()
+            super().close()
 
     def _put_ack(self, id: MemberId) -> None:
         if id not in self._acked:
@@ -84,13 +83,7 @@ class RunningQuery(Mailbox[QueryResult]):
     def close(self) -> None:
         """Cancel the query if it is still running. Idempotent."""
         self._cancel()
-        self._end()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *exc_info: object) -> None:
-        self.close()
+        super().close()
 
 
 class Asker:

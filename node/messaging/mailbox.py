@@ -23,10 +23,16 @@ class Mailbox(Generic[T]):
         self._items.append(item)
         self._readers.unpark_all()
 
-    def _end(self) -> None:
+    def close(self) -> None:
         """End the iteration after the items that are waiting."""
         self._is_ended = True
         self._readers.unpark_all()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self.close()
 
     def __aiter__(self) -> Self:
         return self

@@ -166,7 +166,8 @@ class Messaging:
 
     def pending_query(self, id: int) -> Query | None:
         """Return the open query with this `Query.id`, if any."""
-        return self.responders.find(id)
+        queries = (responder.pending.get(id) for responder in self.responders.responders)
+        return next((query for query in queries if query is not None and query.is_open), None)
 
     # --- direct messages ------------------------------------------------------------------------
 

@@ -5,7 +5,6 @@ none. A query that its responders ignore expires, and the asker reports this nod
 """
 
 from collections.abc import Callable
-from typing import Self
 
 from shoal.node.messaging.mailbox import Mailbox
 from shoal.node.messaging.values import QueryClosed, TooManyQueries, as_payload, identify
@@ -109,13 +108,7 @@ class Responder(Mailbox[Query]):
             query.decline()
         self.pending.clear()
         self._items.clear()
-        self._end()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *exc_info: object) -> None:
-        self.close()
+        super().close()
 
 
 class Responders:
@@ -137,11 +130,6 @@ class Responders:
         responder = Responder(self, name)
         self.responders[responder] = None
         return responder
-
-    def find(self, id: int) -> Query | None:
-        """Return an open query by its ID."""
-        queries = (responder.pending.get(id) for responder in self.responders)
-        return next((query for query in queries if query is not None and query.is_open), None)
 
     def finish(self, received: QueryReceived, payload: bytes | None) -> None:
         """Send the asker a response, or tell it that there is none."""

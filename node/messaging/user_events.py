@@ -145,7 +145,8 @@ class UserEvents:
         self._first_numbers.pop((effect.sender, effect.run), None)
         self._held_cursors.pop((effect.sender, effect.run), None)
         self._due_cursors.pop((effect.sender, effect.run), None)
-        self._state.drop_cursor(effect)
+        self._state.store.put_cursor(effect.sender, effect.run, None)
+        self._state.write_soon()
 
     async def run(self) -> None:
         """Deliver events until canceled."""
@@ -219,7 +220,9 @@ class UserEvents:
                 if self.journal is not None:
                     await self.journal.flush()
                 while self._due_cursors:
-                    self._state.put_cursor(self._due_cursors.popitem()[1])
+                    run, cursor = self._due_cursors.popitem()
+                    self._state.store.put_cursor(*run, cursor)
+                self._state.write_soon()
                 await self._state.flush()
 
     def earlier(self, taken: dict[RunKey, int]) -> list[UserEvent]:

@@ -3,7 +3,7 @@
 Read in this order:
 
     state        what a running node loads at startup and writes in the background
-    store        the tables, as load and save methods; services, external, tokens and token_records add their own
+    store        the tables, as load and save methods; services, external and tokens add their own
     members      the stored form of the member list, and its clock
     database     transactions and the writer thread; schema has the tables and migrations
     secret_file  the identity and the admin token; data_files restores lost files

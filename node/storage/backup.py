@@ -160,12 +160,10 @@ def restore_backup(file: Path, data_dir: Path) -> Restored:
 
 
 def _open_backup(file: Path) -> BinaryIO:
-    try:
+    with store_errors(file, "read"):
+        if not file.exists():
+            raise StoreError(f"{file} does not exist")
         packed = open_file(file)
-    except FileNotFoundError:
-        raise StoreError(f"{file} does not exist") from None
-    except OSError as error:
-        raise StoreError(describe_os_error(error, file, "read")) from None
     if exposure := explain_exposure(file, os.fstat(packed.fileno())):
         packed.close()
         raise StoreError(exposure)

@@ -3,6 +3,9 @@
 Startup is a single transaction, from `begin` to `commit_start`. A new database is built as an unsynced draft and then
 renamed into place. A failed first start removes the files that it created.
 
+A change that is already in effect, such as a revocation, is *queued*. It goes ahead of the next save, and after a
+failure ahead of every later one, until it is on disk. The queue holds only the latest statement for each row.
+
 Before each commit, the open files are compared with those at their paths. If the directory has been deleted, moved or
 replaced, writes would otherwise succeed and then be missing at the next start.
 """
@@ -11,9 +14,10 @@ import logging
 import os
 import sqlite3
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
@@ -47,6 +51,16 @@ def file_number(path: Path) -> FileNumber | None:
     return found.st_dev, found.st_ino
 
 
+def write_row(table: str, key: object, value: object, *more: object, key_column: str = "id") -> Statement:
+    """Return the statement that replaces a row, or deletes it if `value` is None."""
+    if value is None:
+        return f"DELETE FROM {table} WHERE {key_column} = ?", (key,)
+    return f"INSERT OR REPLACE INTO {table} VALUES (?, ?{', ?' * len(more)})", (key, value, *more)
+
+
+write_meta = partial(write_row, "meta", key_column="key")
+
+
 @dataclass(slots=True)
 class Batch:
     """The statements of one transaction, and its result."""
@@ -57,7 +71,7 @@ class Batch:
     is_synced: bool = False
     """Whether any of them must survive a power cut."""
     is_checkpointed: bool = False
-    """Whether any of them must survive the loss of the WAL. Retried ones always must."""
+    """Whether any of them must survive the loss of the WAL."""
     done: bool = False
     failure: str = ""
 
@@ -89,6 +103,8 @@ class Database:
         self._save_lock = trio.Lock()
         self._limiter = trio.CapacityLimiter(1)
         self._waiting = Batch()
+        self._queued: dict[str, Statement] = {}
+        self._is_checkpoint_due = False
         self._closed = False
         self.failure = ""
         """Why the last write failed; empty if it succeeded."""
@@ -166,6 +182,7 @@ class Database:
         if self._closed:
             return
         try:
+            self._waiting.statements.extend(self._queued.values())
             if self._waiting.statements:
                 self._commit(self._waiting)
         finally:
@@ -218,24 +235,26 @@ class Database:
 
     def checkpoint_next_save(self) -> None:
         """Copy the next save into the main file, so that losing the WAL after a crash does not undo it."""
-        self._waiting.is_checkpointed = True
+        self._is_checkpoint_due = True
 
     async def _save(self, *statements: Statement) -> None:
         """Write statements atomically and durably. Cancelling the caller does not interrupt the write.
 
         Saves that wait for the same commit share a transaction, and fail together.
         """
-        self._waiting.is_synced = True
-        await self._save_unsynced(*statements)
+        batch, queued = self._waiting, self._queued
+        batch.retried.update(queued)
+        batch.is_synced = True
+        batch.is_checkpointed |= self._is_checkpoint_due
+        self._queued, self._is_checkpoint_due = {}, False
+        await self._save_unsynced(*queued.values(), *statements)
 
-    async def _save_or_retry(self, rows: Mapping[str, Statement]) -> None:
-        """Like `_save`, for a change that is already in effect, such as a revocation.
-
-        A failure still raises StoreError, but the statements stay queued ahead of the next save, `check` or `close`.
-        Each key names the row that its statement writes, so the queue has at most one statement per row.
-        """
-        self._waiting.retried.update(rows)
-        await self._save(*rows.values())
+    async def flush(self) -> None:
+        """Write the queue. A failure raises StoreError, and leaves it to the next save, `check` or `close`."""
+        async with self._save_lock:  # a save in progress may have taken the queue, and may fail
+            is_saved = not (self._queued or self._waiting.retried)
+        if not is_saved:
+            await self._save()
 
     async def _save_unsynced(self, *statements: Statement) -> None:
         """Like `_save`, but without an fsync: the write survives kill -9, but perhaps not a power cut."""
@@ -254,6 +273,7 @@ class Database:
                             self._waiting.statements[:0] = batch.retried.values()
                             self._waiting.retried = batch.retried | self._waiting.retried
                             self._waiting.is_synced = True
+                            self._waiting.is_checkpointed |= batch.is_checkpointed
         if batch.failure:
             raise StoreError(batch.failure)
         await trio.lowlevel.checkpoint_if_cancelled()
@@ -271,7 +291,7 @@ class Database:
                     self._connection.execute(query, parameters)
                 if not self._is_starting:
                     self._connection.execute("COMMIT")
-                    if batch.is_checkpointed or batch.retried:
+                    if batch.is_checkpointed:
                         with suppress(sqlite3.Error):  # the commit stands, and a later checkpoint will copy it
                             self._connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
                 batch.failure = ""
@@ -291,23 +311,21 @@ class Database:
         """Check whether a write would succeed, and update `failure`."""
         if self.failure:
             with suppress(StoreError):
-                await self._save(("INSERT OR REPLACE INTO meta VALUES ('tried_at', ?)", (wall_time(),)))
+                await self._save(write_meta("tried_at", wall_time()))
             return
-        failure = await run_in_thread(self._find_failure, limiter=self._limiter)
-        if failure and not self._closed:
-            self._set_failure(failure)
+        try:
+            await run_in_thread(self._lock_and_check_files, limiter=self._limiter)
+        except StoreError as error:
+            if not self._closed:
+                self._set_failure(str(error))
 
     def is_in_place(self) -> bool:
         """Return whether the database's path still leads to the file that was opened."""
         return file_number(self.path) == self._files.get(self.path)
 
-    def _find_failure(self) -> str:
-        try:
-            with self._connection_lock, store_errors(self.path):
-                self._check_files()
-        except StoreError as error:
-            return str(error)
-        return ""
+    def _lock_and_check_files(self) -> None:
+        with self._connection_lock, store_errors(self.path):
+            self._check_files()
 
     def _set_failure(self, failure: str) -> None:
         if failure:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from shoal.node.storage.database import write_row
 from shoal.node.storage.store import Store
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey
 from shoal.protocol.error import InvalidRequest, MalformedMessage
@@ -27,11 +28,5 @@ class ExternalStore:
 
     async def save(self, edit: Mapping[ExternalKey, ExternalEntry | None]) -> None:
         """Atomically write entries, and delete those that are None."""
-        await self._store._save(
-            *(
-                ("DELETE FROM external_entries WHERE key = ?", (key.encode(),))
-                if entry is None
-                else ("INSERT OR REPLACE INTO external_entries VALUES (?, ?)", (key.encode(), entry.encode()))
-                for key, entry in edit.items()
-            )
-        )
+        rows = ((key.encode(), None if entry is None else entry.encode()) for key, entry in edit.items())
+        await self._store._save(*(write_row("external_entries", *row, key_column="key") for row in rows))

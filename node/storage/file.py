@@ -72,6 +72,17 @@ def draft_of(path: Path) -> Path:
     return path.with_name(path.name + ".new")
 
 
+def replace_file(path: Path, data: bytes, *, sync: bool) -> None:
+    """Replace a file's content atomically."""
+    draft = draft_of(path)
+    draft.unlink(missing_ok=True)  # left by a crash
+    write_file(draft, data, sync=sync)
+    try:
+        draft.replace(path)
+    finally:
+        draft.unlink(missing_ok=True)
+
+
 def publish(draft: Path, path: Path) -> None:
     """Rename a finished draft to its path atomically, syncing its content before and the directory after."""
     sync_path(draft)

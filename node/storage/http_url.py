@@ -12,7 +12,7 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from shoal.node.process.regular_file import open_file
-from shoal.node.storage.file import draft_of, write_file
+from shoal.node.storage.file import replace_file
 from shoal.node.storage.file_access import can_others_write
 from shoal.protocol.address import Address
 
@@ -39,8 +39,7 @@ def publish_url(data_dir: Path, url: str | None) -> Iterator[None]:
     with suppress(OSError):
         path.unlink(missing_ok=True)
         if url is not None:
-            path.touch(0o600)
-            path.write_text(f"{url}\n{os.getpid()}\n")
+            replace_file(path, f"{url}\n{os.getpid()}\n".encode(), sync=False)
     try:
         yield
     finally:
@@ -56,11 +55,8 @@ def publish_certificate(data_dir: Path, url: str, certificate: str) -> None:
         OSError: it cannot be written. The previous certificate is removed, if possible.
     """
     path = data_dir / CERTIFICATE_FILE_NAME
-    draft = draft_of(path)
     try:
-        draft.unlink(missing_ok=True)
-        write_file(draft, f"{url}\n{os.getpid()}\n{certificate}".encode(), sync=False)
-        draft.replace(path)
+        replace_file(path, f"{url}\n{os.getpid()}\n{certificate}".encode(), sync=False)
     except OSError:
         path.unlink(missing_ok=True)
         raise

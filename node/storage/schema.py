@@ -9,7 +9,7 @@ import sqlite3
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from shoal.node.storage.error import StoreError, describe_damage, describe_sqlite_error, store_errors
+from shoal.node.storage.error import StoreError, describe_damage, store_errors
 
 APPLICATION_ID = 0x53484F41
 """"SHOA" in ASCII: distinguishes this database from another program's."""
@@ -131,8 +131,8 @@ def check_database(connection: sqlite3.Connection, path: Path) -> None:
 
 
 def migrate(connection: sqlite3.Connection, path: Path) -> None:
-    """Begin a transaction and apply the pending migrations in it. The caller commits; an error rolls back."""
-    try:
+    """Begin a transaction and apply the pending migrations in it. The caller commits, or closes after an error."""
+    with store_errors(path):
         connection.execute("BEGIN IMMEDIATE")
         version = _pragma(connection, "user_version")
         for statements in MIGRATIONS[version:]:
@@ -141,10 +141,6 @@ def migrate(connection: sqlite3.Connection, path: Path) -> None:
         if version < len(MIGRATIONS):
             connection.execute(f"PRAGMA application_id = {APPLICATION_ID}")
             connection.execute(f"PRAGMA user_version = {len(MIGRATIONS)}")
-    except sqlite3.Error as error:
-        if connection.in_transaction:
-            connection.execute("ROLLBACK")
-        raise StoreError(describe_sqlite_error(error, path)) from None
 
 
 def remove_database(path: Path) -> None:

@@ -13,7 +13,7 @@ from shoal.node.process.regular_file import open_file
 from shoal.node.runtime.decoding import EncodingError
 from shoal.node.storage.credential import PLACEHOLDER_SIZE
 from shoal.node.storage.error import StoreError, store_errors
-from shoal.node.storage.file import decode_token, draft_of, sync_path, write_file
+from shoal.node.storage.file import decode_token, replace_file, sync_path
 from shoal.node.storage.file_access import (
     ADMIN_TOKEN_FILE_NAME,
     CREDENTIALS_VARIABLE,
@@ -64,14 +64,8 @@ def write_secret(path: Path, data: bytes, *, sync: bool = True, sync_directory: 
     Pass `sync_directory=False` if the caller syncs the directory later, and also `sync=False` for a file that can be
     recreated after a power cut.
     """
-    draft = draft_of(path)
     with store_errors(path):
-        draft.unlink(missing_ok=True)  # left by a crash
-        write_file(draft, data, sync=sync)
-        try:
-            draft.replace(path)
-        finally:
-            draft.unlink(missing_ok=True)
+        replace_file(path, data, sync=sync)
         if sync_directory:
             sync_path(path.parent)
 
@@ -142,15 +136,11 @@ def set_aside(path: Path, *, keeps_earlier: bool = False) -> bool:
             return False
         except OSError:
             if not path.exists():
-                _rename_back(aside, path)
+                with suppress(OSError):
+                    aside.rename(path)
+                    sync_path(path.parent)
             raise
     return True
-
-
-def _rename_back(aside: Path, path: Path) -> None:
-    with suppress(OSError):
-        aside.rename(path)
-        sync_path(path.parent)
 
 
 def drop_aside(path: Path) -> None:

@@ -1,6 +1,6 @@
 """Storage for services and checks. Definitions are stored as JSON, so that later versions can read them."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from math import inf
 from typing import Any, Literal, TypeVar
@@ -8,7 +8,7 @@ from typing import Any, Literal, TypeVar
 import msgspec
 
 from shoal.node.clock import boot_id
-from shoal.node.storage.database import Statement
+from shoal.node.storage.database import Statement, write_meta, write_row
 from shoal.node.storage.store import Store
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
@@ -117,7 +117,10 @@ class ServiceStore:
                 ("DELETE FROM check_states WHERE check_id = ?", (id,))
                 for id in (*(id for id, one in edit.checks.items() if one is None), *edit.states)
             ),
-            *(_maintenance_row(id, reason, edit.token_id) for id, reason in edit.maintenance.items()),
+            *(
+                write_row("maintenance", id, reason, edit.token_id, key_column="service_id")
+                for id, reason in edit.maintenance.items()
+            ),
         )
 
     async def save_states(self, states: Mapping[str, StoredState]) -> None:
@@ -130,7 +133,7 @@ class ServiceStore:
     async def save_heartbeat(self, now: float) -> None:
         """Record that the stored states are current at this Unix time, in this boot of the machine."""
         value = msgspec.json.encode((boot_id(), now))
-        await self._store._save_unsynced(("INSERT OR REPLACE INTO meta VALUES ('checks_heartbeat', ?)", (value,)))
+        await self._store._save_unsynced(write_meta("checks_heartbeat", value))
 
     def load_heartbeat(self) -> float | None:
         """Return the time of the last heartbeat; -inf if it is damaged or from another boot, None if there is none."""
@@ -148,16 +151,6 @@ def encode_definition(definition: CheckDefinition) -> bytes:
     return msgspec.json.encode(definition)
 
 
-def _rows(table: str, changes: Mapping[str, Any], token_id: str) -> Sequence[Statement]:
-    return [
-        (f"DELETE FROM {table} WHERE id = ?", (id,))
-        if value is None
-        else (f"INSERT OR REPLACE INTO {table} VALUES (?, ?, ?)", (id, msgspec.json.encode(value), token_id))
-        for id, value in changes.items()
-    ]
-
-
-def _maintenance_row(id: str, reason: str | None, token_id: str) -> Statement:
-    if reason is None:
-        return "DELETE FROM maintenance WHERE service_id = ?", (id,)
-    return "INSERT OR REPLACE INTO maintenance VALUES (?, ?, ?)", (id, reason, token_id)
+def _rows(table: str, changes: Mapping[str, Any], token_id: str) -> Iterator[Statement]:
+    for id, value in changes.items():
+        yield write_row(table, id, None if value is None else msgspec.json.encode(value), token_id)

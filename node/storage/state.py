@@ -1,14 +1,13 @@
 """The persistent state of a running node: loaded at startup, and written in the background.
 
-The engine's persistence effects are queued and written in batches by one task. Operations that promise durability call
-`flush`, which waits until everything queued before it is on disk.
+The engine's persistence effects are queued in the store, and written in batches by one task. Operations that promise
+durability call `flush`, which waits until everything queued before it is on disk.
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 import trio
@@ -22,12 +21,11 @@ from shoal.node.storage.former_keyring import read_keyring
 from shoal.node.storage.key_file import read_key_file
 from shoal.node.storage.members import ClockReading, StoredMember
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, open_identity, set_aside
-from shoal.node.storage.store import Inheritance, MetaKey, RunKey, Store
+from shoal.node.storage.store import Inheritance, MetaKey, Store
 from shoal.node.storage.tokens import ADMIN_TOKEN_NAME, TokenStore, open_tokens
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.security.identity import Identity
 from shoal.protocol.swim.effects import (
-    Contact,
     ForgetContact,
     PersistContact,
     PersistJoinTime,
@@ -38,7 +36,6 @@ from shoal.protocol.swim.effects import (
 )
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.own_record import RESERVE_STEP
-from shoal.protocol.swim.values.event import Cursor, CursorDropped
 from shoal.protocol.ulid import ClusterId, MemberId, format_ulid
 
 PersistEffect = (
@@ -53,9 +50,6 @@ PersistEffect = (
 
 AGE_DELAY_S = 10.0
 """How long a contact whose only change is its age waits to share another write, such as that of a verdict."""
-
-K = TypeVar("K")
-T = TypeVar("T")
 
 _log = logging.getLogger("shoal.state")
 
@@ -88,12 +82,6 @@ class State:
         self.files = DataFiles(store, identity, lambda: self.keyring, self._has_admin_token, self.inheritance)
         self._write_failure = ""
         """Why the last write of the queue failed; empty if it succeeded."""
-        self._contacts: dict[MemberId, tuple[Contact, float] | None] = {}
-        self._members: dict[MemberId | None, StoredMember | ClockReading | None] = {}
-        self._revocations: dict[MemberId, RevocationMerged | None] = {}
-        self._forgotten_names: dict[MemberId, None] = {}
-        self._cursors: dict[RunKey, Cursor | None] = {}
-        self._meta: dict[MetaKey, int | bytes] = {}
         self._keyring_changed = False
         self._is_keyring_new = is_keyring_new
         self._queued = 0
@@ -132,23 +120,23 @@ class State:
         is_urgent = True
         match effect:
             case PersistReserve(incarnation):
-                self._meta["reserve"] = incarnation
+                self.store.put_meta("reserve", incarnation)
             case PersistPresence(left):
-                self._meta["left"] = left
+                self.store.put_meta("left", left)
             case PersistJoinTime():
-                self._meta["joined_ms"] = int(wall_time() * 1_000)
+                self.store.put_meta("joined_ms", unix_ms())
             case PersistContact(contact):
-                self._contacts[contact.id] = (contact, wall_time())
+                self.store.put_contact(contact, wall_time())
                 is_urgent = self._endpoints.get(contact.id) != (contact.name, contact.address)
                 self._endpoints[contact.id] = (contact.name, contact.address)
             case ForgetContact(id):
-                self._contacts[id] = None
+                self.store.put_deletion("contacts", id)
                 self._endpoints.pop(id, None)
-            case RevocationMerged(revocation):
-                self._revocations[revocation.subject] = effect
+            case RevocationMerged():
+                self.store.put_revocation(effect)
             case RevocationDropped(id):
-                self._revocations[id] = None
-        self._wake(is_urgent=is_urgent)
+                self.store.put_deletion("revocations", id)
+        self.write_soon(is_urgent=is_urgent)
 
     def pop_members(self) -> tuple[ClockReading | None, dict[MemberId, StoredMember | None]]:
         """Return the member list of the previous run, and release its memory. See `Store.load_members`."""
@@ -157,31 +145,17 @@ class State:
 
     def put_members(self, clock: ClockReading | None, members: Mapping[MemberId, StoredMember | None]) -> None:
         """Queue changes to the stored member list. None deletes a member or the clock."""
-        self._members.update([(None, clock), *members.items()])
-        self._wake()
-
-    def put_forgotten_name(self, id: MemberId) -> None:
-        """Queue the deletion of a peer's display name."""
-        self._forgotten_names[id] = None
-        self._wake()
-
-    def put_cursor(self, cursor: Cursor) -> None:
-        """Queue a delivery cursor of user events."""
-        self._cursors[cursor.sender, cursor.run] = cursor
-        self._wake()
-
-    def drop_cursor(self, effect: CursorDropped) -> None:
-        """Queue the deletion of a delivery cursor."""
-        self._cursors[effect.sender, effect.run] = None
-        self._wake()
+        self.store.put_members(clock, members)
+        self.write_soon()
 
     def put_keyring(self, keyring: Keyring) -> None:
         """Queue a write of the keyring, with whatever content it has by then."""
         self.keyring = keyring
         self._keyring_changed = True
-        self._wake()
+        self.write_soon()
 
-    def _wake(self, *, is_urgent: bool = True) -> None:
+    def write_soon(self, *, is_urgent: bool = True) -> None:
+        """Have `run` write what was put in the store's queue."""
         self._queued += 1
         self._work.set()
         if is_urgent:
@@ -235,7 +209,6 @@ class State:
         return not self._write_failure
 
     async def _write_all(self) -> None:
-        await _drain(self._meta, self.store.save_meta)
         if self._keyring_changed:
             self._keyring_changed = False
             try:
@@ -243,14 +216,7 @@ class State:
             except BaseException:  # also on cancellation, so that `aclose` writes both copies
                 self._keyring_changed = True
                 raise
-        if self._revocations:
-            self.store.checkpoint_next_save()
-        await _drain(self._revocations, lambda queue: self.store.save_revocations(*_split(queue)))
-        await _drain(self._cursors, self.store.save_cursors)
-        await _drain(self._forgotten_names, self.store.drop_display_names)
-        with _popped(self._contacts) as contacts, _popped(self._members) as members:
-            if contacts or members:
-                await self.store.save_contacts(*_split(contacts), members.items())
+        await self.store.flush()
 
     # --- direct writes --------------------------------------------------------------------------
 
@@ -275,8 +241,9 @@ class State:
     def put_configured_tags(self, configured: Mapping[str, str]) -> None:
         """Queue the configured tags, and discard the runtime changes to those that differ from last time."""
         if configured != self._configured_tags:
-            self._meta.update(self._rebase_tags(configured))
-            self._wake()
+            for key, value in self._rebase_tags(configured).items():
+                self.store.put_meta(key, value)
+            self.write_soon()
 
     def _rebase_tags(self, configured: Mapping[str, str]) -> dict[MetaKey, bytes]:
         self.tag_changes = surviving_changes(self.tag_changes, self._configured_tags, configured)
@@ -285,15 +252,9 @@ class State:
 
     async def save_tags(self, changed: Mapping[str, str], deleted: Sequence[str]) -> None:
         """Store tags that were set or deleted at runtime."""
-        await self.flush()  # tags that a reload queued must not overwrite these
         changes = {**self.tag_changes, **dict.fromkeys(deleted), **changed}
         await self.store.save_tag_changes(changes)
         self.tag_changes = changes
-
-    async def save_display_name(self, id: MemberId, name: str) -> None:
-        """Store a peer's display name, overriding a queued deletion."""
-        self._forgotten_names.pop(id, None)
-        await self.store.save_display_name(id, name)
 
     async def save_keyring(self, keyring: Keyring) -> None:
         """Store a keyring, in the database and as the key file."""
@@ -319,31 +280,6 @@ def surviving_changes(
 ) -> dict[str, str | None]:
     """Return the runtime changes to tags that are configured as they were before; all of them if that is unknown."""
     return {key: value for key, value in changes.items() if before is None or before.get(key) == configured.get(key)}
-
-
-async def _drain(queue: dict[K, T], save: Callable[[dict[K, T]], Awaitable[None]]) -> None:
-    """Save and clear a queue."""
-    if queue:
-        with _popped(queue) as entries:
-            await save(entries)
-
-
-@contextmanager
-def _popped(queue: dict[K, T]) -> Iterator[dict[K, T]]:
-    """Clear a queue and yield its entries. After an error they are queued again, unless newer ones replaced them."""
-    entries = dict(queue)
-    queue.clear()
-    try:
-        yield entries
-    except StoreError:
-        queue.update(entries | queue)
-        raise
-
-
-def _split(entries: Mapping[MemberId, T | None]) -> tuple[list[T], list[MemberId]]:
-    """Return the entries to save, and the ids of those to delete."""
-    deleted = [id for id, value in entries.items() if value is None]
-    return [value for value in entries.values() if value is not None], deleted
 
 
 class Enrollment(NamedTuple):

@@ -1,11 +1,12 @@
 """Typed access to the tables of the node's SQLite database.
 
 `load_*` methods block, and are meant for startup. `save_*` methods return once the change would survive a power cut.
-Saves are applied in call order, and those that queue up behind a commit share the next fsync.
+Saves are applied in call order, and those that queue up behind a commit share the next fsync. `put_*` methods only
+queue a change; see `database`.
 """
 
 import struct
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import astuple, dataclass, field
 from typing import Literal, TypeVar
@@ -13,15 +14,16 @@ from typing import Literal, TypeVar
 import msgspec
 
 from shoal.node.runtime.host import run_in_thread
-from shoal.node.storage.database import Database, Statement
+from shoal.node.storage.database import Database, Statement, write_meta, write_row
 from shoal.node.storage.error import StoreError, describe_damage
 from shoal.node.storage.members import ClockReading, StoredMember, with_states
 from shoal.protocol.address import Address
-from shoal.protocol.error import InvalidRequest
+from shoal.protocol.error import InvalidRequest, MalformedMessage
+from shoal.protocol.license.cluster_token import TokenRecord
 from shoal.protocol.swim.effects import Contact, RevocationMerged
 from shoal.protocol.swim.members.address_book import CONTACTS_MAX
 from shoal.protocol.swim.values.event import Cursor
-from shoal.protocol.ulid import MemberId, format_ulid, parse_ulid
+from shoal.protocol.ulid import ClusterId, MemberId, format_ulid, parse_ulid
 
 ADDRESSES_MAX = 256
 """Stored seeds: far more than a node dials at startup."""
@@ -35,8 +37,6 @@ MetaKey = Literal[
 ]  # fmt: skip
 RunKey = tuple[MemberId, int]
 """A sender of user events, and one start of its process."""
-MemberRow = tuple[MemberId | None, StoredMember | ClockReading | None]
-"""A member to store, or with None to delete. The clock has the ID None."""
 T = TypeVar("T")
 
 _CURSOR = struct.Struct(">16s4Q")
@@ -109,10 +109,7 @@ class Store(Database):
     def load_own(self) -> OwnState:
         """Read the node's state from its previous run."""
         reserve, left = self._load_meta("reserve", int) or 0, self._load_meta("left", int) or 0
-        try:
-            tags = msgspec.json.decode(self._load_meta("tags", bytes) or b"{}", type=dict[str, str | None])
-        except ValueError:
-            raise self._damaged_meta() from None
+        tags = self._load_json("tags", dict[str, str | None]) or {}
         if reserve < 0 or left not in (0, 1):
             raise self._damaged_meta()
         return OwnState(reserve, bool(left), tags, self._load_meta("lone", int) == 1)
@@ -124,12 +121,25 @@ class Store(Database):
             return value
         return None
 
+    def _load_json(self, key: MetaKey, kind: type[T]) -> T | None:
+        return self._decode(raw, kind) if (raw := self._load_meta(key, bytes)) else None
+
+    def _decode(self, raw: bytes, kind: type[T]) -> T:
+        try:
+            return msgspec.json.decode(raw, type=kind)
+        except (ValueError, TypeError):
+            raise self._damaged_meta() from None
+
     def _damaged_meta(self) -> StoreError:
         return StoreError(describe_damage("the meta table contains invalid values", self.path))
 
     async def save_meta(self, values: Mapping[MetaKey, int | str | bytes]) -> None:
         """Store values of the node's own state."""
-        await self._save(*(("INSERT OR REPLACE INTO meta VALUES (?, ?)", row) for row in values.items()))
+        await self._save(*(write_meta(key, value) for key, value in values.items()))
+
+    def put_meta(self, key: str, value: int | bytes | None) -> None:
+        """Queue a row of `meta`, or with None its deletion."""
+        self._queued[key] = write_meta(key, value)
 
     def load_display_name(self) -> str | None:
         """Read the display name that was set for this node at runtime, if any."""
@@ -145,11 +155,7 @@ class Store(Database):
 
     def load_configured_tags(self) -> dict[str, str] | None:
         """Read the configured tags that the runtime changes apply to; None if an earlier release stored none."""
-        try:
-            raw = self._load_meta("configured_tags", bytes)
-            return None if raw is None else msgspec.json.decode(raw, type=dict[str, str])
-        except ValueError:
-            raise self._damaged_meta() from None
+        return self._load_json("configured_tags", dict[str, str])
 
     def load_license(self) -> str | None:
         """Read the license renewal that was applied at runtime, if any."""
@@ -186,29 +192,24 @@ class Store(Database):
             for id_, public_key, name, host, port, incarnation, member_s in rows
         ]
 
-    async def save_contacts(
-        self,
-        kept: Iterable[tuple[Contact, float]],
-        forgotten: Iterable[MemberId] = (),
-        members: Iterable[MemberRow] = (),
-    ) -> None:
-        """Store contacts with the unix time at which each was last seen, and delete others.
+    def put_contact(self, peer: Contact, seen_at: float) -> None:
+        """Queue a contact, with the unix time at which it was last seen."""
+        row = (peer.public_key, peer.name, *peer.address, peer.incarnation, seen_at, peer.member_s)
+        self._queued[f"contacts:{peer.id.hex()}"] = write_row("contacts", peer.id, *row)
+        self._queued["lone"] = ("UPDATE meta SET value = 0 WHERE key = 'lone'", ())
+        self._contacts_saved += 1
+        if self._contacts_saved % TRIM_EVERY == 0:
+            self._queued["contacts"] = _TRIM_CONTACTS
 
-        Changes to the member list share the transaction, so that a crash cannot separate a member from its contact.
-        """
-        query = "INSERT OR REPLACE INTO contacts VALUES (?, ?, ?, ?, ?, ?, ?, ?)"
-        statements: list[Statement] = [
-            (query, (peer.id, peer.public_key, peer.name, *peer.address, peer.incarnation, at, peer.member_s))
-            for peer, at in kept
-        ]
-        self._contacts_saved += len(statements)
-        if statements:
-            statements.append(("UPDATE meta SET value = 0 WHERE key = 'lone'", ()))
-        statements += [("DELETE FROM contacts WHERE id = ?", (id,)) for id in forgotten]
-        if self._contacts_saved >= TRIM_EVERY:
-            self._contacts_saved = 0
-            statements.append(_TRIM_CONTACTS)
-        await self._save(*statements, *map(_member_statement, members))
+    def put_deletion(self, table: Literal["contacts", "revocations", "display_names"], id: MemberId) -> None:
+        """Queue the deletion of a member's row; an unknown ID is no error."""
+        self._queued[f"{table}:{id.hex()}"] = write_row(table, id, None)
+
+    def put_members(self, clock: ClockReading | None, members: Mapping[MemberId, StoredMember | None]) -> None:
+        """Queue changes to the member list. They share the contacts' transaction, so a crash cannot separate them."""
+        self.put_meta("member_clock", None if clock is None else msgspec.msgpack.encode(clock))
+        for id, member in members.items():
+            self.put_meta(f"member:{format_ulid(id)}", None if member is None else msgspec.msgpack.encode(member))
 
     def load_members(self) -> tuple[ClockReading | None, dict[MemberId, StoredMember | None]]:
         """Read the member list and its clock. A member is None if its row or the clock cannot be decoded."""
@@ -244,32 +245,26 @@ class Store(Database):
         rows = self._read("SELECT id, member_s FROM revocations WHERE member_s IS NOT NULL")
         return {MemberId(id_): float(member_s) for id_, member_s in rows}
 
-    async def save_revocations(self, taken: Iterable[RevocationMerged], dropped: Iterable[MemberId] = ()) -> None:
-        """Store revocations unless a higher version is already stored, and delete those of `dropped`."""
-        rows = ((one.revocation.subject, one.revocation.version, one.revocation.raw, one.member_s) for one in taken)
-        await self._save(
-            *((_KEEP_REVOCATION, row) for row in rows),
-            *(("DELETE FROM revocations WHERE id = ?", (id,)) for id in dropped),
-        )
+    async def save_revocation(self, merged: RevocationMerged) -> None:
+        """Store a revocation, unless a higher version is already stored."""
+        await self._save(_keep_revocation(merged))
+
+    def put_revocation(self, merged: RevocationMerged) -> None:
+        """Like `save_revocation`, for one that is already in effect."""
+        self._queued[f"revocations:{merged.revocation.subject.hex()}"] = _keep_revocation(merged)
+        self.checkpoint_next_save()
 
     def load_display_names(self) -> dict[MemberId, str]:
         """Read the display names that this node uses for peers."""
         return {MemberId(id_): name for id_, name in self._read("SELECT id, name FROM display_names")}
 
-    async def drop_display_names(self, ids: Iterable[MemberId]) -> None:
-        """Delete the display names of some peers; an unknown id is no error."""
-        await self._save(*(("DELETE FROM display_names WHERE id = ?", (id,)) for id in ids))
-
     async def save_display_name(self, id: MemberId, name: str) -> None:
         """Store this node's name for a peer, or delete it if empty. Raise InvalidRequest if the table is full."""
-        if not name:
-            await self.drop_display_names([id])
-            return
         query = "SELECT count(*) FROM display_names WHERE id <> ?"
         [(count,)] = await run_in_thread(self._read, query, (id,), limiter=self._limiter)
-        if count >= DISPLAY_NAMES_MAX:
+        if name and count >= DISPLAY_NAMES_MAX:
             raise InvalidRequest(f"{DISPLAY_NAMES_MAX} display names are stored, which is the limit")
-        await self._save(("INSERT OR REPLACE INTO display_names VALUES (?, ?)", (id, name)))
+        await self._save(write_row("display_names", id, name or None))
 
     # --- user events ----------------------------------------------------------------------------
 
@@ -285,16 +280,9 @@ class Store(Database):
         except (struct.error, TypeError):
             raise self._damaged_meta() from None
 
-    async def save_cursors(self, cursors: Mapping[RunKey, Cursor | None]) -> None:
-        """Store delivery cursors, and delete those that are None."""
-        statements: list[Statement] = []
-        for (sender, run), cursor in cursors.items():
-            key = f"cursor:{sender.hex()}:{run}"
-            if cursor is None:
-                statements.append(("DELETE FROM meta WHERE key = ?", (key,)))
-            else:
-                statements.append(("INSERT OR REPLACE INTO meta VALUES (?, ?)", (key, _CURSOR.pack(*astuple(cursor)))))
-        await self._save(*statements)
+    def put_cursor(self, sender: MemberId, run: int, cursor: Cursor | None) -> None:
+        """Queue a delivery cursor, or with None its deletion."""
+        self.put_meta(f"cursor:{sender.hex()}:{run}", None if cursor is None else _CURSOR.pack(*astuple(cursor)))
 
     # --- tokens ---------------------------------------------------------------------------------
 
@@ -323,44 +311,60 @@ class Store(Database):
 
     async def delete_token(self, hash: bytes) -> None:
         """Delete a token; an unknown hash is no error. A failed write is retried."""
-        await self._save_or_retry({f"tokens:{hash.hex()}": ("DELETE FROM tokens WHERE hash = ?", (hash,))})
+        self._queued[f"tokens:{hash.hex()}"] = write_row("tokens", hash, None, key_column="hash")
+        self.checkpoint_next_save()
+        await self._save()
+
+    # --- cluster tokens: rows of `meta` under `token:<cluster ID>:<token ID>`, which older releases ignore ---
+
+    def load_token_records(self, cluster_id: ClusterId) -> list[TokenRecord]:
+        """Read a cluster's records, without verifying their signatures.
+
+        Raises:
+            StoreError: one is damaged. Skipping it could undo a revocation.
+        """
+        rows = self._read("SELECT CAST(value AS BLOB) FROM meta WHERE key GLOB ?", (f"token:{cluster_id.hex()}:*",))
+        try:
+            return [TokenRecord.decode(value or b"") for (value,) in rows]
+        except MalformedMessage as error:
+            raise StoreError(describe_damage(f"invalid cluster token: {error}", self.path)) from None
+
+    async def save_token_record(self, cluster_id: ClusterId, record: TokenRecord) -> None:
+        """Store the record of a new token."""
+        await self._save(write_meta(f"token:{cluster_id.hex()}:{record.grant.id}", record.encode()))
+
+    def put_token_record(self, cluster_id: ClusterId, id: str, record: TokenRecord | None) -> None:
+        """Queue a token's record, or with None its deletion."""
+        self.put_meta(f"token:{cluster_id.hex()}:{id}", None if record is None else record.encode())
+        self.checkpoint_next_save()
 
     # --- join tokens ----------------------------------------------------------------------------
 
     def load_join_tokens(self) -> list[StoredJoinToken]:
         """Read the join tokens that this node has issued."""
         rows = self._read("SELECT value FROM meta WHERE key GLOB 'join_token:*'")
-        try:
-            return [msgspec.json.decode(value, type=StoredJoinToken) for (value,) in rows]
-        except (ValueError, TypeError):
-            raise self._damaged_meta() from None
+        return [self._decode(value, StoredJoinToken) for (value,) in rows]
 
     async def save_join_token(self, token: StoredJoinToken) -> None:
         """Store a join token, replacing any with the same ID. A failed write of a revoked or expired one is retried."""
-        key = f"join_token:{token.id}"
-        statement = ("INSERT OR REPLACE INTO meta VALUES (?, ?)", (key, msgspec.json.encode(token)))
+        key, value = f"join_token:{token.id}", msgspec.json.encode(token)
+        if token.is_revoked or token.is_expired:
+            self.put_meta(key, value)
         self.checkpoint_next_save()
-        await (self._save_or_retry({key: statement}) if token.is_revoked or token.is_expired else self._save(statement))
+        await self._save(write_meta(key, value))
 
     async def delete_join_token(self, id: str) -> None:
         """Delete a join token; an unknown ID is no error."""
-        await self._save(("DELETE FROM meta WHERE key = ?", (f"join_token:{id}",)))
+        await self._save(write_meta(f"join_token:{id}", None))
 
     def load_inheritance(self) -> Inheritance | None:
         """Read what this node received for its join token, or None if it did not join with one."""
-        try:
-            raw = self._load_meta("inheritance", bytes)
-            return msgspec.json.decode(raw, type=Inheritance) if raw else None
-        except ValueError:
-            raise self._damaged_meta() from None
+        return self._load_json("inheritance", Inheritance)
 
 
-def _member_statement(row: MemberRow) -> Statement:
-    id, value = row
-    key = "member_clock" if id is None else f"member:{format_ulid(id)}"
-    if value is None:
-        return "DELETE FROM meta WHERE key = ?", (key,)
-    return "INSERT OR REPLACE INTO meta VALUES (?, ?)", (key, msgspec.msgpack.encode(value))
+def _keep_revocation(merged: RevocationMerged) -> Statement:
+    revocation = merged.revocation
+    return _KEEP_REVOCATION, (revocation.subject, revocation.version, revocation.raw, merged.member_s)
 
 
 _KEEP_REVOCATION = (

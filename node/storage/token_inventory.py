@@ -6,7 +6,6 @@ from typing import Literal, NamedTuple
 from shoal.node.storage.secret_file import read_admin_token
 from shoal.node.storage.state import find_cluster
 from shoal.node.storage.store import Store
-from shoal.node.storage.token_records import TokenRecordStore
 from shoal.node.storage.tokens import ADMIN_SCOPE, ADMIN_TOKEN_NAME, hash_secret, token_id
 
 
@@ -31,5 +30,5 @@ def list_tokens(store: Store) -> Iterator[ListedToken]:
         if not join.is_revoked and not join.is_expired and (unused := join.uses - len(join.used_by)) > 0:
             yield ListedToken("join", join.id, "-", f"{unused} of {join.uses} uses", join.expires_at)
     if cluster_id := find_cluster(store):
-        for grant in (record.grant for record in TokenRecordStore(store, cluster_id).load() if not record.is_revoked):
+        for grant in (record.grant for record in store.load_token_records(cluster_id) if not record.is_revoked):
             yield ListedToken("cluster", grant.id, grant.name, ",".join(grant.scopes), grant.expires_ms / 1000)

@@ -16,13 +16,11 @@ second node in the same run, or if Trio's internals have changed.
 import os
 import select
 from collections.abc import Callable, Sized
-from dataclasses import dataclass
 
 import trio
 
 from shoal.node.process.inherited import close_in_children
 from shoal.node.transport.driver import Driver
-from shoal.node.transport.udp import DatagramSocket
 
 EVENTS_MAX = 2
 """Our socket and Trio's descriptor. Without a limit, each poll allocates space for a thousand events."""
@@ -30,18 +28,16 @@ EVENTS_MAX = 2
 _is_hooked: trio.lowlevel.RunVar[bool] = trio.lowlevel.RunVar("shoal-idle-loop", default=False)
 
 
-async def serve(driver: Driver, datagrams: DatagramSocket) -> None:
+async def serve(driver: Driver) -> None:
     """Handle a node's datagrams and timers until canceled."""
     loop = _trio_loop()
     if loop is None or _is_hooked.get():
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(datagrams.receive_forever, driver.handle_datagram)
+            nursery.start_soon(driver.datagrams.receive_forever, driver.handle_datagram)
             nursery.start_soon(driver.run_timer)
         return
     with select.epoll() as epoll:
-        epoll.register(loop.fileno, select.EPOLLIN)
-        epoll.register(datagrams.fileno, select.EPOLLIN)
-        hook = close_in_children(IdleLoop(driver, datagrams, epoll, loop))
+        hook = close_in_children(IdleLoop(driver, epoll, *loop))
         pid = os.getpid()
         _is_hooked.set(True)
         trio.lowlevel.add_instrument(hook)
@@ -54,25 +50,15 @@ async def serve(driver: Driver, datagrams: DatagramSocket) -> None:
             raise hook.error
 
 
-@dataclass(frozen=True, slots=True)
-class _Loop:
-    """The private parts of Trio's run loop that the hook needs."""
-
-    fileno: int
-    """Trio's epoll descriptor."""
-    waiting_for_idle: Sized
-    """Tasks in `wait_all_tasks_blocked`. Trio must do its own sleeping while there are any."""
-
-
-def _trio_loop() -> _Loop | None:
-    """Return the internals of Trio's loop; None if they differ or cannot be used. A test checks that they are found."""
+def _trio_loop() -> tuple[int, Sized] | None:
+    """Return Trio's epoll descriptor and idle waiters; None if they cannot be used. A test checks for them."""
     if not hasattr(select, "epoll"):
         return None
     try:
         runner = trio._core._run.GLOBAL_RUN_CONTEXT.runner
         if runner.is_guest or type(runner.clock).__name__ != "SystemClock":
             return None
-        return _Loop(runner.io_manager._epoll.fileno(), runner.waiting_for_idle)
+        return runner.io_manager._epoll.fileno(), runner.waiting_for_idle
     except AttributeError:
         return None
 
@@ -80,13 +66,15 @@ def _trio_loop() -> _Loop | None:
 class IdleLoop(trio.abc.Instrument):
     """The instrument that sleeps on behalf of Trio."""
 
-    def __init__(self, driver: Driver, datagrams: DatagramSocket, epoll: "select.epoll", loop: _Loop) -> None:
+    def __init__(self, driver: Driver, epoll: "select.epoll", trio_fileno: int, waiting_for_idle: Sized) -> None:
+        epoll.register(trio_fileno, select.EPOLLIN)
+        epoll.register(driver.datagrams.fileno, select.EPOLLIN)
         self._driver = driver
-        self._datagrams = datagrams
         self._poll: Callable[[float, int], list[tuple[int, int]]] = epoll.poll
         self.fileno = epoll.fileno
-        self._trio_fileno = loop.fileno
-        self._waiting_for_idle = loop.waiting_for_idle
+        self._trio_fileno = trio_fileno
+        self._waiting_for_idle = waiting_for_idle
+        """Tasks in `wait_all_tasks_blocked`. Trio must do its own sleeping while there are any."""
         self._wake = trio.lowlevel.current_trio_token().run_sync_soon
         self.failed = trio.Event()
         """Set when serving has raised `error`."""
@@ -131,7 +119,7 @@ class IdleLoop(trio.abc.Instrument):
         driver = self._driver
         for fileno, _ in ready:
             if fileno != self._trio_fileno:
-                self._datagrams.receive(driver.handle_datagram, driver.clock())
+                driver.datagrams.receive(driver.handle_datagram, driver.clock())
         if driver.next_deadline <= driver.clock():
             driver.serve_timers()
 

@@ -11,7 +11,8 @@ import os
 import socket
 import struct
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 import trio
@@ -66,15 +67,11 @@ class DatagramSocket:
         Raises:
             OSError: the port is taken, or the address is not this machine's.
         """
-        self._socket = _open_socket(address, socket.SOCK_DGRAM)
-        try:
+        with _new_socket(address, socket.SOCK_DGRAM) as self._socket:
             self._socket.setblocking(False)
             _grow_receive_buffer(self._socket)
             self._socket.bind(socket_address(address))
-        except OSError:
-            self._socket.close()
-            raise
-        self._address = bound_address(self._socket, address)
+        self.address = bound_address(self._socket, address)
         self._versions = ip_versions(address)
         self._other_sender: socket.socket | None = None
         """Created when it is first needed."""
@@ -87,11 +84,6 @@ class DatagramSocket:
     def fileno(self) -> int:
         """The descriptor, to poll."""
         return self._socket.fileno()
-
-    @property
-    def address(self) -> Address:
-        """Where it is bound."""
-        return self._address
 
     def close(self) -> None:
         """Close the socket; a second call does nothing."""
@@ -210,19 +202,16 @@ def bind_pair(address: Address, attempts_max: int = 16) -> tuple[DatagramSocket,
 
 
 def _bind_stream(address: Address) -> socket.socket:
-    listener = _open_socket(address, socket.SOCK_STREAM)
-    try:
+    with _new_socket(address, socket.SOCK_STREAM) as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         listener.bind(socket_address(address))
         listener.listen(ACCEPT_QUEUE_MAX)
-    except OSError:
-        listener.close()
-        raise
     return listener
 
 
-def _open_socket(address: Address, kind: socket.SocketKind) -> socket.socket:
-    """Create an unbound socket for the IP versions that an address covers."""
+@contextmanager
+def _new_socket(address: Address, kind: socket.SocketKind) -> Iterator[socket.socket]:
+    """Create an unbound socket for the IP versions that an address covers. It is closed if the block fails."""
     versions = ip_versions(address)
     opened = close_in_children(
         current_host().open_socket(socket.AF_INET6 if versions[0] == 6 else socket.AF_INET, kind)
@@ -230,7 +219,7 @@ def _open_socket(address: Address, kind: socket.SocketKind) -> socket.socket:
     try:
         if versions[0] == 6:
             opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, len(versions) == 1)
+        yield opened
     except OSError:
         opened.close()
         raise
-    return opened

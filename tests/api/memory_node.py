@@ -169,7 +169,9 @@ class MemoryStore(Store):
         batch = Batch(list(statements))
         self._commit(batch)
         self._set_failure(batch.failure)
+        retried, self._waiting = self._waiting.retried, Batch()
         if batch.failure:
+            self._queued = retried
             raise StoreError(batch.failure)
         await trio.lowlevel.checkpoint()
 

@@ -21,6 +21,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.ulid import MemberId
+from tests.node.token_fixture import refuse_commit
 
 pytestmark = pytest.mark.end_to_end
 
@@ -73,21 +74,12 @@ async def test_revoked_peer_stays_revoked_after_a_failed_invitation(
 async def test_revoked_peer_stays_revoked_when_the_disk_fills_up(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, closed_address: str
 ) -> None:
-    save, is_full = Store.save_revocations, False
-
-    async def save_revocations(self, merged, dropped=()) -> None:
-        if is_full and any(effect.revocation.revoked for effect in merged):
-            raise StoreError("the disk is full")
-        await save(self, merged, dropped)
-
     async def invite(self: Caller, _: Address) -> Attempt:
-        nonlocal is_full
         if self._driver.engine.membership.revocations.is_revoked(SOMEBODY):
             return Attempt(refusal=Refusal.REVOKED, reason="revoked", met=SOMEBODY)
-        is_full = True
+        monkeypatch.setattr(Store, "_commit", refuse_commit)
         return Attempt(refusal=Refusal.NAME_IN_USE, reason="its name is in use")
 
-    monkeypatch.setattr(Store, "save_revocations", save_revocations)
     monkeypatch.setattr(Caller, "invite", invite)
     async with open_node(config(tmp_path)) as me:
         await me.revoker.revoke(SOMEBODY, revoked=True)

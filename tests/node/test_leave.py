@@ -93,13 +93,13 @@ async def test_dial_canceled_before_it_starts_is_closed_without_connecting(tmp_p
 
 async def test_acknowledged_join_survives_a_kill(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """After a leave and an answered join a killed node starts as a member, even if its disk is slow."""
-    save = Store.save_meta
+    save = Store._save
 
-    async def save_slowly(store: Store, values: dict) -> None:
+    async def save_slowly(store: Store, *statements) -> None:
         await trio.sleep(0.5)
-        await save(store, values)
+        await save(store, *statements)
 
-    monkeypatch.setattr(Store, "save_meta", save_slowly)
+    monkeypatch.setattr(Store, "_save", save_slowly)
     first, second = config(tmp_path, "a"), config(tmp_path, "b")
     async with open_node(first) as a:
         key_file = first.data_dir / "cluster.key"

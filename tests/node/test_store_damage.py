@@ -38,9 +38,8 @@ async def write():
     while True:
         number += 1
         contact = Contact(number.to_bytes(16, "big"), b"k" * 32, "n", Address("10.0.0.1", 1), number)
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(store.save_contacts, [(contact, float(number))])
-            nursery.start_soon(store.save_meta, {"reserve": number})
+        store.put_contact(contact, float(number))
+        await store.save_meta({"reserve": number})
         print(number, flush=True)
 
 trio.run(write)
@@ -91,7 +90,7 @@ def healthy(tmp_path_factory: pytest.TempPathFactory) -> Image:
         await store.save_meta({"left": False})
         await store.save_meta({"record": b"r" * 300})
         await store.save_keyring(b"k" * 100)
-        await store.save_contacts([(contact, 1.0)])
+        store.put_contact(contact, 1.0)
         await store.save_seeds(["a:1"])
         await store.save_display_name(contact.id, "name")
         await store.save_token(StoredToken(b"h" * 32, "t", ("admin",), 1.0))

@@ -1,6 +1,6 @@
 """Inviting, naming, revoking and reinstating peers, with real sockets and disks or with scripted attempts."""
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
@@ -29,6 +29,7 @@ from shoal.protocol.security.verifier import REVOCATION_AHEAD_MAX_MS
 from shoal.protocol.swim.effects import RevocationMerged
 from shoal.protocol.swim.members import revocations as revocations_module
 from shoal.protocol.ulid import ClusterId, MemberId, format_ulid
+from tests.node.token_fixture import refuse_commit
 from tests.support.polling import until
 
 OPERATOR = SigningKey.generate(lambda size: b"\3" * size)
@@ -202,21 +203,17 @@ async def test_full_disk_in_an_invitation_leaves_the_peer_revoked(node: Node, mo
     """If the disk fills up, the peer is revoked in memory, the error has that reason, and it is stored later."""
     await node.revoker.revoke(SOMEBODY, revoked=True)
     Script(node, REFUSED_AS_REVOKED, Attempt(refusal=Refusal.NAME_IN_USE, reason="used", met=SOMEBODY))
-    save = Store.save_revocations
+    commit = Store._commit
 
-    async def save_unless_revoked(
-        store: Store, taken: Iterable[RevocationMerged], dropped: Iterable[MemberId] = ()
-    ) -> None:
-        taken = list(taken)
-        if any(one.revocation.revoked for one in taken):
-            raise StoreError("state.db cannot be written: the disk is full")
-        await save(store, taken, dropped)
+    def fill_disk(effect: RevocationMerged) -> None:
+        if effect.revocation.revoked:
+            monkeypatch.setattr(Store, "_commit", refuse_commit)
 
-    monkeypatch.setattr(Store, "save_revocations", save_unless_revoked)
+    node.driver.subscribe(fill_disk, RevocationMerged)
     with pytest.raises(StoreError, match=f"{format_ulid(SOMEBODY)} is revoked.*not saved yet.*disk is full"):
         await node.inviter.invite("127.0.0.1:1")
     assert _is_revoked(node)
-    monkeypatch.setattr(Store, "save_revocations", save)
+    monkeypatch.setattr(Store, "_commit", commit)
     await node._state.write()
     held = node.membership.revocations.get(SOMEBODY)
     assert held is not None

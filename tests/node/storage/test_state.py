@@ -230,7 +230,7 @@ async def test_wrong_key_files_are_replaced_until_the_node_has_a_peer(tmp_path: 
 async def test_node_that_may_have_had_peers_keeps_its_cluster(tmp_path: Path, history: str) -> None:
     write_key_file(key_file := tmp_path / "other.key")
     state = await _opened(tmp_path / "d")
-    await state.store.save_contacts([(_contact(1), 0.0)])
+    state.store.put_contact(_contact(1), 0.0)
     await state.store.save_meta({"lone": True})
     await state.aclose()
     if history == "lost database":

@@ -22,6 +22,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Contact, RevocationMerged
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Revocation
+from tests.node.token_fixture import refuse_commit
 
 
 @pytest.fixture
@@ -33,6 +34,14 @@ def store(tmp_path: Path) -> Iterator[Store]:
 
 def _id(number: int) -> MemberId:
     return MemberId(number.to_bytes(16, "big"))
+
+
+async def _save_contacts(store, kept, forgotten=()):
+    for contact, seen_at in kept:
+        store.put_contact(contact, seen_at)
+    for id in forgotten:
+        store.put_deletion("contacts", id)
+    await store.flush()
 
 
 def _contact(number: int, incarnation: int = 1) -> Contact:
@@ -51,8 +60,8 @@ async def test_all_state_round_trips(store: Store) -> None:
     await store.save_meta({"left": True})
     await store.save_keyring(b"old")
     await store.save_keyring(b"keyring")
-    await store.save_contacts([(_contact(1), 20.0), (_contact(2), 10.0), (_contact(3), 30.0)], [_id(3), _id(9)])
-    await store.save_contacts([(_contact(1, 7), 5.0)])
+    await _save_contacts(store, [(_contact(1), 20.0), (_contact(2), 10.0), (_contact(3), 30.0)], [_id(3), _id(9)])
+    await _save_contacts(store, [(_contact(1, 7), 5.0)])
     await store.save_seeds(["b:1", "a:2", "b:1"])
     await store.save_display_name(_id(1), "Fisch \N{FISH}")
     await store.save_display_name(_id(2), "gone")
@@ -99,7 +108,7 @@ async def test_store_batches_writes_in_order_off_the_trio_thread(store: Store, m
     monkeypatch.setattr(store, "_commit", counted)
     async with trio.open_nursery() as nursery:
         for number in range(50):
-            nursery.start_soon(store.save_contacts, [(_contact(number), float(number))])
+            nursery.start_soon(_save_contacts, store, [(_contact(number), float(number))])
     assert sum(written) == 50
     assert len(written) <= 2
     assert store.load_contacts() == [_contact(number) for number in range(50)]
@@ -111,10 +120,10 @@ async def test_store_keeps_the_newest_revocation_of_an_id(store: Store) -> None:
         version: Revocation(raw=raw, issuer=_id(1), issuer_key=b"k" * 32, subject=_id(2), version=version, revoked=True)
         for version, raw in ((5, b"five"), (6, b"six"))
     }
-    await store.save_revocations([RevocationMerged(revocations[6])])
-    await store.save_revocations([RevocationMerged(revocations[5])])
+    await store.save_revocation(RevocationMerged(revocations[6]))
+    await store.save_revocation(RevocationMerged(revocations[5]))
     assert store.load_revocations() == [b"six"]
-    await store.save_revocations([RevocationMerged(replace(revocations[6], raw=b"other six"))])
+    await store.save_revocation(RevocationMerged(replace(revocations[6], raw=b"other six")))
     assert store.load_revocations() == [b"other six"]
 
 
@@ -123,10 +132,12 @@ async def test_newer_revocation_keeps_the_stored_membership_duration(store: Stor
         Revocation(raw=raw, issuer=_id(1), issuer_key=b"k" * 32, subject=_id(2), version=version, revoked=True)
         for version, raw in ((5, b"five"), (6, b"six"))
     )
-    await store.save_revocations([RevocationMerged(older, 90.5)])
-    await store.save_revocations([RevocationMerged(newer)])
+    await store.save_revocation(RevocationMerged(older, 90.5))
+    await store.save_revocation(RevocationMerged(newer))
     assert (store.load_revocations(), store.load_former_members()) == ([b"six"], {_id(2): 90.5})
-    await store.save_revocations([], [_id(2), _id(3)])
+    store.put_deletion("revocations", _id(2))
+    store.put_deletion("revocations", _id(3))
+    await store.flush()
     assert (store.load_revocations(), store.load_former_members()) == ([], {})
 
 
@@ -177,7 +188,7 @@ async def test_unstorable_value_fails_every_save_in_its_transaction(
 async def test_store_keeps_the_longest_known_contacts(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store_module, "CONTACTS_MAX", 2)
     known = [replace(_contact(number), member_s=3_600.0) for number in (1, 2)]
-    await store.save_contacts([(known[1], 2.0), (known[0], 1.0), *((_contact(n), 10.0 + n) for n in range(3, 9))])
+    await _save_contacts(store, [(known[1], 2.0), (known[0], 1.0), *((_contact(n), 10.0 + n) for n in range(3, 9))])
     assert store.load_contacts() == known
 
 
@@ -186,7 +197,7 @@ async def test_store_enforces_its_limits(store: Store, monkeypatch: pytest.Monke
     monkeypatch.setattr(store_module, "TRIM_EVERY", 10)
     monkeypatch.setattr(store_module, "_TRIM_CONTACTS", (store_module._TRIM_CONTACTS[0], (4,)))
     monkeypatch.setattr(store_module, "DISPLAY_NAMES_MAX", 1)
-    await store.save_contacts([(_contact(number), float(number)) for number in range(10)])
+    await _save_contacts(store, [(_contact(number), float(number)) for number in range(10)])
     assert [contact.id for contact in store.load_contacts()] == [_id(number) for number in range(6, 10)]
 
     await store.save_token(StoredToken(b"a" * 32, "a", (), math.pi))
@@ -283,3 +294,17 @@ def test_store_failed_migration_changes_nothing(tmp_path: Path, monkeypatch: pyt
     monkeypatch.setattr(schema, "MIGRATIONS", held)
     with Store.open(tmp_path) as store:
         assert store._read("SELECT name FROM sqlite_master WHERE name = 'later'") == []
+
+
+async def test_queued_changes_survive_a_failed_save_and_precede_the_next(store, monkeypatch):
+    store.put_meta("reserve", 1)
+    store.put_meta("left", True)
+    with monkeypatch.context() as broken:
+        broken.setattr(Store, "_commit", refuse_commit)
+        with pytest.raises(StoreError):
+            await store.save_seeds(["lost:1"])
+        with pytest.raises(StoreError):
+            await store.flush()
+    await store.save_meta({"reserve": 2})
+    await store.flush()
+    assert (store.load_own(), store.load_seeds()) == (OwnState(2, True), [])

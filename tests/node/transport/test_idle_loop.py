@@ -191,7 +191,8 @@ def test_busy_tasks_do_not_delay_probes(directory: Path) -> None:
 class Served:
     """What `idle_loop.serve` serves, without an engine: each datagram is passed to `handle`."""
 
-    def __init__(self, handle: Callable[[bytes], None]) -> None:
+    def __init__(self, handle: Callable[[bytes], None], datagrams) -> None:
+        self.datagrams = datagrams
         self.clock = trio.current_time
         self.next_deadline = float("inf")
         self.may_wake_tasks = False
@@ -209,7 +210,7 @@ async def served(handle: Callable[[bytes], None]) -> AsyncIterator[DatagramSocke
     datagrams = DatagramSocket(Address("127.0.0.1", 0))
     try:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(idle_loop.serve, Served(handle), datagrams)  # type: ignore[arg-type]
+            nursery.start_soon(idle_loop.serve, Served(handle, datagrams))  # type: ignore[arg-type]
             await until(idle_loop_count, 10)
             yield datagrams
             nursery.cancel_scope.cancel()

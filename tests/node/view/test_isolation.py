@@ -227,6 +227,8 @@ async def test_members_that_were_stored_without_a_state(lost, dismissed, missing
     view.node.member_list.flush()
     await view.node._state.flush()
     rows = view.store.load_members()[1]
-    await view.store.save_contacts([], [], [(id, msgspec.structs.replace(row, state=None)) for id, row in rows.items()])
+    view.store.put_members(
+        view.store.load_members()[0], {id: msgspec.structs.replace(row, state=None) for id, row in rows.items()}
+    )
     await view.store.save_meta({"dismissed": b"".join(identity(number).id for number in dismissed)})
     assert list((await restart(view)).catalog.missing().values()) == missing

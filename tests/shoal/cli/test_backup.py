@@ -9,7 +9,6 @@ import trio
 
 from shoal.node.storage.state import open_state
 from shoal.node.storage.store import StoredJoinToken
-from shoal.node.storage.token_records import TokenRecordStore
 from shoal.protocol.license.cluster_token import TokenRecord, issue_token
 from shoal.protocol.license.signing_key import SigningKey
 from shoal.protocol.ulid import format_ulid
@@ -49,7 +48,7 @@ async def _make_tokens(directory):
     key = SigningKey.generate(os.urandom)
     for is_revoked in (True, False):
         secret, grant = issue_token(key, cluster, "ci", ["admin"], entropy=os.urandom, **times)
-        await TokenRecordStore(state.store, cluster).save({grant.id: TokenRecord(grant, is_revoked)})
+        await state.store.save_token_record(cluster, TokenRecord(grant, is_revoked))
         hidden.append(grant.id if is_revoked else secret)
     await state.aclose()
     return valid | {"cluster": grant.id}, hidden
