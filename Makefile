@@ -106,7 +106,8 @@ INTEROP_TESTS := \
     tests/end_to_end/dashboard/test_dashboard.py::test_dashboard_requires_a_token_with_acl \
     tests/end_to_end/dashboard/test_services.py::test_deep_links \
     tests/end_to_end/dashboard/test_services.py::test_reload_and_back_restore_the_view \
-    tests/end_to_end/discovery/test_dns_clients.py::test_dig
+    tests/end_to_end/discovery/test_dns_clients.py::test_dig \
+    tests/platforms/test_dependencies.py::test_wheel_works_with_the_newest_releases
 MIXED_VERSION_TESTS := tests/compatibility/test_mixed_status.py tests/compatibility/test_mixed_limits.py
 PYTEST_NO_SKIPS := $(PYTEST) -p tests.support.no_skips --durations 5
 

@@ -52,6 +52,12 @@ class QuartRequest(TrioRequest):
         """Closed when the response ends. Quart's teardown hooks run before it is sent."""
         self._receive = receive
 
+    def drop_body(self) -> None:
+        """Free Quart's copy of the body. In Quart 0.23, `body.clear` keeps what has not been read."""
+        if self.parsed.body:
+            self.body = self.body_class(None, None)
+            self.body.set_complete()
+
     async def wait_for_disconnect(self) -> None:
         """Return when the client has disconnected."""
         while (await self._receive())["type"] != "http.disconnect":
@@ -107,7 +113,7 @@ async def _send_response(request: QuartRequest, response: ResponseTypes, send: S
 
 def _free_body(request: QuartRequest) -> None:
     """A request can outlive its response: in a reference cycle, or in the context of a task that it started."""
-    request.body.clear()
+    request.drop_body()
     request.parsed.body = b""
 
 

@@ -10,9 +10,8 @@ from inspect import iscoroutinefunction
 from time import perf_counter
 from typing import Any, Final, cast
 
+import quart
 from quart import Blueprint, signals
-from quart.ctx import RequestContext
-from quart.globals import request_ctx
 from quart.routing import QuartRule
 from quart.typing import ResponseTypes
 from quart.wrappers import BaseRequestWebsocket
@@ -20,6 +19,7 @@ from quart.wrappers.response import DataBody, IterableBody
 from quart_trio import QuartTrio
 from werkzeug.datastructures import Headers
 from werkzeug.exceptions import HTTPException, MethodNotAllowed
+from werkzeug.local import LocalProxy
 from werkzeug.routing import MapAdapter, PathConverter, RequestRedirect
 
 from shoal.api.http.asgi import HttpExchange, QuartRequest
@@ -46,8 +46,8 @@ REQUEST_SIGNALS: Final = (
 
 
 def current_request() -> QuartRequest:
-    """Return the object behind `quart.request`."""
-    return cast(QuartRequest, request_ctx.request)
+    """Return the object behind `quart.request`. Despite its underscore, the method is Werkzeug's documented API."""
+    return cast("LocalProxy[QuartRequest]", quart.request)._get_current_object()
 
 
 def make_blueprint(name: str, routes: Iterable[Route], access: Access | None = None) -> Blueprint:
@@ -69,8 +69,8 @@ def _as_view(handler: Handler) -> Callable[..., Any]:
 
     @wraps(handler)
     async def view(**parameters: str) -> Response:
-        app, request = cast(HttpApp, request_ctx.app), current_request()
-        request.body.clear()  # the handler has its own copy
+        app, request = cast("LocalProxy[HttpApp]", quart.current_app)._get_current_object(), current_request()
+        request.drop_body()  # the handler has its own copy
         request.parsed.parameters = tuple(parameters.values())
         offer = request.parsed.scope.get("extensions", {}).get(REPLAY)
         if offer is not None and request.is_repeatable and not is_async and app.allows_replay():
@@ -213,8 +213,8 @@ class HttpApp(QuartTrio):
         adapter.server_name = request.headers.get("Host", "")
         return adapter
 
-    async def dispatch_request(self, request_context: RequestContext | None = None) -> Any:
-        """Call the view of a request that the hooks have accepted."""
+    async def dispatch_request(self, request_context: Any = None) -> Any:
+        """Call the view of a request that the hooks have accepted. The context's type varies by Quart version."""
         request = current_request()
         parsed = request.parsed
         if request.override is not None:

@@ -1,16 +1,18 @@
 """pyproject.toml declares every library that Shoal imports, and both ends of each declared range work."""
 
 import re
+import shutil
 import subprocess
 import sys
 import tomllib
-from functools import cache
+from functools import cache, partial
 from importlib.metadata import packages_distributions
 from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
+from packaging.version import Version
 
 from tests.support import ROOT
 from tests.support.interpreters import pythons
@@ -18,6 +20,8 @@ from tests.support.interpreters import pythons
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 PYTHONS = re.findall(r"Python :: (3\.\d+)", " ".join(PROJECT["classifiers"]))
 TIMEOUT_S = 900
+APP_TESTS = [f"tests/api/http/test_{name}.py" for name in ("quart_app", "pipeline", "body")]
+"""The tests that depend most on how Quart dispatches a request."""
 
 distributions = cache(packages_distributions)
 
@@ -51,6 +55,10 @@ def test_imports_are_declared(folder, extras):
     assert not undeclared
 
 
+def run_in(folder, *command):
+    subprocess.run(command, cwd=folder, check=True, timeout=TIMEOUT_S)
+
+
 def lowest(line):
     """Pin a requirement to its lower bound."""
     requirement = Requirement(line)
@@ -68,10 +76,7 @@ def test_declared_versions_work(tmp_path, version, choose):
     base = next((path for found, path in pythons().items() if found.startswith(f"{version}.")), None)
     if base is None:
         pytest.skip(f"Python {version} is not installed; SHOAL_PYTHONS can name one")
-
-    def run(*command):
-        subprocess.run(command, cwd=tmp_path, check=True, timeout=TIMEOUT_S)
-
+    run = partial(run_in, tmp_path)
     run(base, "-m", "venv", "--without-pip", "environment")
     python = tmp_path / "environment" / "bin" / "python"
     extras = PROJECT["optional-dependencies"]
@@ -80,3 +85,23 @@ def test_declared_versions_work(tmp_path, version, choose):
     (packages,) = tmp_path.glob("environment/lib/python*/site-packages")
     (packages / "checkout.pth").write_text(str(ROOT))
     run(python, Path(__file__).with_name("smoke.py"), tmp_path)
+
+
+@pytest.mark.long
+@pytest.mark.end_to_end
+def test_wheel_works_with_the_newest_releases(tmp_path):
+    """Install as a user would, without the lock file. Some releases, such as Quart 0.23, need a recent Python."""
+    run, pip = partial(run_in, tmp_path), (sys.executable, "-m", "pip")
+    source, python = tmp_path / "source", tmp_path / "environment" / "bin" / "python"
+    ignored = shutil.ignore_patterns(".*", "__pycache__", "*.egg-info", "build", "dist", "docs", "site", "tests")
+    shutil.copytree(ROOT, source, symlinks=True, ignore=ignored)  # a build writes into its source tree
+    run(*pip, "wheel", "--no-deps", "--no-build-isolation", source)
+    (wheel,) = tmp_path.glob("shoal-*.whl")
+    run(pythons()[max(pythons(), key=Version)], "-m", "venv", "--without-pip", "environment")
+    install = partial(run, *pip, "--python", python, "install", "--no-compile")
+
+    install(wheel)
+    run(python, Path(__file__).with_name("smoke.py"), tmp_path, "http", "embedding", "up")
+
+    install("pytest", "pytest-trio", "hypothesis")
+    run_in(ROOT, python, "-m", "pytest", "-q", "-m", "not long", "--basetemp", tmp_path / "tests", *APP_TESTS)
