@@ -9,7 +9,7 @@ from typing import Final
 from uuid import UUID
 
 from shoal.api.consul.answers import ConsulEvent
-from shoal.api.consul.handlers import Handlers, failed, json_response
+from shoal.api.consul.handlers import failed, json_response
 from shoal.api.consul.query_options import read_block_options, read_datacenter
 from shoal.api.consul.request import path_parameter
 from shoal.api.facade.events import USER
@@ -17,6 +17,7 @@ from shoal.api.facade.messaging import EVENT_PAYLOAD_SIZE_MAX, UserEvent
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonList, write_json
 from shoal.api.http.fire import fire_with_bounded_wait
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import MustWait
 from shoal.api.http.request import Request

@@ -2,21 +2,11 @@
 
 from typing import Final
 
-from shoal.api.facade import Facade
-from shoal.api.http.auth import Access
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.request import Query, Request
 from shoal.api.http.responses import Problem, Response
 
 NODE_NAME_MISSING: Final = "Missing node name"
-
-
-class Handlers:
-    """The base class of a group of handlers. `routes` maps paths to their methods."""
-
-    def __init__(self, facade: Facade, access: Access) -> None:
-        self._facade = facade
-        self._access = access
 
 
 def is_pretty(query: Query) -> bool:

@@ -10,8 +10,7 @@ from shoal.api.facade.catalog import CatalogNode, CatalogView
 from shoal.api.filter.filter import Filter, keep_all
 from shoal.api.filter.schema import Schema
 from shoal.api.http.blocking import WAIT_DEFAULT_S, bound_wait_s
-from shoal.api.http.request import Query, parse_index
-from shoal.protocol.catalog.duration import SECOND, parse_duration
+from shoal.api.http.request import Query, parse_index, parse_seconds
 from shoal.protocol.error import InvalidRequest
 
 NEAR_SELF: Final = "_agent"
@@ -65,7 +64,7 @@ def read_block_options(catalog: CatalogView, query: Query) -> Options:
         InvalidRequest: for a malformed index or wait, or conflicting consistency modes.
         Problem: 500 for an unknown datacenter.
     """
-    index, wait_s = _read_index(query), read_wait_s(query)
+    index, wait_s = query.read("index", parse_index, 0, "Invalid index"), read_wait_s(query)
     if query.first("stale") is not None and query.first("consistent") is not None:
         raise InvalidRequest("Cannot specify ?stale with ?consistent, conflicting semantics.")
     datacenter = read_datacenter(catalog, query)
@@ -96,23 +95,13 @@ def check_datacenter(catalog: CatalogView, name: str) -> str:
     return wanted
 
 
-def _read_index(query: Query) -> int:
-    try:
-        return parse_index(query.first("index") or "0")
-    except ValueError:
-        raise InvalidRequest("Invalid index") from None
-
-
 def read_wait_s(query: Query) -> float:
     """Return how many seconds the request may block.
 
     Raises:
         InvalidRequest: if `wait` is not a duration.
     """
-    try:
-        return bound_wait_s(parse_duration(query.first("wait") or "0") / SECOND)
-    except ValueError:
-        raise InvalidRequest("Invalid wait time") from None
+    return bound_wait_s(query.read("wait", parse_seconds, 0.0, "Invalid wait time"))
 
 
 def _read_pair(text: str) -> tuple[str, str]:

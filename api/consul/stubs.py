@@ -13,11 +13,12 @@ from shoal.api.consul.answers import ConsulAllowed, Empty, Intentions
 from shoal.api.consul.catalog.directory import service_watches
 from shoal.api.consul.catalog.listing import Lister, Listing, NotFound, Plan
 from shoal.api.consul.filters import ENTRY, INSTANCE, INTENTION
-from shoal.api.consul.handlers import NODE_NAME_MISSING, Handlers, failed, json_response
+from shoal.api.consul.handlers import NODE_NAME_MISSING, failed, json_response
 from shoal.api.consul.query_options import read_block_options, read_options
 from shoal.api.consul.request import path_parameter
 from shoal.api.facade.tokens import Scope
 from shoal.api.filter.schema import Schema
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
 from shoal.api.http.pipeline import Handler, Route
 from shoal.api.http.request import Query, Request

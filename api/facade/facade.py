@@ -12,15 +12,8 @@ from shoal.api.facade.keys import Keys
 from shoal.api.facade.license import Licensing
 from shoal.api.facade.log import LogHistory
 from shoal.api.facade.members import Members
-from shoal.api.facade.metrics import (
-    DnsStats,
-    HandlerStats,
-    Metric,
-    measure,
-    measure_certificate,
-    measure_dns,
-    measure_handlers,
-)
+from shoal.api.facade.metric_types import Metric
+from shoal.api.facade.metrics import DnsStats, HandlerStats, measure, measure_certificate, measure_dns, measure_handlers
 from shoal.api.facade.peers import Peers
 from shoal.api.facade.stats import read_stats
 from shoal.api.facade.status.status import ClusterStatus

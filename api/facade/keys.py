@@ -20,7 +20,7 @@ def key_id_of(key: bytes) -> str:
 
 @dataclass(frozen=True, slots=True)
 class KeyView:
-    """One key in the keyring."""
+    """One key in the keyring. The native API returns it field for field."""
 
     id: str
     state: Literal["held", "primary"]

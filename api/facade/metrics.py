@@ -1,55 +1,18 @@
-"""The node's metrics, independent of any exposition format."""
+"""Measures a node: the name, help text and source of each metric."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from itertools import accumulate
-from typing import Literal
 
+from shoal.api.facade.metric_types import Metric, Sample, counter, counter_by, gauge, gauge_by, histogram
 from shoal.node.node import Node
 from shoal.node.process import log_queue
 from shoal.node.runtime.host import wall_time
 from shoal.protocol.catalog.check import CheckStatus
-from shoal.protocol.distribution import Distribution
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import format_ulid
 
 DNS_RCODES = ("NOERROR", "NXDOMAIN", "SERVFAIL", "REFUSED", "FORMERR", "NOTIMP", "BADVERS")
-
-
-@dataclass(frozen=True, slots=True)
-class Sample:
-    """One value of a metric."""
-
-    value: float
-    labels: Mapping[str, str] = field(default_factory=dict)
-
-
-@dataclass(frozen=True, slots=True)
-class Histogram:
-    """One histogram series."""
-
-    buckets: tuple[tuple[float, int], ...]
-    """Pairs of upper bound and cumulative count, in ascending order."""
-    count: int
-    sum: float
-    labels: Mapping[str, str] = field(default_factory=dict)
-
-    @classmethod
-    def of(cls, distribution: Distribution, labels: Mapping[str, str] | None = None) -> "Histogram":
-        """Return a distribution as a histogram."""
-        buckets = tuple(zip(distribution.bounds, accumulate(distribution.counts), strict=False))
-        return cls(buckets, sum(distribution.counts), distribution.total, labels or {})
-
-
-@dataclass(frozen=True, slots=True)
-class Metric:
-    """A metric family; a counter's name ends in `_total`."""
-
-    name: str
-    help: str
-    kind: Literal["gauge", "counter", "histogram"]
-    samples: tuple[Sample | Histogram, ...]
 
 
 @dataclass(slots=True)
@@ -92,7 +55,7 @@ def measure_certificate(expires_at: float | None) -> tuple[Metric, ...]:
     if expires_at is None:
         return ()
     help = "Time until the HTTPS certificate expires; negative once it has expired."
-    return (_gauge("shoal_certificate_expires_seconds", help, expires_at - wall_time()),)
+    return (gauge("shoal_certificate_expires_seconds", help, expires_at - wall_time()),)
 
 
 def measure_dns(stats: DnsStats | None) -> tuple[Metric, ...]:
@@ -101,11 +64,11 @@ def measure_dns(stats: DnsStats | None) -> tuple[Metric, ...]:
         return ()
     dropped = "DNS packets and connections that got no response, because of overload or because they were not queries."
     return (
-        _counter_by("shoal_dns_responses_total", "DNS responses.", "rcode", stats.responses),
-        _counter("shoal_dns_truncated_total", "DNS responses that omitted records for lack of space.", stats.truncated),
-        _counter("shoal_dns_dropped_total", dropped, stats.dropped),
-        _counter("shoal_dns_cache_misses_total", "DNS queries that had to read the catalog.", stats.cache_misses),
-        _gauge("shoal_dns_cache_bytes", "Estimated memory use of the cached DNS answers.", stats.cache_size),
+        counter_by("shoal_dns_responses_total", "DNS responses.", "rcode", stats.responses),
+        counter("shoal_dns_truncated_total", "DNS responses that omitted records for lack of space.", stats.truncated),
+        counter("shoal_dns_dropped_total", dropped, stats.dropped),
+        counter("shoal_dns_cache_misses_total", "DNS queries that had to read the catalog.", stats.cache_misses),
+        gauge("shoal_dns_cache_bytes", "Estimated memory use of the cached DNS answers.", stats.cache_size),
     )
 
 
@@ -118,53 +81,29 @@ def measure_handlers(stats: Mapping[str, HandlerStats]) -> tuple[Metric, ...]:
         return {name: getattr(one, field) for name, one in stats.items()}
 
     return (
-        _gauge_by("shoal_handler_queued", "Events that are waiting or being handled.", "handler", read("queued")),
-        _counter_by("shoal_handler_succeeded_total", "Events that were handled.", "handler", read("succeeded")),
-        _counter_by(
+        gauge_by("shoal_handler_queued", "Events that are waiting or being handled.", "handler", read("queued")),
+        counter_by("shoal_handler_succeeded_total", "Events that were handled.", "handler", read("succeeded")),
+        counter_by(
             "shoal_handler_failed_total", "Script runs and webhook requests that failed or timed out.",
             "handler", read("failed"),
         ),
-        _counter_by(
+        counter_by(
             "shoal_handler_dropped_total", "Events that were dropped, usually because the handler's queue was full.",
             "handler", read("dropped"),
         ),
     )  # fmt: skip
 
 
-def _gauge(name: str, help: str, value: float) -> Metric:
-    return Metric(name, help, "gauge", (Sample(float(value)),))
-
-
-def _counter(name: str, help: str, value: float) -> Metric:
-    return Metric(name, help, "counter", (Sample(float(value)),))
-
-
-def _counter_by(name: str, help: str, label: str, values: Mapping[str, float]) -> Metric:
-    return Metric(name, help, "counter", tuple(Sample(float(v), {label: k}) for k, v in values.items()))
-
-
-def _information(name: str, help: str, labels: Mapping[str, str]) -> Metric:
-    return Metric(name, help, "gauge", (Sample(1.0, labels),))
-
-
-def _gauge_by(name: str, help: str, label: str, values: Mapping[str, int]) -> Metric:
-    return Metric(name, help, "gauge", tuple(Sample(float(count), {label: key}) for key, count in values.items()))
-
-
-def _histogram(name: str, help: str, distribution: Distribution) -> Metric:
-    return Metric(name, help, "histogram", (Histogram.of(distribution),))
-
-
 def _identity(node: Node) -> tuple[Metric, ...]:
     record = node.local.record
     tags = dict(record.tags)
     return (
-        _information(
-            "shoal_build_info", "Always 1. The labels give this node's software and protocol versions.",
+        gauge(
+            "shoal_build_info", "Always 1. The labels give this node's software and protocol versions.", 1,
             {"version": record.version, "protocol": str(record.protocol_range.current)},
         ),
-        _information(
-            "shoal_node_info", "Always 1. The labels give this node's name, ID, region and datacenter.",
+        gauge(
+            "shoal_node_info", "Always 1. The labels give this node's name, ID, region and datacenter.", 1,
             {
                 "name": record.name, "id": format_ulid(record.id),
                 "region": tags.get("region", ""), "datacenter": tags.get("dc", ""),
@@ -190,8 +129,8 @@ def _services(node: Node) -> tuple[Metric, ...]:
     for check in node.services.checks().values():
         checks[check.status.value] += 1
     return (
-        _gauge("shoal_services", "Services registered on this node.", len(node.services.services())),
-        _gauge_by("shoal_checks", "Health checks registered on this node, by status.", "status", checks),
+        gauge("shoal_services", "Services registered on this node.", len(node.services.services())),
+        gauge_by("shoal_checks", "Health checks registered on this node, by status.", "status", checks),
     )
 
 
@@ -200,26 +139,26 @@ def _membership(node: Node) -> tuple[Metric, ...]:
     for member in node.membership:
         counts[member.status.value] += 1
     return (
-        _gauge_by("shoal_members", "Members known to this node, by status.", "status", counts),
-        _gauge("shoal_isolated", "1 if this node has lost all of two or more peers to silence.", node.is_isolated),
-        _gauge(
+        gauge_by("shoal_members", "Members known to this node, by status.", "status", counts),
+        gauge("shoal_isolated", "1 if this node has lost all of two or more peers to silence.", node.is_isolated),
+        gauge(
             "shoal_view_partial",
             "1 if this node has not synced yet, is isolated, or is losing or regaining contact with its cluster.",
             node.is_partial,
         ),
-        _gauge(
+        gauge(
             "shoal_members_agreeing",
             "Live members, including this node, whose view of the cluster is not known to differ from this node's.",
             node.engine.context.agreeing_count(),
         ),
         *_round_trips(node),
-        _gauge(
+        gauge(
             "shoal_revocations",
             "Node IDs that are currently revoked.",
             sum(1 for one in node.membership.revocations.listing() if one.revoked),
         ),
         *_member_times(node),
-        _gauge(
+        gauge(
             "shoal_awareness",
             "Lifeguard local health score. 0 is healthy; higher values lengthen this node's probe timeouts.",
             node.engine.context.awareness.score,
@@ -230,13 +169,13 @@ def _membership(node: Node) -> tuple[Metric, ...]:
 def _member_times(node: Node) -> tuple[Metric, ...]:
     times = node.event_log.times
     return (
-        _histogram(
+        histogram(
             "shoal_suspicion_seconds",
             "How long members were suspect before they were declared failed.",
             times.suspicions,
         ),
-        _histogram("shoal_outage_seconds", "How long failed members were down before they recovered.", times.outages),
-        _counter(
+        histogram("shoal_outage_seconds", "How long failed members were down before they recovered.", times.outages),
+        counter(
             "shoal_suspicions_refuted_total",
             "Suspicions that ended because the member proved to be alive.",
             times.refuted_count,
@@ -250,15 +189,15 @@ def _license(node: Node) -> tuple[Metric, ...]:
     if license is None:
         return ()
     figures = [
-        _gauge("shoal_license_max_nodes", "Maximum number of members that the license allows.", license.max_nodes),
-        _gauge(
+        gauge("shoal_license_max_nodes", "Maximum number of members that the license allows.", license.max_nodes),
+        gauge(
             "shoal_license_seats_taken", "Members that count toward the license's limit.", node.membership.seats_taken
         ),
     ]
     if license.expires_at_ms is not None:
         left_s = license.expires_at_ms / 1000 - wall_time()
         figures.append(
-            _gauge(
+            gauge(
                 "shoal_license_expires_seconds", "Time until the license expires; negative once it has expired.", left_s
             )
         )
@@ -268,76 +207,74 @@ def _license(node: Node) -> tuple[Metric, ...]:
 def _engine(node: Node) -> tuple[Metric, ...]:
     counters, lateness = node.engine.counters, node.driver.lateness
     return (
-        _histogram(
+        histogram(
             "shoal_probe_rtt_seconds",
             "Round-trip time of this node's directly acknowledged probes.",
             counters.round_trips,
         ),
-        _counter("shoal_gossip_rounds_total", "Gossip rounds run by this node.", counters.gossip_rounds),
-        _counter(
-            "shoal_relayed_pings_total", "Indirect pings sent on behalf of other members.", counters.relayed_pings
-        ),
-        _counter(
+        counter("shoal_gossip_rounds_total", "Gossip rounds run by this node.", counters.gossip_rounds),
+        counter("shoal_relayed_pings_total", "Indirect pings sent on behalf of other members.", counters.relayed_pings),
+        counter(
             "shoal_corrections_total",
             "Outdated gossip messages that this node answered with newer state.",
             counters.corrections,
         ),
-        _counter(
+        counter(
             "shoal_claims_refused_total",
             "Gossip messages rejected because they concern a revoked member or exceed a limit.",
             counters.claims_refused,
         ),
-        _counter_by(
+        counter_by(
             "shoal_claims_over_budget_total",
             "Gossip messages that exceeded their author's rate limit, by kind.",
             "kind",
             {"accusation": counters.accusations_over_budget, "record": counters.records_over_budget},
         ),
-        _gauge(
+        gauge(
             "shoal_cluster_keys",
             "Keys in this node's keyring; more than one during a key rotation.",
             len(node.driver.keyring.key_ids),
         ),
-        _counter("shoal_probes_total", "Probes started by this node.", counters.probes),
-        _counter("shoal_probe_failures_total", "Probes that ended without an acknowledgment.", counters.probe_failures),
-        _counter_by(
+        counter("shoal_probes_total", "Probes started by this node.", counters.probes),
+        counter("shoal_probe_failures_total", "Probes that ended without an acknowledgment.", counters.probe_failures),
+        counter_by(
             "shoal_probes_answered_otherwise_total",
             "Probes first acknowledged through another member (way=relay) or over TCP (way=stream).",
             "way",
             {"relay": counters.answered_by_relay, "stream": counters.answered_by_stream},
         ),
-        _histogram(
+        histogram(
             "shoal_sync_seconds",
             "Duration of the state syncs that this node started and completed.",
             counters.sync_times,
         ),
-        _gauge_by(
+        gauge_by(
             "shoal_watch_connections",
             "Open watch connections to the members that this node watches (out) and from those that watch it (in).",
             "direction",
             {"in": len(node.engine.watches.watchers), "out": len(node.engine.watches.watched)},
         ),
-        _counter(
+        counter(
             "shoal_watch_connections_closed_total",
             "Outgoing watch connections that the member or the network closed. Each one triggers a probe.",
             counters.watches_closed,
         ),
-        _counter("shoal_suspicions_total", "Times that this node marked a member as suspect.", counters.suspicions),
-        _counter(
+        counter("shoal_suspicions_total", "Times that this node marked a member as suspect.", counters.suspicions),
+        counter(
             "shoal_refutations_total",
             "Times that this node refuted a report that it was suspect or failed.",
             counters.refutations,
         ),
-        _counter("shoal_failures_total", "Times that this node marked a member as failed.", counters.failures),
-        _counter("shoal_syncs_total", "State syncs started by this node.", counters.syncs),
-        _counter("shoal_stalls_total", "Times that this node detected a pause in its own execution.", counters.stalls),
-        _counter("shoal_retries_total", "Attempts to reconnect to members that are not live.", counters.retries),
-        _counter(
+        counter("shoal_failures_total", "Times that this node marked a member as failed.", counters.failures),
+        counter("shoal_syncs_total", "State syncs started by this node.", counters.syncs),
+        counter("shoal_stalls_total", "Times that this node detected a pause in its own execution.", counters.stalls),
+        counter("shoal_retries_total", "Attempts to reconnect to members that are not live.", counters.retries),
+        counter(
             "shoal_datagrams_blocked_total",
             "Times that a member was found to be reachable over TCP but not UDP.",
             counters.datagrams_blocked,
         ),
-        _gauge_by(
+        gauge_by(
             "shoal_faulty_paths",
             "Members whose path drops large datagrams (small_mtu) or all datagrams (tcp_only).",
             "condition",
@@ -346,14 +283,14 @@ def _engine(node: Node) -> tuple[Metric, ...]:
                 for condition in (PathCondition.SMALL_MTU, PathCondition.TCP_ONLY)
             },
         ),
-        _counter(
+        counter(
             "shoal_tunneled_packets_total",
             "Packets of events, queries and messages that were sent over TCP because datagrams got lost.",
             counters.packets_tunneled,
         ),
-        _gauge("shoal_broadcast_queue", "Broadcasts waiting to be sent.", len(node.engine.gossip.queue)),
-        _gauge("shoal_rumor_queue", "Deprecated name for shoal_broadcast_queue.", len(node.engine.gossip.queue)),
-        _histogram("shoal_timer_lateness_seconds", "How late the gossip engine's timers fired.", lateness),
+        gauge("shoal_broadcast_queue", "Broadcasts waiting to be sent.", len(node.engine.gossip.queue)),
+        gauge("shoal_rumor_queue", "Deprecated name for shoal_broadcast_queue.", len(node.engine.gossip.queue)),
+        histogram("shoal_timer_lateness_seconds", "How late the gossip engine's timers fired.", lateness),
     )
 
 
@@ -372,14 +309,14 @@ def _user_events(node: Node) -> tuple[Metric, ...]:
         "lost": events.lost_count,
     }
     return (
-        _counter("shoal_user_events_fired_total", "User events that this node fired.", events.fired_count),
-        _counter(
+        counter("shoal_user_events_fired_total", "User events that this node fired.", events.fired_count),
+        counter(
             "shoal_user_events_backpressure_total",
             "User events that had to wait or were rejected, because they were fired too fast.",
             events.backpressure_count,
         ),
-        _counter_by("shoal_user_events_total", "User events from all members, by outcome.", "outcome", outcomes),
-        _counter_by(
+        counter_by("shoal_user_events_total", "User events from all members, by outcome.", "outcome", outcomes),
+        counter_by(
             "shoal_user_event_segments_total",
             "Signed batches of user events that this node sent, received, already had, or requested to fill a gap.",
             "outcome",
@@ -403,40 +340,40 @@ def _unicast(node: Node) -> tuple[Metric, ...]:
         "rejected": counters.messages_rejected,
     }
     return (
-        _counter_by(
+        counter_by(
             "shoal_queries_total",
             "Queries that this node sent, that ended before every member had finished, that it received, and that did "
             "not fit in a responder's queue.",
             "outcome",
             queries,
         ),
-        _gauge("shoal_queries_open", "Queries sent by this node that are still open.", len(messaging.asker.open)),
-        _counter_by(
+        gauge("shoal_queries_open", "Queries sent by this node that are still open.", len(messaging.asker.open)),
+        counter_by(
             "shoal_direct_messages_total",
             "Direct messages that this node sent, failed to send, received, or rejected because its inbox was full.",
             "outcome",
             messages,
         ),
-        _gauge("shoal_direct_messages_unread", "Direct messages in this node's inbox.", messaging.inbox.waiting_count),
+        gauge("shoal_direct_messages_unread", "Direct messages in this node's inbox.", messaging.inbox.waiting_count),
     )
 
 
 def _storage(node: Node) -> tuple[Metric, ...]:
     return (
-        _gauge(
+        gauge(
             "shoal_state_stored",
             "1 if the node can write to its data directory, otherwise 0.",
             not node.storage_failure,
         ),
-        _counter("shoal_state_failures_total", "Failed writes to the data directory.", node.storage_failure_count),
-        _gauge("shoal_journal_stored", "1 if the node can write its journal, otherwise 0.", not node.journal_failure),
-        _counter("shoal_journal_failures_total", "Failed writes to the journal.", node.history.failure_count),
-        _counter(
+        counter("shoal_state_failures_total", "Failed writes to the data directory.", node.storage_failure_count),
+        gauge("shoal_journal_stored", "1 if the node can write its journal, otherwise 0.", not node.journal_failure),
+        counter("shoal_journal_failures_total", "Failed writes to the journal.", node.history.failure_count),
+        counter(
             "shoal_journal_dropped_total",
             "Journal entries that were dropped because too many were waiting to be written.",
             node.history.dropped_count,
         ),
-        _gauge(
+        gauge(
             "shoal_config_reloaded",
             "0 if the last configuration reload was rejected, otherwise 1.",
             node.is_reloaded,
@@ -446,57 +383,57 @@ def _storage(node: Node) -> tuple[Metric, ...]:
 
 def _logging() -> tuple[Metric, ...]:
     help = "Log records dropped because the log output was blocked, too slow or failing."
-    return (_counter("shoal_log_records_dropped_total", help, log_queue.dropped_count()),)
+    return (counter("shoal_log_records_dropped_total", help, log_queue.dropped_count()),)
 
 
 def _traffic(node: Node) -> tuple[Metric, ...]:
     traffic = node.driver.datagrams.traffic
     drops = {reason.value: float(count) for reason, count in node.driver.drops.items()}
     return (
-        _counter_by(
+        counter_by(
             "shoal_datagrams_total",
             "UDP datagrams sent and received, by direction.",
             "direction",
             {"in": traffic.datagrams_in, "out": traffic.datagrams_out},
         ),
-        _counter_by(
+        counter_by(
             "shoal_bytes_total",
             "Bytes sent and received in UDP datagrams, by direction.",
             "direction",
             {"in": traffic.bytes_in, "out": traffic.bytes_out},
         ),
-        _counter_by(
+        counter_by(
             "shoal_unknown_messages_total",
             "Messages and signed statements of a type that this version does not know, by kind.",
             "kind",
             {str(kind): float(count) for kind, count in node.engine.context.counters.unknown_messages.items()}
             | {"statement": float(node.driver.verifier.unknown_count)},
         ),
-        _counter_by(
+        counter_by(
             "shoal_datagrams_dropped_total", "Received datagrams that this node rejected, by reason.", "reason", drops
         ),
-        _counter(
+        counter(
             "shoal_datagram_send_errors_total",
             "Datagrams that could not be sent, for example because of a firewall or a missing route.",
             traffic.unsent,
         ),
-        _counter(
+        counter(
             "shoal_datagrams_lost_total",
             "Datagrams that the kernel dropped because the receive buffer was full. Always 0 outside Linux.",
             node.driver.datagrams.kernel_drops or 0,
         ),
-        _counter_by(
+        counter_by(
             "shoal_stream_bytes_total",
             "Bytes transferred over gossip TCP connections that have closed, by direction.",
             "direction",
             {"in": node.streams.bytes_in, "out": node.streams.bytes_out},
         ),
-        _histogram(
+        histogram(
             "shoal_sync_bytes",
             "Bytes sent and received in each state sync that this node started.",
             node.streams.sync_sizes,
         ),
-        _counter_by(
+        counter_by(
             "shoal_handshakes_total",
             "Handshakes on gossip TCP connections, by result.",
             "result",

@@ -40,7 +40,7 @@ ALWAYS_ENFORCED: Final = frozenset({Scope.ADMIN, Scope.PEERS_READ, Scope.PEERS_W
 class Tokens:
     """The tokens of this node and of its cluster. A secret is returned once, when its token is created."""
 
-    def __init__(self, store: TokenStore, journal: Journal, cluster: ClusterTokens | None = None) -> None:
+    def __init__(self, store: TokenStore, journal: Journal, cluster: ClusterTokens) -> None:
         self._store = store
         self._record = journal.record_action
         self._cluster = cluster
@@ -77,13 +77,13 @@ class Tokens:
     def _find(self, secret: str) -> HeldToken | None:
         if not 0 < len(secret) <= TOKEN_LENGTH_MAX or not secret.isascii():
             return None
-        if self._cluster is not None and secret.startswith(cluster_token.TOKEN_PREFIX):
+        if secret.startswith(cluster_token.TOKEN_PREFIX):
             return self._cluster.find(secret)
         return self._store.find(secret)
 
     def list(self) -> tuple[HeldToken, ...]:
         """Return all tokens, including expired ones and revoked cluster tokens, oldest first."""
-        tokens = self._store.list() + (() if self._cluster is None else self._cluster.list())
+        tokens = self._store.list() + self._cluster.list()
         return tuple(sorted(tokens, key=lambda token: (token.stored.created_at, token.stored.hash)))
 
     async def create(self, name: str, scopes: Sequence[str], expires_in_s: float | None) -> tuple[str, HeldToken]:
@@ -95,8 +95,6 @@ class Tokens:
 
     async def register(self, raw_grant: bytes) -> HeldToken:
         """Announce a cluster token, given the grant that the operator signed. Raises as `ClusterTokens.register`."""
-        if self._cluster is None:
-            raise InvalidRequest("this node does not accept cluster tokens")
         try:
             grant = cluster_token.Grant.decode(raw_grant)
         except MalformedMessage as error:
@@ -118,7 +116,7 @@ class Tokens:
         if token is None:
             return False
         try:
-            return await self._store.revoke(id) or (self._cluster is not None and await self._cluster.revoke(id))
+            return await self._store.revoke(id) or await self._cluster.revoke(id)
         finally:
             if token.is_revoked:
                 self._record("token-revoke", token.stored.name, "was revoked as a token", id=id)

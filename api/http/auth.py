@@ -131,6 +131,7 @@ class Access:
         """Return the handler behind the check that its `@operation` declares.
 
         The check runs with every call, and so also for a replayed read and for a blocking query that has waited.
+        An admitted write is shielded, so that a shutdown interrupts it only in `Request.waiting_for_nodes`.
         """
         declared = operation_of(handler)
 
@@ -138,6 +139,7 @@ class Access:
             self._admit(declared, request, parameters)
             if self.enforces and (requester := current_requester()):
                 requester.require_admin = partial(self._require_admin, request)
+            request.cancel_scope.shield = request.method not in GET_HEAD or declared.changes_state(request)
             return await handler(request, *parameters)
 
         def read(request: Request, *parameters: str) -> Any:

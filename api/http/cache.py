@@ -51,42 +51,41 @@ class ResponseCache(Generic[T]):
 
 
 class CachedListing:
-    """Caches a listing, plain and pretty, until its version changes."""
+    """Caches each variant of a listing, plain and pretty, until its version changes."""
 
-    def __init__(self, version: Callable[[], object], build: Callable[[], object]) -> None:
-        """`build` returns a value for `write_json`."""
+    def __init__(self, version: Callable[[], object], build: Callable[..., object]) -> None:
+        """`build` takes a variant, of which there must be only a few, and returns a value for `write_json`."""
         self._version = version
         self._build = build
-        self._cached: dict[bool, tuple[object, Response]] = {}
+        self._cached: dict[Hashable, tuple[object, Response]] = {}
 
-    def response(self, is_pretty: bool) -> Response | Steps[Response]:
+    def response(self, is_pretty: bool, *variant: Hashable) -> Response | Steps[Response]:
         """Return the cached response, or the steps that build the current one."""
-        version, cached = self._version(), self._cached.get(is_pretty)
-        return cached[1] if cached is not None and cached[0] == version else self._write(version, is_pretty)
+        version, cached = self._version(), self._cached.get((is_pretty, variant))
+        return cached[1] if cached is not None and cached[0] == version else self._write(version, is_pretty, variant)
 
-    def _write(self, version: object, is_pretty: bool) -> Steps[Response]:
-        response = yield from write_response(self._build(), is_pretty)
-        self._cached[is_pretty] = (version, response)
+    def _write(self, version: object, is_pretty: bool, variant: tuple[Hashable, ...]) -> Steps[Response]:
+        response = yield from write_response(self._build(*variant), is_pretty)
+        self._cached[is_pretty, variant] = (version, response)
         return response
 
 
 class RecentResponse:
-    """Caches a constantly changing response for `RECENT_S`, or until its version changes.
+    """Caches each variant of a constantly changing response for `RECENT_S`, or until its version changes.
 
     A thousand requests a second then cost no more than ten, and a client still reads its own writes.
     """
 
-    def __init__(self, version: Callable[[], object], build: Callable[[], Response]) -> None:
+    def __init__(self, version: Callable[[], object], build: Callable[..., Response]) -> None:
         self._version = version
         self._build = build
-        self._built_version: object = None
-        self._response: Response | None = None
-        self._built_at = 0.0
+        self._cache: ResponseCache[tuple[float, Response]] = ResponseCache()
 
-    def response(self) -> Response:
-        """Return the response, rebuilding it if it is stale."""
+    def response(self, *variant: Hashable) -> Response:
+        """Return `build(*variant)`, calling it only if the cached result is stale."""
         version, now = self._version(), trio.current_time()
-        if self._response is None or now >= self._built_at + RECENT_S or version != self._built_version:
-            self._response = self._build()
-            self._built_at, self._built_version = now, version
-        return self._response
+        stale_at, response = self._cache.find(variant, version) or (now, None)
+        if response is None or now >= stale_at:
+            response = self._build(*variant)
+            self._cache.keep(variant, version, (now + RECENT_S, response), len(response.body))
+        return response

@@ -8,9 +8,9 @@ from typing import Final
 from shoal.api.facade.log import LogFollower
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.pipeline import wait_unless_closing
+from shoal.api.http.pipeline import OpenStreams, wait_unless_closing
 from shoal.api.http.request import Request
-from shoal.api.http.responses import TEXT_TYPE, OpenStreams, Response
+from shoal.api.http.responses import TEXT_TYPE, Response
 
 LOG_STREAMS_MAX: Final = 8
 """Open streams per listener. Each one formats every line."""

@@ -20,7 +20,7 @@ shutdown, `CLIENT_STATE` reports failed writes, and `REPLAY` lets the server ski
 
 import logging
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from math import inf
 from time import perf_counter
 from typing import Any, Final
@@ -30,7 +30,7 @@ import trio
 from shoal.api.facade.journal import requested_via
 from shoal.api.http.errors import as_problem
 from shoal.api.http.request import Request
-from shoal.api.http.responses import INTERNAL_ERROR, Problem, Response, quote_input
+from shoal.api.http.responses import INTERNAL_ERROR, Problem, Response, StreamingResponse, quote_input
 from shoal.node.runtime.scheduler import Abandoned, Steps, Trigger, cancel_when, run_job, yield_if_busy
 from shoal.protocol.distribution import Distribution
 
@@ -101,6 +101,40 @@ class RequestCounter:
         found.add(perf_counter() - request.called_at if request.called_at else 0.0)
 
 
+class OpenStreams:
+    """Limits the open streams of one route."""
+
+    def __init__(self, subject: str, counter: RequestCounter | None = None) -> None:
+        """`subject` names what is streamed, for the error message. Event streams also appear in the `counter`."""
+        self._subject = subject
+        self._counter = counter or RequestCounter()
+        self._count = 0
+
+    def require_capacity(self, limit: int) -> None:
+        """Raise the 429 of `respond` in advance, for a handler that has side effects."""
+        if self._count >= limit:
+            raise Problem(429, "TOO_MANY_STREAMS", f"the limit of {limit} open {self._subject} streams is reached")
+
+    def respond(
+        self, body: AsyncIterator[bytes], content_type: str, limit: int, end: Callable[[], None] = lambda: None
+    ) -> Response:
+        """Return a streaming response; `end` is called when the stream is over.
+
+        Raises:
+            Problem: 429, `limit` streams are already open; `end` is not called.
+        """
+        self.require_capacity(limit)
+        self._count += 1
+        self._counter.streams += 1
+
+        def release() -> None:
+            self._count -= 1
+            self._counter.streams -= 1
+            end()
+
+        return StreamingResponse(body, content_type, release)
+
+
 class HandlerRunner:
     """Runs the handlers of one listener."""
 
@@ -143,9 +177,9 @@ class HandlerRunner:
     async def _call_async(self, request: Request, handler: Handler) -> Response:
         async with self._slots:
             await yield_if_busy()  # decoding the largest body takes a tenth of a second
-            request.remote_slots = self._remote_slots
+            request.remote_slots, request.cancel_scope = self._remote_slots, trio.CancelScope()
             client = request.scope.get("client")
-            with requested_via(f"{request.method} {request.rule}", client[0] if client else ""):
+            with request.cancel_scope, requested_via(f"{request.method} {request.rule}", client[0] if client else ""):
                 response: Response = await request.call(handler)
             return response
 

@@ -5,16 +5,17 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Mu
 from contextlib import contextmanager
 from enum import Enum, auto
 from time import perf_counter
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 from urllib.parse import unquote_to_bytes
 
 import trio
 
 from shoal.api.http.responses import Problem, quote_input
-from shoal.protocol.catalog.duration import parse_duration
+from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.catalog.fields import is_unicode, replace_surrogates
 from shoal.protocol.error import InvalidRequest
 
+T = TypeVar("T")
 Scope = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Any]]
 Send = Callable[[Any], Awaitable[None]]
@@ -72,6 +73,19 @@ def parse_index(text: str) -> int:
     if not (text.isascii() and text.isdigit() and len(text) <= len(str(INDEX_MAX))) or int(text) > INDEX_MAX:
         raise ValueError(f"{quote_input(text)} is not a valid index")
     return int(text)
+
+
+def parse_seconds(text: str) -> float:
+    """Parse a Go duration into seconds. Raises `ValueError` if it is malformed."""
+    return parse_duration(text) / SECOND
+
+
+def parse_field(name: str, parse: Callable[[str], T], text: str, message: str = "") -> T:
+    """Parse a value from a request. A `ValueError` becomes `InvalidRequest`, with `message` if the dialect has one."""
+    try:
+        return parse(text)
+    except ValueError as error:
+        raise InvalidRequest(message or f"{name}: {error}") from None
 
 
 def find_bad_escape(raw: bytes) -> str:
@@ -148,12 +162,16 @@ class Query:
             InvalidRequest: it is given and is neither true nor false.
         """
         text = self.first(name)
-        if text is None:
-            return False
-        try:
-            return parse_bool(text)
-        except ValueError as error:
-            raise InvalidRequest(f"{name}: {error}") from None
+        return text is not None and parse_field(name, parse_bool, text)
+
+    def switch(self, name: str, message: str = "") -> bool:
+        """Like `flag`, but a parameter without a value is true, as in Consul."""
+        return self.read(name, parse_bool, name in self._values, message)
+
+    def read(self, name: str, parse: Callable[[str], T], default: T, message: str = "") -> T:
+        """Return the result of `parse_field`, or `default` if the parameter is missing or empty."""
+        text = self.first(name)
+        return parse_field(name, parse, text, message) if text else default
 
     @property
     def is_pretty(self) -> bool:
@@ -170,20 +188,9 @@ class Query:
         if not self._values:
             return
         if stale := self.first("stale"):  # an empty value is true
-            try:
-                parse_bool(stale)
-            except ValueError:
-                raise InvalidRequest(f"Expect `true` or `false` for `stale`, got {quote_input(stale)}") from None
-        if wait := self.first("wait"):
-            try:
-                parse_duration(wait)
-            except ValueError:
-                raise InvalidRequest("Invalid wait time") from None
-        if index := self.first("index"):
-            try:
-                parse_index(index)
-            except ValueError:
-                raise InvalidRequest("Invalid index") from None
+            self.switch("stale", f"Expect `true` or `false` for `stale`, got {quote_input(stale)}")
+        self.read("wait", parse_seconds, 0.0, "Invalid wait time")
+        self.read("index", parse_index, 0, "Invalid index")
 
 
 def _unescape(data: bytes) -> str:
@@ -215,6 +222,7 @@ class Request:
         "_parsed",
         "body",
         "called_at",
+        "cancel_scope",
         "denial",
         "has_backed_off",
         "is_hidden",
@@ -227,7 +235,8 @@ class Request:
     )
 
     remote_slots: trio.Semaphore
-    """Set for async handlers; see `waiting_for_nodes`."""
+    cancel_scope: trio.CancelScope
+    """Both are set for async handlers; see `waiting_for_nodes`."""
 
     def __init__(self, scope: Scope) -> None:
         self.scope = scope
@@ -329,6 +338,7 @@ class Request:
         except trio.WouldBlock:
             message = "too many requests are waiting for other nodes: try again later"
             raise Problem(429, "TOO_MANY_REQUESTS", message, {"Retry-After": "1"}) from None
+        self.cancel_scope.shield = False  # a shutdown must not wait for other nodes
         try:
             yield
         finally:

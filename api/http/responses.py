@@ -101,32 +101,3 @@ def with_header(source: Response | Steps[Response], name: str, value: str) -> St
     """Build a copy of a response with one more header."""
     response = source if isinstance(source, Response) else (yield from source)
     return Response(response.body, response.status, response.content_type, (*response.extra, (name, value)))
-
-
-class OpenStreams:
-    """Limits the open streams of one route."""
-
-    def __init__(self, subject: str) -> None:
-        """`subject` names what is streamed, for the error message."""
-        self._subject = subject
-        self._count = 0
-
-    def require_capacity(self, limit: int) -> None:
-        """Raise the 429 of `respond` in advance, for a handler that has side effects."""
-        if self._count >= limit:
-            raise Problem(429, "TOO_MANY_STREAMS", f"the limit of {limit} open {self._subject} streams is reached")
-
-    def respond(self, body: AsyncIterator[bytes], content_type: str, limit: int, end: Callable[[], None]) -> Response:
-        """Return a streaming response; `end` is called when the stream is over.
-
-        Raises:
-            Problem: 429, `limit` streams are already open; `end` is not called.
-        """
-        self.require_capacity(limit)
-        self._count += 1
-
-        def release() -> None:
-            self._count -= 1
-            end()
-
-        return StreamingResponse(body, content_type, release)

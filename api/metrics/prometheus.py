@@ -2,19 +2,18 @@
 
 from collections.abc import Iterator
 from functools import cache
+from math import inf
 from typing import Final
 
 from prometheus_client import Metric as Family
 from prometheus_client import PlatformCollector, ProcessCollector
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
-from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.openmetrics import exposition as openmetrics
 from prometheus_client.registry import Collector
 
 from shoal.api.facade import Facade
-from shoal.api.facade.metrics import Histogram, Metric, Sample
+from shoal.api.facade.metric_types import Histogram, Metric, Sample, counter_by, gauge
 from shoal.api.http.pipeline import RequestCounter
-from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 
 VARY: Final = (("Vary", "Accept"),)
@@ -22,13 +21,9 @@ VARY: Final = (("Vary", "Accept"),)
 
 def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
     """Return the HTTP API's own metrics."""
+    by_code = {str(status): count for status, count in sorted(counter.by_status().items())}
     return (
-        Metric(
-            "shoal_http_requests_total",
-            "HTTP responses sent, by code.",
-            "counter",
-            tuple(Sample(float(count), {"code": str(status)}) for status, count in sorted(counter.by_status().items())),
-        ),
+        counter_by("shoal_http_requests_total", "HTTP responses sent, by code.", "code", by_code),
         Metric(
             "shoal_http_request_seconds",
             "Time spent handling HTTP requests, by route and code. Excludes the time that blocking queries wait.",
@@ -38,29 +33,18 @@ def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
                 for (rule, status), times in sorted(counter.times.items())
             ),
         ),
-        Metric(
-            "shoal_http_waiting_requests", "Blocking queries waiting for a change.", "gauge",
-            (Sample(float(counter.waiting)),),
-        ),
-        Metric(
-            "shoal_http_event_streams", "Open cluster event streams.", "gauge",
-            (Sample(float(counter.streams)),),
-        ),
-    )  # fmt: skip
+        gauge("shoal_http_waiting_requests", "Blocking queries waiting for a change.", counter.waiting),
+        gauge("shoal_http_event_streams", "Open cluster event streams.", counter.streams),
+    )
 
 
-def exposition_answer(facade: Facade, counter: RequestCounter, *, is_open: bool = False) -> Response:
+def exposition_answer(facade: Facade, counter: RequestCounter, is_open: bool = False) -> Response:
     """Return the current metrics; with `is_open`, as OpenMetrics."""
     registry = _Snapshot((*facade.metrics(), *http_metrics(counter)))
     if is_open:
         text = openmetrics.generate_latest(registry)  # type: ignore[no-untyped-call]
         return Response(text, 200, openmetrics.CONTENT_TYPE_LATEST, VARY)
     return Response(generate_latest(registry), 200, CONTENT_TYPE_PLAIN_0_0_4, VARY)
-
-
-def wants_openmetrics(request: Request) -> bool:
-    """Return whether a client prefers OpenMetrics, as Prometheus does."""
-    return "application/openmetrics-text" in request.headers().get("Accept", "")
 
 
 class _Snapshot:
@@ -82,24 +66,15 @@ def _process_collectors() -> tuple[Collector, ...]:
 
 
 def _family(metric: Metric) -> Family:
-    names = sorted({name for sample in metric.samples for name in sample.labels})
-    if metric.kind != "histogram":
-        family = (CounterMetricFamily if metric.kind == "counter" else GaugeMetricFamily)(
-            metric.name, metric.help, labels=names
-        )
-        for sample in metric.samples:
-            if isinstance(sample, Sample):
-                family.add_metric([sample.labels.get(name, "") for name in names], sample.value)
-        return family
-    histograms = HistogramMetricFamily(metric.name, metric.help, labels=names)
+    name = metric.name
+    family = Family(name.removesuffix("_total") if metric.kind == "counter" else name, metric.help, metric.kind)
     for sample in metric.samples:
-        if isinstance(sample, Histogram):
-            buckets = [(_bound(bound), float(count)) for bound, count in sample.buckets]
-            if not buckets or buckets[-1][0] != "+Inf":
-                buckets.append(("+Inf", float(sample.count)))
-            histograms.add_metric([sample.labels.get(name, "") for name in names], buckets, sample.sum)
-    return histograms
-
-
-def _bound(bound: float) -> str:
-    return "+Inf" if bound == float("inf") else repr(float(bound))
+        labels = dict(sample.labels)
+        if isinstance(sample, Sample):
+            family.add_sample(name, labels, sample.value)
+            continue
+        for bound, count in {**dict(sample.buckets), inf: sample.count}.items():
+            family.add_sample(f"{name}_bucket", labels | {"le": "+Inf" if bound == inf else repr(float(bound))}, count)
+        family.add_sample(f"{name}_count", labels, sample.count)
+        family.add_sample(f"{name}_sum", labels, sample.sum)
+    return family

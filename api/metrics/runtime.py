@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from shoal.api.facade import Facade
-from shoal.api.facade.metrics import Metric, Sample
+from shoal.api.facade.metric_types import Metric, gauge
 from shoal.protocol.status import Status
 
 GO_ARCHITECTURES: Final = {"x86_64": "amd64", "aarch64": "arm64", "i686": "386", "armv7l": "arm", "armv6l": "arm"}
@@ -73,14 +73,10 @@ def runtime_metrics() -> tuple[Metric, ...]:
     """Measure the process under the names of Consul's Go runtime gauges, which dashboards look for."""
     resident, mapped = _memory()
     return (
-        _gauge("consul.runtime.alloc_bytes", "Memory in use, in bytes.", resident),
-        _gauge("consul.runtime.sys_bytes", "Memory obtained from the system, in bytes.", mapped),
-        _gauge("consul.runtime.num_goroutines", "Threads that run.", threading.active_count()),
+        gauge("consul.runtime.alloc_bytes", "Memory in use, in bytes.", resident),
+        gauge("consul.runtime.sys_bytes", "Memory obtained from the system, in bytes.", mapped),
+        gauge("consul.runtime.num_goroutines", "Threads that run.", threading.active_count()),
     )
-
-
-def _gauge(name: str, help: str, value: float) -> Metric:
-    return Metric(name, help, "gauge", (Sample(float(value)),))
 
 
 def _memory() -> tuple[int, int]:

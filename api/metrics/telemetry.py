@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final, TypedDict
 
 from shoal.api.facade import Facade
-from shoal.api.facade.metrics import Histogram, Metric, Sample
+from shoal.api.facade.metric_types import Histogram, Metric, Sample
 from shoal.api.http.cache import RecentResponse
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.pipeline import RequestCounter
@@ -69,14 +69,13 @@ class Telemetry:
             metrics = (*facade.metrics(), *http_metrics(counter), *more())
             return Response(encode_json(metrics_answer(metrics, now, now - facade.started_at), is_pretty))
 
-        self._plain = RecentResponse(partial(metrics_version, facade), lambda: measure(False))
-        self._pretty = RecentResponse(partial(metrics_version, facade), lambda: measure(True))
+        self._json = RecentResponse(partial(metrics_version, facade), measure)
 
     def response(self, format: str | None, is_pretty: bool) -> Response:
         """Return all metrics in the requested format."""
         if format == PROMETHEUS:
             return self._text.response()
-        return (self._pretty if is_pretty else self._plain).response()
+        return self._json.response(is_pretty)
 
 
 def metrics_answer(metrics: tuple[Metric, ...], now: float, uptime_s: float) -> GoMetrics:

@@ -3,7 +3,6 @@
 from typing import Final
 
 import msgspec
-import trio
 
 from shoal.api.facade import Facade
 from shoal.api.facade.explain import ExplainedChange, Explanation
@@ -11,6 +10,7 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, describe_caller
 from shoal.api.http.body import json_response, read_body
 from shoal.api.http.encoding import JsonList, JsonObject, format_moment
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, quote_input, write_response
@@ -25,7 +25,6 @@ from shoal.api.native.answers import (
     ReloadAnswer,
     TagsAnswer,
 )
-from shoal.api.native.handlers import Handlers
 from shoal.api.native.lookup import reference_answer
 from shoal.api.native.member import MemberTexts
 from shoal.api.native.member_filter import read_filter
@@ -133,15 +132,13 @@ class ClusterRoutes(Handlers):
         """Mark a failed member as left. The request is rejected if the member is alive."""
         body = read_body(request, EvictionRequest)
         if self._facade.members.is_awaited(body.node):
-            with trio.CancelScope(shield=True):
-                await self._facade.cluster.force_leave(body.node, body.prune)
+            await self._facade.cluster.force_leave(body.node, body.prune)
             return json_response(request, {"evicted": body.node})
         found = self._find(body.node)
         if found.status is Status.ALIVE:
             message = f"{self._facade.members.describe(found.member_id)} is alive and would rejoin: stop or revoke it"
             raise Problem(409, "NOT_FAILED", message)
-        with trio.CancelScope(shield=True):
-            await self._facade.cluster.force_leave(found.member_id, body.prune)
+        await self._facade.cluster.force_leave(found.member_id, body.prune)
         return json_response(request, {"evicted": found.name})
 
     @operation(Scope.NODE_READ, PRETTY, answer=MaintenanceAnswer)
@@ -153,10 +150,9 @@ class ClusterRoutes(Handlers):
     async def set_maintenance(self, request: Request) -> Response:
         """Turn maintenance mode on or off. While it is on, this node's services are critical."""
         change = read_body(request, MaintenanceChange)
-        with trio.CancelScope(shield=True):
-            await self._facade.services.set_maintenance(
-                None, enabled=change.enabled, reason=change.reason, token_id=request.token_id
-            )
+        await self._facade.services.set_maintenance(
+            None, enabled=change.enabled, reason=change.reason, token_id=request.token_id
+        )
         return json_response(request, self._maintenance())
 
     def _maintenance(self) -> MaintenanceAnswer:
@@ -177,8 +173,7 @@ class ClusterRoutes(Handlers):
     async def reload(self, request: Request) -> Response:
         """Reload the configuration, like SIGHUP. If it has an error, none of it is applied."""
         try:
-            with trio.CancelScope(shield=True):
-                report = await self._facade.reload()
+            report = await self._facade.reload()
         except InvalidRequest as refusal:
             raise Problem(422, "CONFIGURATION_REFUSED", str(refusal)) from None
         return json_response(request, {"changes": list(report.changes), "restart": list(report.restart)})
@@ -189,8 +184,7 @@ class ClusterRoutes(Handlers):
         change = read_body(request, TagChange)
         if both := sorted(change.set.keys() & set(change.delete)):
             raise InvalidRequest(f"cannot both set and delete the tag {quote_input(both[0])}")
-        with trio.CancelScope(shield=True):
-            tags = await self._facade.cluster.set_tags(change.set, change.delete)
+        tags = await self._facade.cluster.set_tags(change.set, change.delete)
         return json_response(request, {"tags": dict(tags)})
 
 

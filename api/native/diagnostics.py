@@ -7,11 +7,12 @@ from typing import Any, Final
 
 from shoal.api.facade import Facade
 from shoal.api.facade.log import LINES_MAX, LOG_LEVELS, LogFollower, describe_record
-from shoal.api.facade.metrics import Sample
+from shoal.api.facade.metric_types import Sample
 from shoal.api.facade.redaction import redact_record, redacted_settings
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, format_moment
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.log_stream import LogStreams
 from shoal.api.http.operation import Parameter, operation
 from shoal.api.http.request import Request
@@ -19,7 +20,6 @@ from shoal.api.http.responses import Response, quote_input, write_response
 from shoal.api.native.answers import DebugAnswer, LogAnswer
 from shoal.api.native.cluster import log_answer
 from shoal.api.native.event import EVENTS_TYPE, HEARTBEAT_S, event_answer
-from shoal.api.native.handlers import Handlers
 from shoal.api.native.member import member_answer
 from shoal.api.openapi.parameters import PRETTY
 from shoal.node.runtime.host import wall_time

@@ -41,12 +41,12 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.dashboard_token import is_dashboard_token
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, format_moment
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
-from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
-from shoal.api.http.request import Request, parse_index
-from shoal.api.http.responses import OpenStreams, Response, write_response
+from shoal.api.http.pipeline import OpenStreams, RequestCounter, wait_unless_closing
+from shoal.api.http.request import Request, parse_field, parse_index
+from shoal.api.http.responses import Response, write_response
 from shoal.api.native.answers import AnyEventAnswer, CheckEventAnswer, EventAnswer, EventHeader, HistoryAnswer
-from shoal.api.native.handlers import Handlers
 from shoal.api.native.service import maintenance_answer
 from shoal.api.openapi.parameters import EVENT_KIND, EVENT_NAME, EVENTS_INDEX, PRETTY, REPLAY, SINCE
 from shoal.node.runtime.host import wall_time
@@ -94,8 +94,7 @@ class EventRoutes(Handlers):
 
     def __init__(self, facade: Facade, access: Access, counter: RequestCounter) -> None:
         super().__init__(facade, access)
-        self._counter = counter
-        self._streams = OpenStreams("event")
+        self._streams = OpenStreams("event", counter)
 
     @operation(
         Scope.NODE_READ,
@@ -116,10 +115,7 @@ class EventRoutes(Handlers):
         if replay and kinds != USER:
             raise InvalidRequest("replay requires kind=user and no other kind: use index=0 to replay other kinds")
         given = filter(None, (query.first("index"), request.headers().get("Last-Event-ID")))
-        try:
-            index = max(map(parse_index, given), default=None)
-        except ValueError as error:
-            raise InvalidRequest(f"index: {error}") from None
+        index = max((parse_field("index", parse_index, text) for text in given), default=None)
         if request.method == "HEAD":
             return Response(b"", 200, EVENTS_TYPE)
         earlier = messaging.earlier(name) if replay and index is None else ()
@@ -137,12 +133,7 @@ class EventRoutes(Handlers):
             name=name,
             earlier=earlier,
         )
-        response = self._streams.respond(body, EVENTS_TYPE, STREAMS_MAX, self._end)
-        self._counter.streams += 1
-        return response
-
-    def _end(self) -> None:
-        self._counter.streams -= 1
+        return self._streams.respond(body, EVENTS_TYPE, STREAMS_MAX)
 
     @operation(Scope.NODE_READ, SINCE, PRETTY, answer=HistoryAnswer)
     def history(self, request: Request) -> Steps[Response]:

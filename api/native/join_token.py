@@ -3,21 +3,18 @@
 from typing import TypedDict
 
 import msgspec
-import trio
 
 from shoal.api.facade.join_tokens import LIFETIME_S, StoredJoinToken, TokenStatus, token_status
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_body, secret_response
 from shoal.api.http.encoding import format_moment
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
-from shoal.api.http.request import Request
+from shoal.api.http.request import Request, parse_field, parse_seconds
 from shoal.api.http.responses import Problem, Response
 from shoal.api.native.answers import Moment, RevokedTokenAnswer
-from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.parameters import PRETTY
 from shoal.node.runtime.host import wall_time
-from shoal.protocol.catalog.duration import SECOND, parse_duration
-from shoal.protocol.error import InvalidRequest
 
 
 class JoinTokenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -64,20 +61,17 @@ class JoinTokenRoutes(Handlers):
     async def create(self, request: Request) -> Response:
         """Create a token with which new hosts obtain the cluster keys from this node."""
         body = read_body(request, JoinTokenRequest, JoinTokenRequest())
-        try:
-            expires_in_s = LIFETIME_S if body.expires_in is None else parse_duration(body.expires_in) / SECOND
-        except ValueError as error:
-            raise InvalidRequest(f"expires_in: {error}") from None
-        with trio.CancelScope(shield=True):
-            text, token = await self._facade.join_tokens.create(body.uses, expires_in_s, body.address)
+        expires_in_s = (
+            LIFETIME_S if body.expires_in is None else parse_field("expires_in", parse_seconds, body.expires_in)
+        )
+        text, token = await self._facade.join_tokens.create(body.uses, expires_in_s, body.address)
         return secret_response(request, {"token": text, **_answer(token)})
 
     @operation(Scope.ADMIN, PRETTY, answer=RevokedTokenAnswer)
     async def revoke(self, request: Request, token_id: str) -> Response:
         """Revoke a join token. Hosts that have used it stay members."""
-        with trio.CancelScope(shield=True):
-            is_revoked = await self._facade.join_tokens.revoke(token_id)
-        if not is_revoked:  # the ID is not quoted: by mistake it may be a secret
+        if not await self._facade.join_tokens.revoke(token_id):
+            # the ID is not quoted: by mistake it may be a secret
             message = "this node did not issue a join token with that ID: GET /v1/cluster/join-tokens lists them"
             raise Problem(404, "NOT_FOUND", message)
         return json_response(request, {"revoked": token_id})

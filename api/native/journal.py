@@ -8,11 +8,11 @@ from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import JsonList, JsonObject, format_moment
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, quote_input, write_response
 from shoal.api.native.answers import JournalAnswer
-from shoal.api.native.handlers import Handlers
 from shoal.api.native.reports import LIMIT, LIMIT_MAX, SCOPES, entry_answer, read_search
 from shoal.api.openapi.parameters import PRETTY
 from shoal.node.runtime.scheduler import run_job

@@ -1,19 +1,16 @@
 """Routes that list, add, use and retire cluster keys. Responses contain key IDs, never the keys."""
 
-import binascii
 from base64 import b64decode
 
 import msgspec
-import trio
 
-from shoal.api.facade.keys import KeyView
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_body
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, quote_input
 from shoal.api.native.answers import KeyAnswer, KeyChangeAnswer, KeysAnswer, RetiredKeyAnswer
-from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.parameters import FORCE, PRETTY
 from shoal.protocol.error import InvalidRequest
 
@@ -36,7 +33,7 @@ class KeyRoutes(Handlers):
     def list(self, request: Request) -> Response:
         """List the cluster keys, and how many members have confirmed each."""
         keys = self._facade.keys.list()
-        return json_response(request, {"keys": [key_answer(key) for key in keys]})
+        return json_response(request, {"keys": keys})
 
     @operation(
         Scope.ADMIN, FORCE, PRETTY,
@@ -50,36 +47,31 @@ class KeyRoutes(Handlers):
         secret = None if body.key is None else _read_base64(body.key, "key")
         if secret == b"":  # the node would treat it as missing and generate a key
             raise InvalidRequest("key is empty: pass 32 bytes in base64, or omit it")
-        with trio.CancelScope(shield=True):
-            key = await self._facade.keys.add(secret)
-        return json_response(request, key_answer(key), 201)
+        key = await self._facade.keys.add(secret)
+        return json_response(request, key, 201)
 
     async def _apply_statement(self, request: Request, body: NewKey) -> Response:
         """Apply a signed change of keys."""
         if body.key is not None or body.statement is None:
             raise InvalidRequest("pass either key or statement")
         statement, force = _read_base64(body.statement, "statement"), request.query().flag("force")
-        with trio.CancelScope(shield=True):
-            key = await self._facade.keys.apply_statement(statement, force)
-        return json_response(request, {"retired": key} if isinstance(key, str) else key_answer(key))
+        key = await self._facade.keys.apply_statement(statement, force)
+        return json_response(request, {"retired": key} if isinstance(key, str) else key)
 
     @operation(Scope.ADMIN, FORCE, PRETTY, answer=KeyAnswer)
     async def use(self, request: Request, key_id: str) -> Response:
         """Switch the cluster to a key. Without `force`, all live members must have confirmed it."""
         force = request.query().flag("force")
-        with trio.CancelScope(shield=True):
-            key = await self._facade.keys.use(key_id, force)
+        key = await self._facade.keys.use(key_id, force)
         if key is None:
             raise _no_such_key(key_id)
-        return json_response(request, key_answer(key))
+        return json_response(request, key)
 
     @operation(Scope.ADMIN, FORCE, PRETTY, answer=RetiredKeyAnswer)
     async def retire(self, request: Request, key_id: str) -> Response:
         """Remove a key from the cluster. Without `force`, all live members must have confirmed the active key."""
         force = request.query().flag("force")
-        with trio.CancelScope(shield=True):
-            is_retired = await self._facade.keys.retire(key_id, force)
-        if not is_retired:
+        if not await self._facade.keys.retire(key_id, force):
             raise _no_such_key(key_id)
         return json_response(request, {"retired": key_id})
 
@@ -87,18 +79,8 @@ class KeyRoutes(Handlers):
 def _read_base64(text: str, field: str) -> bytes:
     try:
         return b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except ValueError:
         raise InvalidRequest(f"{field} is not base64") from None
-
-
-def key_answer(key: KeyView) -> KeyAnswer:
-    """Return one key."""
-    return {
-        "id": key.id,
-        "state": key.state,
-        "shown_count": key.shown_count,
-        "member_count": key.member_count,
-    }
 
 
 def _no_such_key(key_id: str) -> Problem:

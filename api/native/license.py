@@ -1,17 +1,15 @@
 """Routes that show and renew the license."""
 
-import trio
-
 from shoal.api.facade import License
 from shoal.api.facade.license import Licensing
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_text_body
 from shoal.api.http.encoding import format_moment
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 from shoal.api.native.answers import LicenseAnswer, LicenseTermsAnswer
-from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.parameters import PRETTY
 from shoal.protocol.error import InvalidRequest
 
@@ -30,8 +28,7 @@ class LicenseRoutes(Handlers):
         text = read_text_body(request)
         if not text.strip():
             raise InvalidRequest("the body is empty: send the contents of a license file")
-        with trio.CancelScope(shield=True):
-            license = await self._facade.licensing.apply(text)
+        license = await self._facade.licensing.apply(text)
         return self._answer(license, request)
 
     def _answer(self, license: License | None, request: Request) -> Response:

@@ -8,11 +8,11 @@ from shoal.api.facade.round_trip import estimate_round_trip
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_contact
 from shoal.api.http.body import json_response
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, quote_input
 from shoal.api.native.answers import MemberRefAnswer, OwnerAnswer, RoundTripAnswer
-from shoal.api.native.handlers import Handlers
 from shoal.api.native.member import member_answer
 from shoal.api.native.member_filter import FILTERS_MAX
 from shoal.api.openapi.parameters import PRETTY

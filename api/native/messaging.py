@@ -27,16 +27,15 @@ from shoal.api.http.auth import Access
 from shoal.api.http.body import json_response, read_body
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json
 from shoal.api.http.fire import fire_with_bounded_wait
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
-from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
-from shoal.api.http.request import ClientState, Request, parse_index
-from shoal.api.http.responses import OpenStreams, Problem, Response, write_response
+from shoal.api.http.pipeline import OpenStreams, RequestCounter, wait_unless_closing
+from shoal.api.http.request import ClientState, Request, parse_field, parse_index, parse_seconds
+from shoal.api.http.responses import Problem, Response, write_response
 from shoal.api.native import answers
 from shoal.api.native.event import END_TEXT, EVENTS_TYPE, HEARTBEAT_S, event_answer
-from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.parameters import EVENT_LIMIT, EVENT_NAME, PEEK, PRETTY, QUERY_NAME
 from shoal.node.runtime.scheduler import Steps
-from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.error import InvalidRequest
 
 STREAMS_MAX: Final = 128
@@ -110,8 +109,7 @@ class MessagingRoutes(Handlers):
 
     def __init__(self, facade: Facade, access: Access, counter: RequestCounter) -> None:
         super().__init__(facade, access)
-        self._counter = counter
-        self._streams = OpenStreams("query and message")
+        self._streams = OpenStreams("query and message", counter)
 
     @operation(Scope.EVENT_WRITE, PRETTY, body=FireRequest, answer=answers.FiredAnswer)
     async def fire(self, request: Request) -> Response:
@@ -136,10 +134,7 @@ class MessagingRoutes(Handlers):
     def recent(self, request: Request) -> Steps[Response]:
         """List the latest user events that this node has delivered, oldest first."""
         query = request.query()
-        try:
-            limit = parse_index(query.first("limit") or "0") or LISTED_DEFAULT
-        except ValueError:
-            raise InvalidRequest("limit must be a whole number") from None
+        limit = query.read("limit", parse_index, 0, "limit must be a whole number") or LISTED_DEFAULT
         events = self._facade.messaging.recent(min(limit, LISTED_MAX), query.first("name") or None)
         fields = {"index": self._facade.events.last_index(USER), "events": JsonList(map(event_answer, events))}
         return write_response(JsonObject(fields.items()), query.is_pretty)
@@ -152,7 +147,7 @@ class MessagingRoutes(Handlers):
         Disconnecting cancels the query.
         """
         body = read_body(request, QueryRequest)
-        timeout_s = None if body.timeout is None else _read_timeout_s(body.timeout)
+        timeout_s = None if body.timeout is None else parse_field("timeout", parse_seconds, body.timeout)
         self._streams.require_capacity(STREAMS_MAX)
         messaging = self._facade.messaging
         running = messaging.query(body.name, body.content(), nodes=body.nodes, tags=body.tags, timeout=timeout_s)
@@ -189,7 +184,8 @@ class MessagingRoutes(Handlers):
         """Send a direct message to one member, and wait until its node has acknowledged it."""
         body = read_body(request, MessageRequest)
         with request.waiting_for_nodes():
-            await self._facade.messaging.send(body.to, body.content(), timeout=_read_timeout_s(body.timeout))
+            payload, timeout_s = body.content(), parse_field("timeout", parse_seconds, body.timeout)
+            await self._facade.messaging.send(body.to, payload, timeout=timeout_s)
         return json_response(request, answers.AcceptedAnswer(ok=True))
 
     @operation(Scope.EVENT_READ, PEEK, answer=answers.MessageAnswer, content_type=EVENTS_TYPE, is_write=True)
@@ -239,14 +235,9 @@ class MessagingRoutes(Handlers):
         write: Writer[T],
         close: Callable[[], None] = lambda: None,
     ) -> Response:
-        def end() -> None:
-            self._counter.streams -= 1
-            close()
 
         body = _relay(source, write, request.closing, lambda: self._access.allows(request, scope))
-        response = self._streams.respond(body, EVENTS_TYPE, STREAMS_MAX, end)
-        self._counter.streams += 1
-        return response
+        return self._streams.respond(body, EVENTS_TYPE, STREAMS_MAX, close)
 
 
 async def _relay(
@@ -319,13 +310,6 @@ def _read_message_id(text: str) -> int:
         return parse_index(text)
     except ValueError:
         return 0
-
-
-def _read_timeout_s(text: str) -> float:
-    try:
-        return parse_duration(text) / SECOND
-    except ValueError as error:
-        raise InvalidRequest(f"timeout: {error}") from None
 
 
 def _progress_answer(item: QueryAck | QueryResponse | QuerySummary) -> answers.QueryProgressAnswer:

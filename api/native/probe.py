@@ -15,7 +15,7 @@ from shoal.api.http.pipeline import GET_HEAD, RequestCounter
 from shoal.api.http.quart_app import make_blueprint
 from shoal.api.http.request import Request
 from shoal.api.http.responses import TEXT_TYPE, Response
-from shoal.api.metrics.prometheus import exposition_answer, wants_openmetrics
+from shoal.api.metrics.prometheus import exposition_answer
 from shoal.api.metrics.telemetry import metrics_version
 from shoal.api.native.answers import HealthAnswer
 from shoal.api.openapi.parameters import PRETTY
@@ -34,15 +34,13 @@ def probes_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         """Readiness probe: 200 if the node has joined, serves its catalog, can write to disk and is not leaving."""
         return _health_answer(facade.health(), "NOT_READY", request)
 
-    plain, openmetrics = (
-        RecentResponse(partial(metrics_version, facade), partial(exposition_answer, facade, counter, is_open=is_open))
-        for is_open in (False, True)
-    )
+    recent = RecentResponse(partial(metrics_version, facade), partial(exposition_answer, facade, counter))
 
     @operation(Scope.NODE_READ, answer=str, content_type=TEXT_TYPE)
     def metrics(request: Request) -> Response:
         """Return all metrics in Prometheus text format, or in OpenMetrics format if the client prefers it."""
-        return (openmetrics if wants_openmetrics(request) else plain).response()
+        wants_openmetrics = "application/openmetrics-text" in request.headers().get("Accept", "")
+        return recent.response(wants_openmetrics)
 
     routes = (("/livez", GET_HEAD, livez), ("/readyz", GET_HEAD, readyz), ("/metrics", GET_HEAD, metrics))
     return make_blueprint("probes", routes, access)

@@ -3,19 +3,18 @@
 from typing import Any
 
 import msgspec
-import trio
 
 from shoal.api.facade.definition import read_definition
 from shoal.api.facade.service_health import NodeChecks
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_body
 from shoal.api.http.encoding import JsonList, JsonObject
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, quote_input, write_response
 from shoal.api.native.answers import DeregistrationAnswer, RegistrationAnswer, RegistrationsAnswer
 from shoal.api.native.cluster import MaintenanceChange
-from shoal.api.native.handlers import Handlers
 from shoal.api.native.service import check_answer, maintenance_answer
 from shoal.api.openapi.parameters import PRETTY
 from shoal.node.runtime.scheduler import Steps
@@ -69,10 +68,7 @@ class RegistrationRoutes(Handlers):
         service, checks, warnings = read_definition(msgspec.to_builtins(read_body(request, ServiceRegistration)))
         if any(check.runs_programs for check in checks):
             self._access.require(Scope.ADMIN, request)
-        with trio.CancelScope(shield=True):
-            await self._facade.services.register_service(
-                service, checks, replace_checks=True, token_id=request.token_id
-            )
+        await self._facade.services.register_service(service, checks, replace_checks=True, token_id=request.token_id)
         answer = _answer(service, self._checks())
         if not service.has_dns_name:
             name = quote_input(service.name)
@@ -84,9 +80,8 @@ class RegistrationRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, PRETTY, answer=DeregistrationAnswer)
     async def deregister(self, request: Request, service_id: str) -> Response:
         """Remove a service and its checks from this node."""
-        with trio.CancelScope(shield=True):
-            if not await self._facade.services.deregister_service(service_id):
-                raise _not_found(service_id)
+        if not await self._facade.services.deregister_service(service_id):
+            raise _not_found(service_id)
         return json_response(request, {"deregistered": service_id})
 
     @operation(Scope.SERVICE_WRITE, PRETTY, body=MaintenanceChange, answer=RegistrationAnswer)
@@ -94,10 +89,9 @@ class RegistrationRoutes(Handlers):
         """Turn maintenance mode on or off for one of this node's services."""
         change, service = read_body(request, MaintenanceChange), self._find(service_id)
         try:
-            with trio.CancelScope(shield=True):
-                await self._facade.services.set_maintenance(
-                    service_id, enabled=change.enabled, reason=change.reason, token_id=request.token_id
-                )
+            await self._facade.services.set_maintenance(
+                service_id, enabled=change.enabled, reason=change.reason, token_id=request.token_id
+            )
         except NoSuchService:
             raise _not_found(service_id) from None
         return json_response(request, _answer(service, self._checks()))
@@ -111,9 +105,8 @@ class RegistrationRoutes(Handlers):
         if not ids:
             raise no_ttl
         try:
-            with trio.CancelScope(shield=True):
-                for id in ids:
-                    await self._facade.services.update_ttl(id, report.status, report.output)
+            for id in ids:
+                await self._facade.services.update_ttl(id, report.status, report.output)
         except NotTtl:  # a concurrent request removed it
             raise no_ttl from None
         return json_response(request, _answer(service, self._checks()))

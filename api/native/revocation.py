@@ -5,22 +5,20 @@ with the operator key. Rotation belongs here because a revoked node that still h
 new identity.
 """
 
-import binascii
 from base64 import b64decode
 from typing import Final
 
 import msgspec
-import trio
 
 from shoal.api.facade import Revocation
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_body
 from shoal.api.http.encoding import format_moment
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 from shoal.api.native.answers import RevocationAnswer, RevocationsAnswer, RotationAnswer
-from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.parameters import PRETTY
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import format_ulid
@@ -59,13 +57,12 @@ class RevocationRoutes(Handlers):
         """Revoke or reinstate an ID, and return its resulting revocation record."""
         body = read_body(request, SignedRevocation)
         peers = self._facade.peers
-        with trio.CancelScope(shield=True):
-            if body.statement is not None and body.id is None and body.revoked is None:
-                held = await peers.apply_statement(_read_statement(body.statement))
-            elif body.statement is None and body.id is not None and body.revoked is not None:
-                held = await peers.revoke(body.id, revoked=body.revoked)
-            else:
-                raise InvalidRequest("pass either id and revoked, or statement")
+        if body.statement is not None and body.id is None and body.revoked is None:
+            held = await peers.apply_statement(_read_statement(body.statement))
+        elif body.statement is None and body.id is not None and body.revoked is not None:
+            held = await peers.revoke(body.id, revoked=body.revoked)
+        else:
+            raise InvalidRequest("pass either id and revoked, or statement")
         return json_response(request, revocation_answer(held))
 
     @operation(Scope.ADMIN, PRETTY, body=RotationRequest, is_body_optional=True, answer=RotationAnswer)
@@ -103,6 +100,6 @@ def _read_statement(text: str) -> bytes:
     try:
         if len(text) <= STATEMENT_TEXT_MAX:
             return b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except ValueError:
         pass
     raise InvalidRequest("expected a signed statement in base64")

@@ -29,8 +29,9 @@ from shoal.api.http.blocking import (
     require_sync,
 )
 from shoal.api.http.encoding import JsonList, JsonObject
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
-from shoal.api.http.request import Query, Request, parse_index
+from shoal.api.http.request import Query, Request, parse_index, parse_seconds
 from shoal.api.http.responses import Problem, Response, quote_input, write_response
 from shoal.api.native.answers import (
     InMaintenanceAnswer,
@@ -42,13 +43,10 @@ from shoal.api.native.answers import (
     NodesAnswer,
     ServicesAnswer,
 )
-from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
 from shoal.node.runtime.scheduler import Backoff, Steps, gather
 from shoal.protocol.catalog.check import Check, CheckStatus, maintenance_reason
-from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.catalog.listed import ListedCheck
-from shoal.protocol.error import InvalidRequest
 
 LIST_WATCHES: Final = (TopicWatch("services"), TopicWatch("checks"))
 """What the list shows: the instances, and the status of all checks."""
@@ -88,8 +86,7 @@ class ServiceListRoutes(Handlers):
         If no service has exactly this name, those that differ in case are listed.
         """
         query = request.query()
-        # given without a value it is true, as in Consul's dialect
-        is_passing = query.first("passing") == "" or query.flag("passing")
+        is_passing = query.switch("passing")
         wanted = frozenset(query.every("tag"))
         watches = (TopicWatch("service", name),)
         index = self._index_when_due(request, watches)
@@ -287,11 +284,4 @@ def _read_wait(query: Query) -> tuple[int, float]:
     Raises:
         InvalidRequest: one of them is malformed.
     """
-    try:
-        index = parse_index(query.first("index") or "0")
-    except ValueError as error:
-        raise InvalidRequest(f"index: {error}") from None
-    try:
-        return index, bound_wait_s(parse_duration(query.first("wait") or "0") / SECOND)
-    except ValueError as error:
-        raise InvalidRequest(f"wait: {error}") from None
+    return query.read("index", parse_index, 0), bound_wait_s(query.read("wait", parse_seconds, 0.0))

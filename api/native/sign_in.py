@@ -6,18 +6,17 @@ from hashlib import sha256
 from typing import Final
 
 import msgspec
-import trio
 
 from shoal.api.facade import Facade
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.body import read_body, secret_response
 from shoal.api.http.dashboard_token import TOKEN_LASTS_S, TOKEN_NAME, TOKEN_SCOPES
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response
 from shoal.api.native.answers import CodeAnswer, SignedInAnswer
-from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.parameters import PRETTY
 from shoal.protocol.bounded import put_bounded
 
@@ -55,8 +54,7 @@ class SignInRoutes(Handlers):
         if self._codes.pop(_hash(body.code), 0.0) <= time.monotonic():
             message = "this code has already been used or is more than a minute old: run `shoal ui` to get a new one"
             raise Problem(401, "UNAUTHORIZED", message, {"WWW-Authenticate": "Bearer"})
-        with trio.CancelScope(shield=True):
-            secret, _ = await self._facade.tokens.create(TOKEN_NAME, TOKEN_SCOPES, TOKEN_LASTS_S)
+        secret, _ = await self._facade.tokens.create(TOKEN_NAME, TOKEN_SCOPES, TOKEN_LASTS_S)
         return secret_response(request, {"token": secret, "expires_in_s": TOKEN_LASTS_S})
 
 

@@ -4,12 +4,12 @@ from math import inf
 
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonObject
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import MustWait
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, write_response
 from shoal.api.native.answers import StatusAnswer
-from shoal.api.native.handlers import Handlers
 from shoal.api.native.reports import status_answer
 from shoal.api.openapi.parameters import PRETTY
 from shoal.node.runtime.scheduler import Steps

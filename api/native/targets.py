@@ -16,11 +16,11 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import require_contact, require_sync
 from shoal.api.http.encoding import JsonList
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, with_header, write_response
 from shoal.api.native.answers import TargetGroupAnswer
-from shoal.api.native.handlers import Handlers
 from shoal.api.native.member_filter import FILTERS_MAX
 from shoal.api.openapi.parameters import PRETTY, SERVICE_TAG
 from shoal.node.runtime.scheduler import Steps

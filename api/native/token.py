@@ -1,21 +1,18 @@
 """Routes that create, list and revoke tokens. A secret is shown only once, on creation."""
 
 import msgspec
-import trio
 
 from shoal.api.facade import HeldToken
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_body, secret_response
 from shoal.api.http.encoding import format_moment
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
-from shoal.api.http.request import Request
+from shoal.api.http.request import Request, parse_field, parse_seconds
 from shoal.api.http.responses import Problem, Response
 from shoal.api.native.answers import NewTokenAnswer, RevokedTokenAnswer, TokenAnswer, TokensAnswer
-from shoal.api.native.handlers import Handlers
 from shoal.api.openapi.parameters import PRETTY
 from shoal.node.runtime.host import wall_time
-from shoal.protocol.catalog.duration import SECOND, parse_duration
-from shoal.protocol.error import InvalidRequest
 
 
 class TokenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -47,12 +44,8 @@ class TokenRoutes(Handlers):
     async def create(self, request: Request) -> Response:
         """Create a token."""
         body = read_body(request, TokenRequest)
-        try:
-            expires_in_s = None if body.expires_in is None else parse_duration(body.expires_in) / SECOND
-        except ValueError as error:
-            raise InvalidRequest(f"expires_in: {error}") from None
-        with trio.CancelScope(shield=True):
-            secret, held = await self._facade.tokens.create(body.name, body.scopes, expires_in_s)
+        expires_in_s = None if body.expires_in is None else parse_field("expires_in", parse_seconds, body.expires_in)
+        secret, held = await self._facade.tokens.create(body.name, body.scopes, expires_in_s)
         token = held.stored
         answer: NewTokenAnswer = {
             "token": secret,
@@ -68,16 +61,13 @@ class TokenRoutes(Handlers):
     async def register(self, request: Request) -> Response:
         """Announce a cluster token that was signed with the operator key. Its secret is not sent."""
         body = read_body(request, GrantRequest)
-        with trio.CancelScope(shield=True):
-            held = await self._facade.tokens.register(body.grant)
+        held = await self._facade.tokens.register(body.grant)
         return json_response(request, token_answer(held, wall_time()), status=201)
 
     @operation(Scope.ADMIN, PRETTY, answer=RevokedTokenAnswer)
     async def revoke(self, request: Request, token_id: str) -> Response:
         """Revoke a token. A cluster token is revoked on every node."""
-        with trio.CancelScope(shield=True):
-            is_revoked = await self._facade.tokens.revoke(token_id)
-        if not is_revoked:
+        if not await self._facade.tokens.revoke(token_id):
             # the id is not quoted: by mistake it may be a secret
             raise Problem(404, "NOT_FOUND", "unknown token ID: GET /v1/cluster/tokens lists the tokens")
         return json_response(request, {"revoked": token_id})

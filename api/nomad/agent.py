@@ -6,15 +6,15 @@ As in Nomad, the token is checked before the arguments, except when the servers 
 from collections.abc import Sequence
 from typing import Final
 
-import trio
-
 from shoal.api.facade import Facade
 from shoal.api.facade.facade import Health
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, require_join
 from shoal.api.http.blocking import require_sync
+from shoal.api.http.body import json_response
 from shoal.api.http.cache import CachedListing, RecentResponse, ResponseCache
 from shoal.api.http.encoding import encode_json
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.join import JOIN_S, join
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import RequestCounter
@@ -48,14 +48,15 @@ def _server_addresses(request: Request) -> Sequence[str]:
     return _addresses(request, "missing server address")
 
 
-class AgentRoutes:
+class AgentRoutes(Handlers):
     """/v1/agent, /v1/status, /v1/regions and /v1/metrics."""
 
     def __init__(self, facade: Facade, access: Access, counter: RequestCounter) -> None:
-        self._facade = facade
-        self._access = access
+        super().__init__(facade, access)
         self._telemetry = Telemetry(facade, counter)
-        self._self = {is_pretty: self._recent_self(is_pretty) for is_pretty in (False, True)}
+        self._self = RecentResponse(
+            lambda: (facade.generation, facade.cluster.servers(), facade.config), self._build_self
+        )
         self._members = CachedListing(lambda: facade.generation, lambda: members_answer(facade))
         self._peers: ResponseCache[Response] = ResponseCache()
 
@@ -63,20 +64,16 @@ class AgentRoutes:
     def self(self, request: Request) -> Response:
         """Show the node's configuration, member record and statistics."""
         query = self._read_query(request)
-        return self._self[query.is_pretty].response()
+        return self._self.response(query.is_pretty)
 
-    def _recent_self(self, is_pretty: bool) -> RecentResponse:
+    def _build_self(self, is_pretty: bool) -> Response:
         facade = self._facade
-
-        def build() -> Response:
-            answer: NomadSelf = {
-                "config": config_answer(facade.config, facade.version, facade.cluster.servers()),
-                "member": local_answer(facade),
-                "stats": stats_answer(facade),
-            }
-            return Response(encode_json(answer, is_pretty))
-
-        return RecentResponse(lambda: (facade.generation, facade.cluster.servers(), facade.config), build)
+        answer: NomadSelf = {
+            "config": config_answer(facade.config, facade.version, facade.cluster.servers()),
+            "member": local_answer(facade),
+            "stats": stats_answer(facade),
+        }
+        return Response(encode_json(answer, is_pretty))
 
     @operation(Scope.NODE_READ, *NOMAD_READ, answer=NomadMembers)
     def members(self, request: Request) -> Response | Steps[Response]:
@@ -131,14 +128,9 @@ class AgentRoutes:
         node = query.first("node")
         if not node:
             raise InvalidRequest("missing node to force leave")
-        prune = query.first("prune")
-        try:
-            is_prune = bool(prune) and parse_bool(prune or "")
-        except ValueError:
-            raise InvalidRequest("invalid prune value") from None
+        is_prune = query.read("prune", parse_bool, False, "invalid prune value")
         check_region(self._facade, query)
-        with trio.CancelScope(shield=True):
-            await self._facade.cluster.force_leave(node, is_prune)
+        await self._facade.cluster.force_leave(node, is_prune)
         return empty_response()
 
     @operation(None, HEALTH_TYPE, *NOMAD_READ, answer=NomadHealth, also=(500,))
@@ -150,9 +142,7 @@ class AgentRoutes:
         wanted = query.every("type") or ("client", "server")
         probes = {"client": self._facade.live, "server": self._facade.health}
         results = {name: _health_shape(probe()) for name, probe in probes.items() if name in wanted}
-        return Response(
-            encode_json(results, query.is_pretty), 200 if all(one["ok"] for one in results.values()) else 500
-        )
+        return json_response(request, results, 200 if all(one["ok"] for one in results.values()) else 500)
 
     @operation(None, OF_REGION, PRETTY, answer=str)
     def leader(self, request: Request) -> Response:

@@ -19,10 +19,11 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import require_sync
 from shoal.api.http.encoding import encode_json
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
-from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
-from shoal.api.http.request import Query, Request, parse_index
-from shoal.api.http.responses import JSON_TYPE, OpenStreams, Response, quote_input
+from shoal.api.http.pipeline import OpenStreams, RequestCounter, wait_unless_closing
+from shoal.api.http.request import Query, Request, parse_field, parse_index
+from shoal.api.http.responses import JSON_TYPE, Response, quote_input
 from shoal.api.nomad.answers import NomadEvents
 from shoal.api.nomad.event_buffer import NODE, SERVICE, Batch, Entry, EventBuffer
 from shoal.api.nomad.region import check_region
@@ -98,25 +99,20 @@ def _scopes(request: Request) -> Sequence[Scope]:
     return Subscription.read(request.query()).scopes
 
 
-class NomadEventStreams:
+class NomadEventStreams(Handlers):
     """The event streams of one app."""
 
     def __init__(self, facade: Facade, access: Access, counter: RequestCounter) -> None:
-        self._facade = facade
-        self._access = access
-        self._counter = counter
+        super().__init__(facade, access)
         self._buffer = EventBuffer(facade)
-        self._streams = OpenStreams("event")
+        self._streams = OpenStreams("event", counter)
 
     @operation(Scope.SERVICE_READ, TOPIC, START_INDEX, ONE_NAMESPACE, OF_REGION, answer=NomadEvents, scopes=_scopes)
     async def open(self, request: Request) -> Response:
         """Stream the changes of services and nodes, one JSON object per line."""
         query = request.query()
         subscription = Subscription.read(query)
-        try:
-            index = parse_index(query.first("index") or "0")
-        except ValueError as error:
-            raise InvalidRequest(f"Unable to parse index: {error}") from None
+        index = parse_field("Unable to parse index", parse_index, query.first("index") or "0")
         query.check_options()
         require_sync(request, self._facade.catalog)
         check_region(self._facade, query)
@@ -127,12 +123,7 @@ class NomadEventStreams:
             return not has_ended and self._access.allows(request, *scopes)
 
         body = self._follow(subscription, index, closing, may_continue)
-        response = self._streams.respond(body, JSON_TYPE, STREAMS_MAX, self._end)
-        self._counter.streams += 1
-        return response
-
-    def _end(self) -> None:
-        self._counter.streams -= 1
+        return self._streams.respond(body, JSON_TYPE, STREAMS_MAX)
 
     async def _follow(
         self, subscription: Subscription, index: int, closing: trio.Event, may_continue: Callable[[], bool]

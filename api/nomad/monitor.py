@@ -17,9 +17,10 @@ from shoal.api.facade.log import LOG_LEVELS, LogFollower
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import encode_json
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.log_stream import LogStreams
 from shoal.api.http.operation import Parameter, operation
-from shoal.api.http.request import Query, Request
+from shoal.api.http.request import Query, Request, parse_bool
 from shoal.api.http.responses import JSON_TYPE, Response, quote_input
 from shoal.api.nomad.answers import NomadLogFrame
 from shoal.api.nomad.member import leader_address
@@ -44,12 +45,11 @@ PARAMETERS: Final = (
 )
 
 
-class NomadMonitor:
+class NomadMonitor(Handlers):
     """The log streams of one app."""
 
     def __init__(self, facade: Facade, access: Access) -> None:
-        self._facade = facade
-        self._access = access
+        super().__init__(facade, access)
         self._logs = LogStreams(access)
 
     @operation(Scope.AGENT_READ, *PARAMETERS, REGION, answer=NomadLogFrame)
@@ -60,9 +60,8 @@ class NomadMonitor:
         level = LEVELS.get(wanted.strip().lower())
         if level is None:
             raise InvalidRequest(f"Unknown log level: {quote_input(wanted)}")
-        is_json, is_plain, _ = (
-            bool(query.first(name)) and query.flag(name) for name in ("log_json", "plain", "log_include_location")
-        )
+        is_json, is_plain = query.read("log_json", parse_bool, False), query.read("plain", parse_bool, False)
+        query.read("log_include_location", parse_bool, False)
         check_region(self._facade, query)
         self._check_target(query)
         follower = LogFollower(level, is_json=is_json)

@@ -18,8 +18,9 @@ from shoal.api.http.auth import Access
 from shoal.api.http.blocking import build_with_backoff, index_of, require_change, require_contact, require_sync
 from shoal.api.http.cache import ResponseCache
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
-from shoal.api.http.request import Query, Request, parse_index
+from shoal.api.http.request import Query, Request, parse_index, parse_seconds
 from shoal.api.http.responses import Response
 from shoal.api.nomad.answers import (
     NomadRegistration,
@@ -32,7 +33,6 @@ from shoal.api.nomad.region import check_region
 from shoal.api.nomad.selection import Selection
 from shoal.api.openapi.parameters import INDEX, OF_REGION, ONE_NAMESPACE, PRETTY, REGION, SELECTION, WAIT
 from shoal.node.runtime.scheduler import Backoff, Steps, gather
-from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
@@ -52,12 +52,11 @@ Built = tuple[Any, str]
 """The value that is written as JSON, and the token of the next page, empty after the last."""
 
 
-class ServiceRoutes:
+class ServiceRoutes(Handlers):
     """/v1/services and /v1/service."""
 
     def __init__(self, facade: Facade, access: Access) -> None:
-        self._facade = facade
-        self._access = access
+        super().__init__(facade, access)
         self._cache: ResponseCache[Response] = ResponseCache()
         self._backoff = Backoff()
 
@@ -134,9 +133,9 @@ class ServiceRoutes:
     def _respond(self, request: Request, watches: tuple[TopicWatch, ...], build: Steps[Built]) -> Steps[Response]:
         """Block if requested, then return the cached response or build a new one."""
         query, catalog = request.query(), self._facade.catalog
-        wait_s = parse_duration(query.first("wait") or "0") / SECOND
+        wait_s = query.read("wait", parse_seconds, 0.0)
         wait_s = min(wait_s, WAIT_MAX_S) if wait_s > 0 else WAIT_MAX_S
-        index = parse_index(query.first("index") or "0")
+        index = query.read("index", parse_index, 0)
         require_change(request, catalog, watches, index, wait_s)
         key, version = (watches, request.raw_query), (index_of(catalog, watches), self._facade.generation)
         response = self._cache.find(key, version)
@@ -169,8 +168,8 @@ def available(
     """Return those of a node's services that may receive traffic."""
     if node.is_failed or not services:
         return ()
-    withtags = {listed.check.service_id for listed in catalog.checks_of(node) if listed.check.may_be_maintenance}
-    return () if "" in withtags else [service for service in services if service.value.id not in withtags]
+    in_maintenance = {listed.check.service_id for listed in catalog.checks_of(node) if listed.check.may_be_maintenance}
+    return () if "" in in_maintenance else [service for service in services if service.value.id not in in_maintenance]
 
 
 def registration(node: CatalogNode, instance: Indexed[Service]) -> NomadRegistration:

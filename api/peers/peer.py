@@ -1,13 +1,11 @@
 """The routes under /v1/peers.
 
-Access is checked before the peer's existence and before the body is read. Short writes are shielded, so that a shutdown
-cannot interrupt them.
+Access is checked before the peer's existence and before the body is read.
 """
 
 from typing import TypedDict
 
 import msgspec
-import trio
 from quart import Blueprint
 
 from shoal.api.facade import Facade
@@ -16,15 +14,14 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, describe_caller
 from shoal.api.http.body import json_response, read_body
 from shoal.api.http.cache import CachedListing
-from shoal.api.http.encoding import JsonList, Keep, Moment, encode_json, format_second
+from shoal.api.http.encoding import JsonList, Moment, format_second
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT
 from shoal.api.http.quart_app import make_blueprint
-from shoal.api.http.request import Request, parse_bool
+from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response
 from shoal.api.openapi.parameters import IS_LOCAL, PRETTY
 from shoal.node.runtime.scheduler import Steps
-from shoal.protocol.error import InvalidRequest
 
 
 def peers_blueprint(facade: Facade, access: Access) -> Blueprint:
@@ -90,34 +87,22 @@ class PeerRoutes:
 
     def __init__(self, facade: Facade) -> None:
         self._facade = facade
-        self._all = self._listing(None)
-        self._local = self._listing(lambda peer: peer["is_local"])
-        self._remote = self._listing(lambda peer: not peer["is_local"])
+        self._listing = CachedListing(lambda: facade.peers.version, self._select)
 
-    def _listing(self, shows: Keep | None) -> CachedListing:
-        peers = self._facade.peers
-        return CachedListing(lambda: peers.version, lambda: JsonList(map(peer_answer, peers.list()), shows))
+    def _select(self, is_local: bool | None) -> JsonList:
+        return JsonList(map(peer_answer, self._facade.peers.list()), lambda peer: is_local in (None, peer["is_local"]))
 
     @operation(Scope.PEERS_READ, IS_LOCAL, PRETTY, answer=PeerListAnswer)
     def list(self, request: Request) -> Response | Steps[Response]:
         """List the peers, sorted by ID. Use `is_local` to select only this node or only the others."""
         query = request.query()
-        wanted = query.first("is_local")
-        listing = self._all
-        if wanted is not None:
-            try:
-                listing = self._local if parse_bool(wanted) else self._remote
-            except ValueError as error:
-                raise InvalidRequest(f"is_local: {error}") from None
-        return listing.response(query.is_pretty)
+        is_local = None if query.first("is_local") is None else query.flag("is_local")
+        return self._listing.response(query.is_pretty, is_local)
 
     @operation(Scope.PEERS_READ, PRETTY, answer=PeerAnswer)
     def get(self, request: Request, peer_id: str) -> Response:
         """Show one peer."""
-        peer = self._facade.peers.get(peer_id)
-        if peer is None:
-            raise _not_found(peer_id)
-        return Response(encode_json(peer_answer(peer), request.query().is_pretty))
+        return json_response(request, _found(self._facade.peers.get(peer_id), peer_id))
 
     @operation(Scope.PEERS_WRITE, PRETTY, body=PeerRequest, answer=PeerAnswer, status=201)
     async def add(self, request: Request) -> Response:
@@ -131,24 +116,16 @@ class PeerRoutes:
     async def rename(self, request: Request, peer_id: str) -> Response:
         """Set a peer's display name. A name set for a remote peer is visible only on this node."""
         peers = self._facade.peers
-        if peers.get(peer_id) is None:
-            raise _not_found(peer_id)
+        answer = _found(peers.get(peer_id), peer_id)
         change = read_body(request, PeerChange, PeerChange())
-        if change.name is None:
-            peer = peers.get(peer_id)
-        else:
-            with trio.CancelScope(shield=True):
-                peer = await peers.rename(peer_id, change.name)
-        if peer is None:
-            raise _not_found(peer_id)
-        return json_response(request, peer_answer(peer))
+        if change.name is not None:
+            answer = _found(await peers.rename(peer_id, change.name), peer_id)
+        return json_response(request, answer)
 
     @operation(Scope.PEERS_WRITE, PRETTY, answer=DeletedAnswer)
     async def delete(self, request: Request, peer_id: str) -> Response:
         """Revoke a peer throughout the cluster. It cannot rejoin until it is reinstated."""
-        with trio.CancelScope(shield=True):
-            is_deleted = await self._facade.peers.delete(peer_id)
-        if not is_deleted:
+        if not await self._facade.peers.delete(peer_id):
             raise _not_found(peer_id)
         return json_response(request, {"deleted": True})
 
@@ -178,6 +155,12 @@ def peer_answer(peer: PeerView) -> PeerAnswer:
         "address": str(peer.address),
         "created_at": format_second(peer.created_at_ms / 1000),
     }
+
+
+def _found(peer: PeerView | None, peer_id: str) -> PeerAnswer:
+    if peer is None:
+        raise _not_found(peer_id)
+    return peer_answer(peer)
 
 
 def _not_found(peer_id: str) -> Problem:

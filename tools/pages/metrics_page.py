@@ -8,15 +8,8 @@ from pathlib import Path
 import trio
 
 from shoal.api.facade import Facade
-from shoal.api.facade.metrics import (
-    DnsStats,
-    HandlerStats,
-    Metric,
-    measure,
-    measure_certificate,
-    measure_dns,
-    measure_handlers,
-)
+from shoal.api.facade.metric_types import Metric
+from shoal.api.facade.metrics import DnsStats, HandlerStats, measure, measure_certificate, measure_dns, measure_handlers
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.metrics.prometheus import http_metrics
 from shoal.node.cluster.license import ClusterLicense

@@ -3,14 +3,12 @@
 import logging
 from typing import Final
 
-import trio
-
 from shoal.api.consul.agent.config import config_answer, debug_config_answer
 from shoal.api.consul.agent.member import find_by_wan_name, local_answer, members_answer
 from shoal.api.consul.agent.stats import stats_answer
 from shoal.api.consul.answers import ConsulSelf, Members
 from shoal.api.consul.filters import MEMBER, read_filter
-from shoal.api.consul.handlers import Handlers, failed, is_pretty, json_response
+from shoal.api.consul.handlers import failed, is_pretty, json_response
 from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import coordinate_shape
 from shoal.api.facade import Facade
@@ -20,8 +18,10 @@ from shoal.api.facade.log import LOG_LEVELS, LogFollower, stream_record
 from shoal.api.facade.tokens import Scope
 from shoal.api.filter.filter import keep_all
 from shoal.api.http.auth import Access, describe_caller
+from shoal.api.http.blocking import index_of
 from shoal.api.http.cache import CachedListing, RecentResponse
 from shoal.api.http.encoding import JsonList, encode_json
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.join import join
 from shoal.api.http.log_stream import LogStreams
 from shoal.api.http.operation import operation
@@ -41,9 +41,6 @@ from shoal.protocol.escape import escape
 REASON_LENGTH_MAX: Final = 300
 """Characters of the error that a failed join reports."""
 
-SELF_CACHE_MAX: Final = 64
-"""Cached responses of /v1/agent/self, which differ by the local address that received the request."""
-
 ROOT: Final = Response(b"Consul Agent", 200, TEXT_TYPE)
 
 PROMETHEUS_TYPES: Final = ("application/openmetrics-text", "text/plain;version=0.4.0")
@@ -59,9 +56,8 @@ class AgentRoutes(Handlers):
 
     def __init__(self, facade: Facade, access: Access, counter: RequestCounter) -> None:
         super().__init__(facade, access)
-        self._self_cache: dict[tuple[Address | None, bool], RecentResponse] = {}
-        self._lan = CachedListing(lambda: facade.generation, lambda: JsonList(members_answer(facade)))
-        self._wan = CachedListing(lambda: facade.generation, lambda: JsonList(members_answer(facade, is_wan=True)))
+        self._self = RecentResponse(self._self_version, self._build_self)
+        self._members = CachedListing(lambda: facade.generation, lambda wan: JsonList(members_answer(facade, wan)))
         self._telemetry = Telemetry(facade, counter, runtime_metrics)
         self._logs = LogStreams(access)
 
@@ -73,36 +69,26 @@ class AgentRoutes(Handlers):
     @operation(Scope.AGENT_READ, PRETTY, answer=ConsulSelf)
     def self(self, request: Request) -> Response:
         """Show the node's configuration, network coordinate, member record and statistics."""
-        key = (_own_address(request), is_pretty(request.query()))
-        recent = self._self_cache.get(key)
-        if recent is None:
-            if len(self._self_cache) >= SELF_CACHE_MAX:
-                self._self_cache.clear()
-            recent = self._self_cache[key] = self._recent_self(*key)
-        return recent.response()
+        return self._self.response(_own_address(request), is_pretty(request.query()))
 
-    def _recent_self(self, own_address: Address | None, pretty: bool) -> RecentResponse:
+    def _build_self(self, own_address: Address | None, pretty: bool) -> Response:
         facade, catalog = self._facade, self._facade.catalog
+        local = facade.members.local()
+        node = catalog.node(local.name)
+        node_id = "" if node is None or node.member_id != local.id else node.id
+        answer: ConsulSelf = {
+            "Config": config_answer(facade.config, node_id, facade.version, own_address),
+            "DebugConfig": debug_config_answer(facade.config, own_address),
+            "Coord": coordinate_shape(node.coordinate) if node and node.coordinate else None,
+            "Member": local_answer(facade, node_id),
+            "Stats": stats_answer(facade),
+            "Meta": {**local.tags, OWN_VERSION_KEY: facade.version},
+        }
+        return Response(encode_json(answer, pretty))
 
-        def build() -> Response:
-            local = facade.members.local()
-            node = catalog.node(local.name)
-            node_id = "" if node is None or node.member_id != local.id else node.id
-            answer: ConsulSelf = {
-                "Config": config_answer(facade.config, node_id, facade.version, own_address),
-                "DebugConfig": debug_config_answer(facade.config, own_address),
-                "Coord": coordinate_shape(node.coordinate) if node and node.coordinate else None,
-                "Member": local_answer(facade, node_id),
-                "Stats": stats_answer(facade),
-                "Meta": {**local.tags, OWN_VERSION_KEY: facade.version},
-            }
-            return Response(encode_json(answer, pretty))
-
-        def version() -> object:
-            indexes = (catalog.index(TopicWatch("services")), catalog.index(TopicWatch("checks")))
-            return facade.generation, indexes, facade.config
-
-        return RecentResponse(version, build)
+    def _self_version(self) -> object:
+        index = index_of(self._facade.catalog, (TopicWatch("services"), TopicWatch("checks")))
+        return self._facade.generation, index, self._facade.config
 
     @operation(Scope.NODE_READ, WAN, SEGMENT, EXPRESSION, PRETTY, answer=Members, is_filtered=True)
     def members(self, request: Request) -> Response | Steps[Response]:
@@ -115,7 +101,7 @@ class AgentRoutes(Handlers):
         if not self._access.shows(request):
             return json_response(request, [])
         if keep is keep_all:
-            listing = (self._wan if is_wan else self._lan).response(is_pretty(query))
+            listing = self._members.response(is_pretty(query), is_wan)
         else:
             listing = write_response(JsonList(members_answer(self._facade, is_wan), keep), is_pretty(query))
         is_partial = self._facade.catalog.sync.is_partial
@@ -139,8 +125,7 @@ class AgentRoutes(Handlers):
         if query.first("wan") is not None or self._facade.members.named(node) is None:
             found = find_by_wan_name(self._facade, node)
             name = node if found is None else found.name
-        with trio.CancelScope(shield=True):
-            await self._facade.cluster.force_leave(name, _is_pruned(request, query))
+        await self._facade.cluster.force_leave(name, _is_pruned(request, query))
         return empty_response()
 
     @operation(Scope.ADMIN)
@@ -174,8 +159,7 @@ class AgentRoutes(Handlers):
     async def reload(self, request: Request) -> Response:
         """Reload the configuration."""
         try:
-            with trio.CancelScope(shield=True):
-                await self._facade.reload()
+            await self._facade.reload()
         except InvalidRequest as error:
             raise failed(str(error)) from None
         return empty_response()

@@ -1,15 +1,14 @@
 """List, register and deregister this node's checks, and update its TTL checks."""
 
-import trio
-
 from shoal.api.consul.answers import LocalChecks
 from shoal.api.consul.bodies import ConsulCheckBody, ConsulReportBody
 from shoal.api.consul.filters import CHECK, read_filter
-from shoal.api.consul.handlers import Handlers, failed, is_pretty
+from shoal.api.consul.handlers import failed, is_pretty
 from shoal.api.consul.request import body_fields, path_parameter
 from shoal.api.consul.serialize import check_shape
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonObject
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, empty_response, write_response
@@ -41,11 +40,10 @@ class CheckRoutes(Handlers):
         """Register a check, or replace it."""
         with body_fields(request) as fields:
             check = read_check(fields)
-        with trio.CancelScope(shield=True):
-            try:
-                await self._facade.services.register_check(check, token_id=request.token_id)
-            except NoSuchService:
-                raise failed(f"ServiceID {quote(check.service_id)} does not exist") from None
+        try:
+            await self._facade.services.register_check(check, token_id=request.token_id)
+        except NoSuchService:
+            raise failed(f"ServiceID {quote(check.service_id)} does not exist") from None
         return empty_response()
 
     @operation(Scope.SERVICE_WRITE)
@@ -55,24 +53,23 @@ class CheckRoutes(Handlers):
             raise failed("CheckID missing")
         if check_id == maintenance_id(None):
             self._access.require(Scope.AGENT_WRITE, request)
-        with trio.CancelScope(shield=True):
-            await self._facade.services.deregister_check(check_id)
+        await self._facade.services.deregister_check(check_id)
         return empty_response()
 
     @operation(Scope.SERVICE_WRITE, NOTE)
     async def set_passing(self, request: Request, check_id: str) -> Response:
         """Set a TTL check to passing."""
-        return await self._set_by_note(request, check_id, CheckStatus.PASSING)
+        return await self._set(request, check_id, CheckStatus.PASSING, request.query().text("note"))
 
     @operation(Scope.SERVICE_WRITE, NOTE)
     async def set_warning(self, request: Request, check_id: str) -> Response:
         """Set a TTL check to warning."""
-        return await self._set_by_note(request, check_id, CheckStatus.WARNING)
+        return await self._set(request, check_id, CheckStatus.WARNING, request.query().text("note"))
 
     @operation(Scope.SERVICE_WRITE, NOTE)
     async def set_critical(self, request: Request, check_id: str) -> Response:
         """Set a TTL check to critical."""
-        return await self._set_by_note(request, check_id, CheckStatus.CRITICAL)
+        return await self._set(request, check_id, CheckStatus.CRITICAL, request.query().text("note"))
 
     @operation(Scope.SERVICE_WRITE, body=ConsulReportBody)
     async def update(self, request: Request, check_id: str) -> Response:
@@ -85,14 +82,10 @@ class CheckRoutes(Handlers):
             raise InvalidRequest(f"Invalid check status: '{escape(wanted[:80])}'")
         return await self._set(request, check_id, status, output)
 
-    async def _set_by_note(self, request: Request, check_id: str, status: CheckStatus) -> Response:
-        return await self._set(request, check_id, status, request.query().text("note"))
-
     async def _set(self, request: Request, check_id: str, status: CheckStatus, output: str) -> Response:
         path_parameter(check_id, request)
-        with trio.CancelScope(shield=True):
-            try:
-                await self._facade.services.update_ttl(check_id, status, output)
-            except NotTtl:
-                raise failed(f"CheckID {quote(check_id)} does not have associated TTL") from None
+        try:
+            await self._facade.services.update_ttl(check_id, status, output)
+        except NotTtl:
+            raise failed(f"CheckID {quote(check_id)} does not have associated TTL") from None
         return empty_response()

@@ -14,8 +14,9 @@ from typing import Any, Final
 import trio
 
 from shoal.api.consul.answers import ConsulHost
-from shoal.api.consul.handlers import Handlers, json_response
+from shoal.api.consul.handlers import json_response
 from shoal.api.facade.tokens import Scope
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
@@ -78,7 +79,7 @@ class HostRoutes(Handlers):
 def read_host() -> ConsulHost:
     """Collect the information. This blocks on file reads."""
     return {
-        "Memory": _memory(_read_pairs("/proc/meminfo")),
+        "Memory": _memory(dict(_pairs(_read("/proc/meminfo"), ":"))),
         "CPU": [_cpu(number, pairs) for number, pairs in enumerate(_cpu_blocks())],
         "Host": _host(),
         "Disk": _disk(),
@@ -140,24 +141,21 @@ def _host() -> dict[str, Any]:
 
 def _disk() -> dict[str, Any]:
     try:
-        found = os.statvfs(ROOT)
-    except (OSError, AttributeError):  # a system without /proc
-        return {**dict.fromkeys(("path", "fstype"), ""), **_sizes(0, 0, 0, 0, 0)}
+        path, found = ROOT, os.statvfs(ROOT)
+    except OSError:
+        path, found = "", os.statvfs_result((0,) * 10)
     free, used = found.f_bavail * found.f_frsize, (found.f_blocks - found.f_bfree) * found.f_frsize
-    sizes = _sizes(found.f_blocks * found.f_frsize, free, used, found.f_files, found.f_ffree)
-    return {"path": ROOT, "fstype": _file_system(), **sizes}
-
-
-def _sizes(total: int, free: int, used: int, inodes: int, inodes_free: int) -> dict[str, Any]:
     return {
-        "total": total,
+        "path": path,
+        "fstype": path and _file_system(),
+        "total": found.f_blocks * found.f_frsize,
         "free": free,
         "used": used,
         "usedPercent": _percent(used, used + free),
-        "inodesTotal": inodes,
-        "inodesUsed": inodes - inodes_free,
-        "inodesFree": inodes_free,
-        "inodesUsedPercent": _percent(inodes - inodes_free, inodes),
+        "inodesTotal": found.f_files,
+        "inodesUsed": found.f_files - found.f_ffree,
+        "inodesFree": found.f_ffree,
+        "inodesUsedPercent": _percent(found.f_files - found.f_ffree, found.f_files),
     }
 
 
@@ -176,10 +174,6 @@ def _process_count() -> int:
 def _cpu_blocks() -> Iterator[dict[str, str]]:
     blocks = (dict(_pairs(block, ":")) for block in _read("/proc/cpuinfo").split("\n\n")[:CPU_COUNT_MAX])
     return (block for block in blocks if "processor" in block)
-
-
-def _read_pairs(path: str) -> dict[str, str]:
-    return dict(_pairs(_read(path), ":"))
 
 
 def _pairs(text: str, mark: str) -> Iterator[tuple[str, str]]:

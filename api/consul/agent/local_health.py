@@ -10,18 +10,19 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from shoal.api.consul.answers import ConsulLocalHealth, LocalHealthList
-from shoal.api.consul.handlers import Handlers, failed, is_pretty
+from shoal.api.consul.handlers import failed, is_pretty
 from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import local_check_shape, service_shape
 from shoal.api.facade.service_health import NodeChecks, limit_repeats
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import JSON_TYPE, Response
 from shoal.api.openapi.parameters import HEALTH_FORMAT, PRETTY
 from shoal.node.runtime.scheduler import Steps
-from shoal.protocol.catalog.check import Check, CheckStatus
+from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.listed import ListedCheck
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.escape import escape
@@ -56,17 +57,11 @@ STATUSES: Final = {
     Severity.MAINTENANCE: HTTPStatus.SERVICE_UNAVAILABLE,
 }
 
-_SEVERITIES: Final = {
-    CheckStatus.PASSING: Severity.PASSING,
-    CheckStatus.WARNING: Severity.WARNING,
-    CheckStatus.CRITICAL: Severity.CRITICAL,
-}
-
 
 def aggregate(checks: Iterable[Check]) -> Severity:
     """Return the worst severity among the checks; passing if there are none."""
     return max(
-        (Severity.MAINTENANCE if check.is_maintenance else _SEVERITIES[check.status] for check in checks),
+        (Severity.MAINTENANCE if check.is_maintenance else Severity[check.status.name] for check in checks),
         default=Severity.PASSING,
     )
 

@@ -1,12 +1,10 @@
 """Maintenance mode for the node and its services. As in Consul, the arguments are validated before the token."""
 
-import trio
-
-from shoal.api.consul.handlers import Handlers
 from shoal.api.consul.request import path_parameter
 from shoal.api.facade.tokens import Scope
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
-from shoal.api.http.request import Request, parse_bool
+from shoal.api.http.request import Request, parse_bool, parse_field
 from shoal.api.http.responses import Problem, Response, empty_response
 from shoal.api.openapi.parameters import ENABLE, REASON
 from shoal.protocol.catalog.service import NoSuchService
@@ -20,10 +18,7 @@ def _read_enable(request: Request, service_id: str | None = None) -> bool:
     text = request.query().first("enable")
     if text is None:
         raise InvalidRequest("Missing value for enable")
-    try:
-        return parse_bool(text)
-    except ValueError:
-        raise InvalidRequest(f"Invalid value for enable: {quote(text)}") from None
+    return parse_field("enable", parse_bool, text, f"Invalid value for enable: {quote(text)}")
 
 
 class MaintenanceRoutes(Handlers):
@@ -45,6 +40,5 @@ class MaintenanceRoutes(Handlers):
     async def _set(self, request: Request, service_id: str | None) -> Response:
         is_enabled, reason = _read_enable(request), request.query().text("reason")
         services = self._facade.services
-        with trio.CancelScope(shield=True):
-            await services.set_maintenance(service_id, enabled=is_enabled, reason=reason, token_id=request.token_id)
+        await services.set_maintenance(service_id, enabled=is_enabled, reason=reason, token_id=request.token_id)
         return empty_response()

@@ -2,12 +2,10 @@
 
 from typing import Final
 
-import trio
-
 from shoal.api.consul.answers import ConsulHashedService, LocalServices
 from shoal.api.consul.bodies import ConsulServiceBody
 from shoal.api.consul.filters import NODE_SERVICE, read_filter
-from shoal.api.consul.handlers import Handlers, failed, is_pretty
+from shoal.api.consul.handlers import failed, is_pretty
 from shoal.api.consul.query_options import read_wait_s
 from shoal.api.consul.request import body_fields, path_parameter
 from shoal.api.consul.serialize import hashed_service_shape, service_shape
@@ -15,15 +13,15 @@ from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import index_of, require_change
 from shoal.api.http.encoding import JsonObject, encode_json
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import Read
-from shoal.api.http.request import Request, parse_bool
+from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, empty_response, write_response
 from shoal.api.openapi.parameters import EXPRESSION, HASH, PRETTY, REPLACE_CHECKS, WAIT
 from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.registration import OWN_SERVICE, read_service
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX
-from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
 
 PREFIX: Final = "/v1/agent/service/"
@@ -85,15 +83,10 @@ class ServiceRoutes(Handlers):
         """Register a service with its checks, or replace it."""
         with body_fields(request) as fields:
             service, checks = read_service(fields, single_first=True)
-        replaces = request.query().first("replace-existing-checks")
-        try:
-            replace_checks = replaces is not None and (not replaces or parse_bool(replaces))
-        except ValueError as error:
-            raise InvalidRequest(f"replace-existing-checks: {error}") from None
-        with trio.CancelScope(shield=True):
-            await self._facade.services.register_service(
-                service, checks, replace_checks=replace_checks, token_id=request.token_id
-            )
+        replace_checks = request.query().switch("replace-existing-checks")
+        await self._facade.services.register_service(
+            service, checks, replace_checks=replace_checks, token_id=request.token_id
+        )
         return empty_response()
 
     @operation(Scope.SERVICE_WRITE)
@@ -103,6 +96,5 @@ class ServiceRoutes(Handlers):
             raise failed("ServiceID missing")
         if service_id == OWN_SERVICE:
             raise failed("Deregistering the consul service is not allowed")
-        with trio.CancelScope(shield=True):
-            await self._facade.services.deregister_service(service_id)
+        await self._facade.services.deregister_service(service_id)
         return empty_response()

@@ -14,7 +14,7 @@ from shoal.api.consul.answers import (
 from shoal.api.consul.catalog.directory import Directory, node_watches, selection_watches, service_watches
 from shoal.api.consul.catalog.listing import Listing, Plan
 from shoal.api.consul.filters import INSTANCE, NODE, NODE_SERVICE
-from shoal.api.consul.handlers import NODE_NAME_MISSING, Handlers, json_response
+from shoal.api.consul.handlers import NODE_NAME_MISSING, json_response
 from shoal.api.consul.query_options import read_options
 from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import indexed_service_shape, instance_shape, node_shape
@@ -22,6 +22,7 @@ from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_sync
 from shoal.api.http.encoding import JsonList, JsonObject
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response

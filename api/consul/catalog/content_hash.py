@@ -4,6 +4,7 @@ The algorithm is Go's hashstructure 1.0 (64-bit FNV-1) over the fields of the Go
 """
 
 from collections.abc import Iterable, Mapping
+from functools import reduce
 from typing import Final
 
 from shoal.api.consul.answers import ConsulService, ConsulTaggedAddress
@@ -22,7 +23,7 @@ def content_hash(shape: ConsulService) -> str:
         "Kind": _text(""),
         "ID": _text(shape["ID"]),
         "Service": _text(shape["Service"]),
-        "Tags": _list(map(_text, shape["Tags"])),
+        "Tags": reduce(_pair, map(_text, shape["Tags"]), 0),
         "Meta": _map((_text(key), _text(value)) for key, value in shape["Meta"].items()),
         "Port": _integer(shape["Port"]),
         "Address": _text(shape["Address"]),
@@ -67,13 +68,6 @@ _NONE: Final = _integer(0)
 
 def _pair(first: int, second: int) -> int:
     return _fnv(first.to_bytes(_WIDTH, "little") + second.to_bytes(_WIDTH, "little"))
-
-
-def _list(hashes: Iterable[int]) -> int:
-    hashed = 0
-    for one in hashes:
-        hashed = _pair(hashed, one)
-    return hashed
 
 
 def _map(pairs: Iterable[tuple[int, int]]) -> int:

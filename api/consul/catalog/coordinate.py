@@ -9,7 +9,7 @@ from typing import Final
 from shoal.api.consul.answers import ConsulDatacenterPlaces, Coordinates, DatacenterCoordinates
 from shoal.api.consul.catalog.directory import Directory, node_watches
 from shoal.api.consul.catalog.listing import COORDINATES, Listing, NotFound, Plan
-from shoal.api.consul.handlers import Handlers, is_pretty
+from shoal.api.consul.handlers import is_pretty
 from shoal.api.consul.query_options import read_block_options
 from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import node_coordinate_shape
@@ -17,6 +17,7 @@ from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_sync
 from shoal.api.http.encoding import JsonList, JsonObject
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, write_response

@@ -4,7 +4,7 @@ Every Consul server offers a service named `consul`, without checks. In Shoal ev
 this module synthesizes it, with the member's gossip port.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from itertools import chain
 from operator import itemgetter
 from typing import TypeVar
@@ -52,7 +52,7 @@ class Directory:
 
     def instances(self, name: str, *, with_checks: bool) -> Steps[list[Instance]]:
         """Return a service's instances that have all the requested tags, ignoring case."""
-        checks_of = self.checks_of if with_checks else lambda _: ()
+        checks_of = self._catalog.checks_of if with_checks else lambda _: ()
         instances = yield from read_instances(self._offers(name), checks_of)
         if wanted := {tag.lower() for tag in self._options.query.every("tag")}:
             instances = yield from gather(instances, lambda one: wanted <= set(map(str.lower, one.service.value.tags)))
@@ -69,10 +69,6 @@ class Directory:
         services = self._catalog.services_of(node)
         return [*services] if node.is_external else [own_service(node), *services]
 
-    def checks_of(self, node: CatalogNode) -> Sequence[ListedCheck]:
-        """Return a node's checks by id."""
-        return self._catalog.checks_of(node)
-
     def service_checks(self, name: str) -> Steps[list[ListedCheck]]:
         """Return all checks of a service, ignoring the case of its name."""
         lower = name.lower()
@@ -87,7 +83,7 @@ class Directory:
         """Read each node and its checks in the same step, because serfHealth derives from the node's status."""
         found: list[tuple[CatalogNode, list[ListedCheck]]] = []
         for node in nodes:
-            if self._options.wants(node) and (kept := list(filter(keep, self.checks_of(node)))):
+            if self._options.wants(node) and (kept := list(filter(keep, self._catalog.checks_of(node)))):
                 found.append((node, kept))
             yield
         return list(chain.from_iterable(kept for _, kept in (yield from self._ordered(found, itemgetter(0)))))

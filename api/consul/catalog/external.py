@@ -11,13 +11,14 @@ from typing import Final
 from uuid import UUID
 
 from shoal.api.consul.bodies import ConsulDeregistrationBody, ConsulPlaceBody, ConsulRegistrationBody
-from shoal.api.consul.handlers import Handlers, failed, json_response
+from shoal.api.consul.handlers import failed, json_response
 from shoal.api.consul.query_options import check_datacenter, named_datacenter
 from shoal.api.consul.request import body_fields
 from shoal.api.facade import Coordinate
 from shoal.api.facade.errors import MemberNamed
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_sync
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import HTML_TYPE, Response

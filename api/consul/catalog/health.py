@@ -14,12 +14,11 @@ from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonList
 from shoal.api.http.operation import operation
-from shoal.api.http.request import Query, Request, parse_bool
+from shoal.api.http.request import Request
 from shoal.api.openapi.parameters import CACHED, LISTING, PASSING, PEER, SERVICE_TAG
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.registration import OWN_SERVICE, SERVICE_NAME_MISSING
-from shoal.protocol.error import InvalidRequest
 
 ANY_STATE: Final = "any"
 
@@ -35,7 +34,9 @@ class HealthRoutes(Handlers):
 
         def build(directory: Directory) -> JsonList:
             node = directory.node(name)
-            return JsonList(map(check_shape, () if node is None else directory.checks_of(node)), options.keep)
+            return JsonList(
+                map(check_shape, () if node is None else self._facade.catalog.checks_of(node)), options.keep
+            )
 
         watches = node_watches(self._facade.catalog, name)
         return Listing(watches, ("health node", name), build, [], shows_checks=True), options
@@ -69,7 +70,7 @@ class HealthRoutes(Handlers):
     def service(self, request: Request, name: str) -> Plan:
         """List a service's instances, each with its node, service checks and node checks."""
         options = read_options(self._facade.catalog, ENTRY, request.query())
-        is_passing = _read_passing(options.query)
+        is_passing = options.query.switch("passing", "Invalid value for ?passing")
         path_parameter(name, request, SERVICE_NAME_MISSING)
 
         is_peered = bool(options.query.first("peer"))  # Shoal has no peered clusters, so the result is empty
@@ -84,13 +85,3 @@ class HealthRoutes(Handlers):
         # every node offers `consul`, so it depends on every node's checks
         watches = (*service_watches(name), *((TopicWatch("checks"),) if name.lower() == OWN_SERVICE else ()))
         return Listing(watches, key, build, [], may_be_cached=True, shows_checks=True), options
-
-
-def _read_passing(query: Query) -> bool:
-    text = query.first("passing")
-    if not text:  # a bare `passing` means true
-        return text is not None
-    try:
-        return parse_bool(text)
-    except ValueError:
-        raise InvalidRequest("Invalid value for ?passing") from None

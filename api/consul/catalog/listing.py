@@ -18,7 +18,6 @@ from typing import Any, Final
 import trio
 
 from shoal.api.consul.catalog.directory import Directory
-from shoal.api.consul.handlers import Handlers
 from shoal.api.consul.query_options import Options
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
@@ -33,6 +32,7 @@ from shoal.api.http.blocking import (
 )
 from shoal.api.http.cache import RECENT_S, ResponseCache
 from shoal.api.http.encoding import write_json
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import ATTRIBUTE, operation_of
 from shoal.api.http.pipeline import Read
 from shoal.api.http.request import Request

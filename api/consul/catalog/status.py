@@ -1,9 +1,10 @@
 """The status routes. Shoal has no leader, so the oldest alive member of a datacenter stands in for one."""
 
 from shoal.api.consul.answers import Texts
-from shoal.api.consul.handlers import Handlers, json_response
+from shoal.api.consul.handlers import json_response
 from shoal.api.consul.query_options import read_datacenter
 from shoal.api.http.blocking import require_sync
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response

@@ -10,7 +10,7 @@ import pytest
 
 from shoal.api.facade import Facade
 from shoal.api.facade.errors import LastAdminToken, MissingScope, MissingToken, StoreError, UnknownToken
-from shoal.api.facade.metrics import Sample
+from shoal.api.facade.metric_types import Sample
 from shoal.api.facade.tokens import Scope
 from shoal.node.config.config import Config
 from shoal.node.node import Node

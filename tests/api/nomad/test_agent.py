@@ -9,7 +9,7 @@ import pytest
 
 from shoal.api.facade.cluster import JoinReport
 from shoal.api.facade.facade import Health
-from shoal.api.facade.metrics import Histogram, Metric, Sample
+from shoal.api.facade.metric_types import Histogram, Metric, Sample
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.responses import INTERNAL_ERROR
 from shoal.node.version import VERSION

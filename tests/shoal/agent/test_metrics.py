@@ -9,7 +9,8 @@ import pytest
 
 from shoal.agent.offering import offer_metrics
 from shoal.api.facade import Facade
-from shoal.api.facade.metrics import Histogram, Sample, measure
+from shoal.api.facade.metric_types import Histogram, Sample
+from shoal.api.facade.metrics import measure
 from shoal.node.config.config import Config
 from shoal.node.node import Node
 from shoal.node.startup import bring_up
