@@ -123,8 +123,9 @@ async def ask_all(address: Address, heads: list[bytes], times: int) -> dict[byte
 
 @pytest.mark.parametrize("acl", [False, True], ids=["open", "acl"])
 @pytest.mark.parametrize("name", APPS)
-async def test_replay_sends_the_same_bytes_as_the_route(name: str, acl: bool, monkeypatch, replays) -> None:
+async def test_replay_sends_the_same_bytes_as_the_route(name: str, acl: bool, monkeypatch, replays, mock_clock):
     """A head sent three times gets the same bytes each time as without the cache."""
+    mock_clock.autojump_threshold = 0.01  # on a busy machine, the server's timeouts would drop half-closed clients
     rng = random.Random(f"{SEED}{name}{acl}")
     heads = [make_head(name, rng, acl) for _ in range(ROUNDS)]
     monkeypatch.setattr(time, "time", partial(float, time.time()))  # some responses include the time
