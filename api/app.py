@@ -23,7 +23,7 @@ from shoal.api.native.probe import probes_blueprint
 from shoal.api.native.routes import native_blueprint
 from shoal.api.nomad.routes import nomad_blueprint
 from shoal.api.openapi.routes import documentation_blueprint
-from shoal.api.peers import peers_blueprint
+from shoal.api.peers.peer import peers_blueprint
 from shoal.api.ui.routes import root_blueprint, ui_blueprint
 
 

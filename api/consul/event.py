@@ -16,10 +16,10 @@ from shoal.api.facade.events import USER
 from shoal.api.facade.messaging import EVENT_PAYLOAD_SIZE_MAX, UserEvent
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonList, write_json
-from shoal.api.http.fire import fire_with_bounded_wait
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import MustWait
+from shoal.api.http.remote import fire_with_bounded_wait
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 from shoal.api.openapi.parameters import BLOCKING, DC, EVENT_FILTERS, EVENT_NAME, PRETTY

@@ -51,7 +51,7 @@ def read_options(catalog: CatalogView, schema: Schema | None, query: Query) -> O
     return replace(
         options,
         near=query.first("near") or "",
-        node_meta=tuple(_read_pair(text) for text in query.every("node-meta")),
+        node_meta=tuple(text.partition(":")[::2] for text in query.every("node-meta")),
         filter_text=filter_text,
         keep=keep_all if schema is None else read_filter(filter_text, schema),
     )
@@ -102,8 +102,3 @@ def read_wait_s(query: Query) -> float:
         InvalidRequest: if `wait` is not a duration.
     """
     return bound_wait_s(query.read("wait", parse_seconds, 0.0, "Invalid wait time"))
-
-
-def _read_pair(text: str) -> tuple[str, str]:
-    key, _, value = text.partition(":")
-    return key, value

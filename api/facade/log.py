@@ -12,12 +12,12 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from copy import copy
-from datetime import UTC, datetime
 from math import isfinite
 from typing import Any, Final
 
 import trio
 
+from shoal.api.facade.moments import format_moment
 from shoal.protocol.escape import escape, escape_json, quote
 
 LINES_MAX: Final = 512
@@ -139,7 +139,7 @@ class TextLine(logging.Formatter):
         """Return time, level, logger and message, then each field as key=value."""
         mark = f"[{_level(record).upper()}] "
         message = escape(record.getMessage()[:TEXT_LENGTH_MAX])
-        line = f"{_time(record, 'milliseconds')} {mark:{_MARK_WIDTH}}{record.name}: {message}"
+        line = f"{format_moment(record.created)} {mark:{_MARK_WIDTH}}{record.name}: {message}"
         fields = "".join(f" {key}={quote(str(value)[:TEXT_LENGTH_MAX])}" for key, value in _fields(record).items())
         return f"{line}:{fields}" if fields else line
 
@@ -153,7 +153,7 @@ class JsonLine(logging.Formatter):
             "@level": _level(record),
             "@message": _value(record.getMessage()),
             "@module": record.name,
-            "@timestamp": _time(record, "microseconds"),
+            "@timestamp": format_moment(record.created, "microseconds"),
         }
         entry.update({key: _value(value) for key, value in _fields(record).items() if key not in entry})
         return escape_json(json.dumps(entry, separators=(",", ":")))
@@ -162,7 +162,7 @@ class JsonLine(logging.Formatter):
 def describe_record(record: logging.LogRecord) -> dict[str, Any]:
     """Return a record as the native API shows it."""
     return {
-        "time": _time(record, "milliseconds"),
+        "time": format_moment(record.created),
         "level": _level(record),
         "logger": record.name,
         "message": _value(record.getMessage()),
@@ -186,10 +186,6 @@ def _fields(record: logging.LogRecord) -> dict[str, Any]:
 
 def _level(record: logging.LogRecord) -> str:
     return _LEVEL_NAMES.get(record.levelno, "info")
-
-
-def _time(record: logging.LogRecord, precision: str) -> str:
-    return datetime.fromtimestamp(record.created, UTC).isoformat(timespec=precision).replace("+00:00", "Z")
 
 
 def _value(value: Any) -> Any:

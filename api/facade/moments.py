@@ -31,16 +31,7 @@ def read_moment(text: str, name: str = "since") -> float:
     )
 
 
-def format_moment(at: float) -> str:
-    """Format a Unix time with milliseconds: 2026-11-21T02:28:23.369Z."""
-    return _format(at, "milliseconds")
-
-
-def format_second(at: float) -> str:
-    """Format a Unix time in whole seconds, as the Peers API does: 2026-11-21T02:28:23Z."""
-    return _format(at, "seconds")
-
-
-def _format(at: float, timespec: Literal["milliseconds", "seconds"]) -> str:
+def format_moment(at: float, precision: Literal["seconds", "milliseconds", "microseconds"] = "milliseconds") -> str:
+    """Format a Unix time: 2026-11-21T02:28:23.369Z."""
     moment = datetime.fromtimestamp(min(max(0.0, at), LAST_MOMENT), UTC)
-    return moment.isoformat(timespec=timespec).replace("+00:00", "Z")
+    return moment.isoformat(timespec=precision).replace("+00:00", "Z")

@@ -10,6 +10,7 @@ passing` keeps the entries that have a check that is not passing. For a key that
 
 import operator
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Any, Final
 
 from shoal.api.filter.expression import And, BadFilter, Expression, Match, Not, Operator, Or
@@ -130,21 +131,17 @@ def _inside(kind: FieldKind, name: str, test: _Test, without_key: bool) -> _Test
 
 
 def _bind_test(match: Match, kind: FieldKind, spent: TimeSpent) -> _Test:
-    applied = _OPPOSITES.get(match.operator, match.operator)
-    test = _bind_plain_test(applied, "" if match.value is None else match.value, kind, match.selector, spent)
-    return test if applied is match.operator else lambda actual: not test(actual)
-
-
-def _bind_plain_test(
-    applied: Operator, value: str, kind: FieldKind, selector: tuple[str, ...], spent: TimeSpent
-) -> _Test:
+    applied, value = match.operator, match.value or ""
+    if applied in _OPPOSITES:
+        test = _bind_test(replace(match, operator=_OPPOSITES[applied]), kind, spent)
+        return lambda actual: not test(actual)
     if applied is Operator.EMPTY:
         return operator.not_
     zero = _ZEROS[kind]
     if applied is Operator.IN:
         return lambda actual: value in (actual or zero)
     if applied is Operator.EQUAL:
-        wanted = _coerce(value, kind, selector)
+        wanted = _coerce(value, kind, match.selector)
         return lambda actual: (zero if actual is None else actual) == wanted
     try:
         regexp = Regexp(value, spent)

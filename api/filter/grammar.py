@@ -216,13 +216,11 @@ class _Parser:
 
     def _selector(self) -> tuple[str, ...] | None:
         name = self._name()
-        if name is None:
-            return None
         names = []
         while name is not None:
             names.append(name)
             name = self._further_name()
-        return tuple(names)
+        return tuple(names) or None
 
     def _further_name(self) -> str | None:
         scanner = self._scanner

@@ -13,10 +13,9 @@ INVALID: Final = "invalid syntax"
 OUT_OF_RANGE: Final = "value out of range"
 
 _PLAIN_ESCAPES: Final = {"a": 7, "b": 8, "f": 12, "n": 10, "r": 13, "t": 9, "v": 11, "\\": 92, '"': 34}
-_DIGIT_COUNTS: Final = {"x": 2, "u": 4, "U": 8}
-_PIECE: Final = re.compile(
-    r"""\\(?P<plain>[abfnrtv\\"]) | \\(?P<kind>[xuU])(?P<hex>[0-9a-fA-F]*) | \\(?P<octal>[0-7]{3}) | (?P<text>[^\\"\n]+)
-    """,
+_ESCAPE: Final = re.compile(
+    rb"""\\(?: (?P<plain>[abfnrtv\\"]) | (?P<octal>[0-3][0-7]{2}) | x(?P<byte>[0-9a-fA-F]{2})
+            | (?P<unicode>u[0-9a-fA-F]{4} | U[0-9a-fA-F]{8}) ) | (?P<invalid>[\\"\n])""",
     re.VERBOSE,
 )
 _INTEGER: Final = re.compile(
@@ -37,39 +36,19 @@ def unquote(literal: str) -> str:
     inner = literal[1:-1]
     if literal[0] == "`":
         return inner.replace("\r", "")
-    data = bytearray()
-    position = 0
-    while position < len(inner):
-        found = _PIECE.match(inner, position)
-        if found is None:
-            raise ValueError(INVALID)
-        position = _unescape(found, data)
-    return data.decode(errors="surrogateescape")
+    return _ESCAPE.sub(_unescape, inner.encode()).decode(errors="surrogateescape")
 
 
-def _unescape(found: re.Match[str], data: bytearray) -> int:
-    """Append the bytes of one piece; return where it ends."""
-    if found["text"]:
-        data += found["text"].encode()
-    elif found["plain"]:
-        data.append(_PLAIN_ESCAPES[found["plain"]])
-    elif found["octal"]:
-        code = int(found["octal"], 8)
-        if code > 0xFF:
-            raise ValueError(INVALID)
-        data.append(code)
-    else:
-        count = _DIGIT_COUNTS[found["kind"]]
-        digits = found["hex"][:count]
-        if len(digits) < count or int(digits, 16) > CODE_POINT_MAX:
-            raise ValueError(INVALID)
-        code = int(digits, 16)
-        if found["kind"] == "x":
-            data.append(code)
-        else:
-            data += (REPLACEMENT if code in SURROGATES else chr(code)).encode()
-        return found.start("hex") + count
-    return found.end()
+def _unescape(found: re.Match[bytes]) -> bytes:
+    if found["plain"]:
+        return bytes([_PLAIN_ESCAPES[found["plain"].decode()]])
+    if found["octal"]:
+        return bytes([int(found["octal"], 8)])
+    if found["byte"]:
+        return bytes([int(found["byte"], 16)])
+    if found["invalid"] or (code := int(found["unicode"][1:], 16)) > CODE_POINT_MAX:
+        raise ValueError(INVALID)
+    return (REPLACEMENT if code in SURROGATES else chr(code)).encode()
 
 
 def parse_integer(text: str) -> int:

@@ -21,7 +21,8 @@ class Scanner:
     def __init__(self, text: str) -> None:
         self.position = 0
         self._text = text
-        self._error = ""
+        self.reported = ""
+        """The first reported error, or an empty string."""
         self._furthest = 0
         self._expected: set[str] = set()
         self._is_inverted = False
@@ -29,18 +30,12 @@ class Scanner:
     def literal(self, wanted: str) -> bool:
         """Consume exactly this text."""
         found = self._text.startswith(wanted, self.position)
-        self._record(found, '"' + wanted.replace('"', '\\"') + '"')
-        if found:
-            self.position += len(wanted)
-        return found
+        return self._consume(found, len(wanted), '"' + wanted.replace('"', '\\"') + '"')
 
     def character(self, allowed: frozenset[str], shown: str) -> bool:
         """Consume one character of a class; `shown` is the class as error messages write it."""
         found = self._text[self.position : self.position + 1] in allowed
-        self._record(found, shown)
-        if found:
-            self.position += 1
-        return found
+        return self._consume(found, 1, shown)
 
     def characters(self, allowed: frozenset[str], shown: str) -> bool:
         """Consume a run of one or more characters of a class."""
@@ -53,10 +48,7 @@ class Scanner:
     def any_character(self) -> bool:
         """Consume any character, unless the input has ended."""
         found = self.position < len(self._text)
-        self._record(found, ".")
-        if found:
-            self.position += 1
-        return found
+        return self._consume(found, 1, ".")
 
     def is_next(self, read: Callable[[], bool]) -> bool:
         """Return whether `read` would succeed, without consuming anything."""
@@ -82,25 +74,26 @@ class Scanner:
 
     def report(self, rule: str, message: str, position: int | None = None) -> None:
         """Report a rule's error, by default at the current position. Only the first is kept."""
-        if not self._error:
+        if not self.reported:
             location = self._location(self.position if position is None else position)
-            self._error = f'{location}: rule "{rule}": {message}'
-
-    @property
-    def reported(self) -> str:
-        """The first reported error, or an empty string."""
-        return self._error
+            self.reported = f'{location}: rule "{rule}": {message}'
 
     def error_message(self) -> str:
         """Return the first reported error, or else what was expected at the furthest position."""
-        if self._error:
-            return self._error
+        if self.reported:
+            return self.reported
         wanted = sorted(self._expected - {_END}, key=str.encode)
         if _END in self._expected:
             wanted.append("EOF")
         *others, last = wanted
         joined = f"{', '.join(others)} or {last}" if others else last
         return f"{self._location(self._furthest)}: no match found, expected: {joined}"
+
+    def _consume(self, found: bool, length: int, wanted: str) -> bool:
+        self._record(found, wanted)
+        if found:
+            self.position += length
+        return found
 
     def _record(self, found: bool, wanted: str) -> None:
         """Record what an attempt at this position expected; `found` is its outcome."""

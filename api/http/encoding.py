@@ -9,7 +9,6 @@ import msgspec
 from msgspec import Meta
 
 from shoal.api.facade.moments import format_moment as format_moment  # noqa: PLC0414  # re-exported
-from shoal.api.facade.moments import format_second as format_second  # noqa: PLC0414  # re-exported
 from shoal.node.runtime.scheduler import Steps
 
 PRETTY_INDENT: Final = 4

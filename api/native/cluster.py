@@ -176,7 +176,7 @@ class ClusterRoutes(Handlers):
             report = await self._facade.reload()
         except InvalidRequest as refusal:
             raise Problem(422, "CONFIGURATION_REFUSED", str(refusal)) from None
-        return json_response(request, {"changes": list(report.changes), "restart": list(report.restart)})
+        return json_response(request, {"changes": report.changes, "restart": report.restart})
 
     @operation(Scope.ADMIN, PRETTY, body=TagChange, answer=TagsAnswer)
     async def tags(self, request: Request) -> Response:

@@ -1,8 +1,9 @@
-"""Routes for troubleshooting: the log stream and the support bundle."""
+"""Routes for troubleshooting: the cluster's health, the log stream and the support bundle."""
 
 import logging
 import platform
 from dataclasses import asdict
+from math import inf
 from typing import Any, Final
 
 from shoal.api.facade import Facade
@@ -15,12 +16,14 @@ from shoal.api.http.encoding import JsonList, JsonObject, encode_json, format_mo
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.log_stream import LogStreams
 from shoal.api.http.operation import Parameter, operation
+from shoal.api.http.pipeline import MustWait
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, quote_input, write_response
-from shoal.api.native.answers import DebugAnswer, LogAnswer
+from shoal.api.native.answers import DebugAnswer, LogAnswer, StatusAnswer
 from shoal.api.native.cluster import log_answer
 from shoal.api.native.event import EVENTS_TYPE, HEARTBEAT_S, event_answer
 from shoal.api.native.member import member_answer
+from shoal.api.native.reports import status_answer
 from shoal.api.openapi.parameters import PRETTY
 from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps, gather
@@ -45,11 +48,25 @@ class EventFormatter(logging.Formatter):
 
 
 class DiagnosticRoutes(Handlers):
-    """The handlers for /v1/cluster/logs and /v1/cluster/debug."""
+    """The handlers for /v1/cluster/status, /v1/cluster/logs and /v1/cluster/debug."""
 
     def __init__(self, facade: Facade, access: Access) -> None:
         super().__init__(facade, access)
         self._streams = LogStreams(access)
+
+    @operation(Scope.NODE_READ, PRETTY, answer=StatusAnswer)
+    def status(self, request: Request) -> Steps[Response]:
+        """Ask all members for their health, and list the cluster's problems. The status is 200 for every verdict.
+
+        The members' reports are cached for at least five seconds. Services are included if the token also has
+        `service:read`.
+        """
+        facade, is_pretty = self._facade, request.query().is_pretty
+        if facade.status.survey.is_stale and not request.waited_s:
+            raise MustWait(facade.status.survey.refresh, inf)  # the survey has its own timeout
+        with_services = self._access.allows(request, Scope.SERVICE_READ)
+        answer = yield from status_answer(facade, with_services=with_services, has_acl=self._access.enforces)
+        return (yield from write_response(JsonObject(answer.items()), is_pretty))
 
     @operation(Scope.AGENT_READ, LEVEL, LINES, FOLLOW, answer=LogAnswer, content_type=EVENTS_TYPE)
     async def logs(self, request: Request) -> Response:

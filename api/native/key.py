@@ -1,6 +1,7 @@
 """Routes that list, add, use and retire cluster keys. Responses contain key IDs, never the keys."""
 
 from base64 import b64decode
+from functools import partial
 
 import msgspec
 
@@ -8,7 +9,7 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_body
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
-from shoal.api.http.request import Request
+from shoal.api.http.request import Request, parse_field
 from shoal.api.http.responses import Problem, Response, quote_input
 from shoal.api.native.answers import KeyAnswer, KeyChangeAnswer, KeysAnswer, RetiredKeyAnswer
 from shoal.api.openapi.parameters import FORCE, PRETTY
@@ -77,10 +78,7 @@ class KeyRoutes(Handlers):
 
 
 def _read_base64(text: str, field: str) -> bytes:
-    try:
-        return b64decode(text, validate=True)
-    except ValueError:
-        raise InvalidRequest(f"{field} is not base64") from None
+    return parse_field(field, partial(b64decode, validate=True), text, f"{field} is not base64")
 
 
 def _no_such_key(key_id: str) -> Problem:

@@ -5,13 +5,13 @@ from math import inf
 from typing import Final
 
 import trio
-from msgspec import Raw
+from msgspec import Raw, to_builtins
 
-from shoal.api.facade import Coordinate, Facade
+from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.members import MemberView
 from shoal.api.http.encoding import JsonList, encode_json, format_moment
-from shoal.api.native.answers import CoordinateAnswer, MemberAnswer
+from shoal.api.native.answers import MemberAnswer
 from shoal.api.native.service import maintenance_answer
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.catalog.check import Check
@@ -72,20 +72,10 @@ def member_answer(member: MemberView, maintenance: Check | None) -> MemberAnswer
         "first_seen_at": format_moment(member.first_seen),
         "created_at": format_moment(member.created_at / 1000),
         "rtt_s": member.rtt_s,
-        "coordinate": None if member.coordinate is None else _coordinate_answer(member.coordinate),
+        "coordinate": to_builtins(member.coordinate),
         "maintenance": maintenance_answer(maintenance),
         "restarting_until": None if member.restarting_until is None else format_moment(member.restarting_until),
         "since": member.since,
         "first_seen": member.first_seen,
         "created_at_ms": member.created_at,
-    }
-
-
-def _coordinate_answer(coordinate: Coordinate) -> CoordinateAnswer:
-    """Return a coordinate, all in seconds but the error."""
-    return {
-        "vec": coordinate.vec,
-        "error": coordinate.error,
-        "adjustment": coordinate.adjustment,
-        "height": coordinate.height,
     }

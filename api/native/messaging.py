@@ -26,10 +26,10 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.body import json_response, read_body
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json
-from shoal.api.http.fire import fire_with_bounded_wait
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import OpenStreams, RequestCounter, wait_unless_closing
+from shoal.api.http.remote import fire_with_bounded_wait
 from shoal.api.http.request import ClientState, Request, parse_field, parse_index, parse_seconds
 from shoal.api.http.responses import Problem, Response, write_response
 from shoal.api.native import answers

@@ -19,7 +19,6 @@ from shoal.api.native.registration import RegistrationRoutes
 from shoal.api.native.revocation import RevocationRoutes
 from shoal.api.native.service import ServiceListRoutes
 from shoal.api.native.sign_in import SignInRoutes
-from shoal.api.native.status import StatusRoutes
 from shoal.api.native.targets import TargetRoutes
 from shoal.api.native.token import TokenRoutes
 
@@ -43,7 +42,7 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
     join_tokens = JoinTokenRoutes(facade, access)
     routes = (
         ("/v1/cluster/identity", GET_HEAD, cluster.identity),
-        ("/v1/cluster/status", GET_HEAD, StatusRoutes(facade, access).status),
+        ("/v1/cluster/status", GET_HEAD, diagnostics.status),
         ("/v1/cluster/members", GET_HEAD, cluster.members),
         ("/v1/cluster/explain/<path:node>", GET_HEAD, cluster.explain),
         ("/v1/cluster/rtt", GET_HEAD, lookup.rtt),

@@ -15,16 +15,15 @@ from shoal.api.http.body import json_response
 from shoal.api.http.cache import CachedListing, RecentResponse, ResponseCache
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.handlers import Handlers
-from shoal.api.http.join import JOIN_S, join
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import RequestCounter
+from shoal.api.http.remote import JOIN_S, join
 from shoal.api.http.request import Query, Request, parse_bool
 from shoal.api.http.responses import Response, empty_response, with_header, write_response
 from shoal.api.metrics.telemetry import GoMetrics, Telemetry
 from shoal.api.nomad.answers import NomadHalf, NomadHealth, NomadJoin, NomadMembers, NomadSelf, Texts
 from shoal.api.nomad.config import config_answer
-from shoal.api.nomad.member import alive_addresses, leader_address, local_answer, members_answer
-from shoal.api.nomad.region import check_region
+from shoal.api.nomad.member import alive_addresses, check_region, leader_address, local_answer, members_answer
 from shoal.api.nomad.stats import stats_answer
 from shoal.api.openapi.parameters import (
     ADDRESS,

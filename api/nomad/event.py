@@ -26,7 +26,7 @@ from shoal.api.http.request import Query, Request, parse_field, parse_index
 from shoal.api.http.responses import JSON_TYPE, Response, quote_input
 from shoal.api.nomad.answers import NomadEvents
 from shoal.api.nomad.event_buffer import NODE, SERVICE, Batch, Entry, EventBuffer
-from shoal.api.nomad.region import check_region
+from shoal.api.nomad.member import check_region
 from shoal.api.nomad.service import NAMESPACE, NAMESPACE_ANY
 from shoal.api.openapi.parameters import OF_REGION, ONE_NAMESPACE, Index
 from shoal.node.runtime.scheduler import yield_if_busy

@@ -6,6 +6,8 @@ from shoal.api.facade import Facade
 from shoal.api.facade.facade import OWN_VERSION_KEY
 from shoal.api.facade.members import MemberView
 from shoal.api.http.encoding import JsonList, JsonObject
+from shoal.api.http.request import Query
+from shoal.api.http.responses import Problem
 from shoal.api.nomad.answers import NomadMember, NomadMembers
 from shoal.api.nomad.config import API_VERSION
 from shoal.node.runtime.scheduler import Steps, gather
@@ -94,3 +96,14 @@ def leader_address(facade: Facade, region: str = "") -> str:
     leaders = facade.members.overview().leaders
     address = leaders.get(region) if region else next(iter(leaders.values()), None)
     return "" if address is None else str(address)
+
+
+def check_region(facade: Facade, query: Query) -> None:
+    """Validate `region`. Nomad forwards a request to that region's servers; here any node serves every region.
+
+    Raises:
+        Problem: 500 if no member is in it.
+    """
+    wanted = query.first("region")
+    if wanted and wanted != facade.members.local().region and wanted not in facade.members.overview().leaders:
+        raise Problem(500, "FAILED", "No path to region")

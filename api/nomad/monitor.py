@@ -23,8 +23,7 @@ from shoal.api.http.operation import Parameter, operation
 from shoal.api.http.request import Query, Request, parse_bool
 from shoal.api.http.responses import JSON_TYPE, Response, quote_input
 from shoal.api.nomad.answers import NomadLogFrame
-from shoal.api.nomad.member import leader_address
-from shoal.api.nomad.region import check_region
+from shoal.api.nomad.member import check_region, leader_address
 from shoal.api.openapi.parameters import REGION
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import parse_ulid

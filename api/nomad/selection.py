@@ -6,13 +6,14 @@ They apply in this order, as in Nomad: a page counts only filtered entries, and 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
+from math import inf
 from operator import itemgetter
 from typing import Final
 
 from shoal.api.filter.expression import BadFilter
 from shoal.api.filter.filter import bind_filter, keep_all, read_expression
 from shoal.api.filter.schema import schema_of
-from shoal.api.http.request import Query
+from shoal.api.http.request import Query, parse_index
 from shoal.api.nomad.answers import NomadRegistration
 from shoal.node.runtime.regexp import SlowRegexp
 from shoal.node.runtime.scheduler import Steps, gather, sort
@@ -47,8 +48,8 @@ class Selection:
         Raises:
             InvalidRequest: one of them is malformed.
         """
-        per_page = _read_per_page(query.first("per_page") or "")
-        choice = _read_choice(query.first("choose") or "")
+        per_page = query.read("per_page", _parse_count, 0, PAGE_BAD)
+        choice = query.read("choose", _parse_choice, None, CHOICE_BAD)
         keep = _read_filter(query.first("filter") or "")
         return cls(keep, per_page, query.first("next_token") or "", choice)
 
@@ -100,22 +101,15 @@ def _read_filter(text: str) -> Callable[[NomadRegistration], bool]:
         raise InvalidRequest(f"{PAGE_ERROR}: {error}") from None
 
 
-def _read_per_page(text: str) -> int:
+def _parse_count(text: str, limit: float = PER_PAGE_MAX) -> int:
     digits = text.removeprefix("+")
-    if not text:
-        return 0
-    if not (digits.isascii() and digits.isdigit() and len(digits) <= len(str(PER_PAGE_MAX))):
-        raise InvalidRequest(PAGE_BAD)
-    if int(digits) > PER_PAGE_MAX:
-        raise InvalidRequest(PAGE_BAD)
+    if len(digits) > len(str(PER_PAGE_MAX)) or parse_index(digits) > limit:
+        raise ValueError("out of range")
     return int(digits)
 
 
-def _read_choice(text: str) -> tuple[int, str] | None:
-    if not text:
-        return None
+def _parse_choice(text: str) -> tuple[int, str]:
     number, _, key = text.partition("|")
-    digits = number.removeprefix("+")
-    if not (key and digits.isascii() and digits.isdigit() and len(digits) <= len(str(PER_PAGE_MAX))):
-        raise InvalidRequest(CHOICE_BAD)
-    return int(digits), key
+    if not key:
+        raise ValueError("no key")
+    return _parse_count(number, inf), key

@@ -29,7 +29,7 @@ from shoal.api.nomad.answers import (
     NomadServicesList,
     NomadTaggedService,
 )
-from shoal.api.nomad.region import check_region
+from shoal.api.nomad.member import check_region
 from shoal.api.nomad.selection import Selection
 from shoal.api.openapi.parameters import INDEX, OF_REGION, ONE_NAMESPACE, PRETTY, REGION, SELECTION, WAIT
 from shoal.node.runtime.scheduler import Backoff, Steps, gather

@@ -69,14 +69,12 @@ def read_routes(app: QuartTrio, *, skips_undocumented: bool = False) -> Iterator
 def build_document(app: QuartTrio, title: str, version: str) -> dict[str, Any]:
     """Return the document of an app that has all its routes. Views without an `@operation` are left out."""
     routes = list(read_routes(app, skips_undocumented=True))
-    types = [RefusalAnswer, *(type_ for route in routes for type_ in _types(route.operation))]
+    types = [RefusalAnswer, *(type_ for route in routes for type_ in (route.operation.body, route.operation.answer))]
     schemas, components = build_schemas(types)
-    error, *rest = schemas
-    remaining = iter(rest)
+    by_type = dict(zip(types, schemas, strict=True))
     paths: dict[str, dict[str, Any]] = {}
     for route in routes:
-        found = _Schemas(error, body=next(remaining), answer=next(remaining))
-        paths.setdefault(_PARAMETER.sub(r"{\1}", route.path), {})[route.method.lower()] = _describe(route, found)
+        paths.setdefault(_PARAMETER.sub(r"{\1}", route.path), {})[route.method.lower()] = _describe(route, by_type)
     used = {operation["tags"][0] for path in paths.values() for operation in path.values()}
     return {
         "openapi": OPENAPI_VERSION,
@@ -88,24 +86,12 @@ def build_document(app: QuartTrio, title: str, version: str) -> dict[str, Any]:
     }
 
 
-class _Schemas(NamedTuple):
-    """The schemas of one operation."""
-
-    error: Schema
-    body: Schema
-    answer: Schema
-
-
-def _types(operation: Operation) -> tuple[Any, ...]:
-    return operation.body, operation.answer
-
-
-def _describe(route: Route, schemas: _Schemas) -> dict[str, Any]:
+def _describe(route: Route, schemas: dict[Any, Schema]) -> dict[str, Any]:
     operation = route.operation
     summary, description = _read_docstring(route.handler)
     described: dict[str, Any] = {
         "operationId": _PARAMETER.sub(r"\1", f"{route.method.lower()}{route.path}").replace("/", "_"),
-        "tags": [next(name for prefix, name, _ in GROUPS if _module(route.handler).startswith(prefix))],
+        "tags": [next(name for prefix, name, _ in GROUPS if route.handler.__module__.startswith(prefix))],
         "summary": summary,
         "parameters": [
             *(_path_parameter(name) for name in _PARAMETER.findall(route.path)),
@@ -120,18 +106,18 @@ def _describe(route: Route, schemas: _Schemas) -> dict[str, Any]:
         body_type = TEXT_TYPE if operation.body is str else JSON_TYPE
         described["requestBody"] = {
             "required": not operation.is_body_optional,
-            "content": {body_type: {"schema": schemas.body}},
+            "content": {body_type: {"schema": schemas[operation.body]}},
         }
     return described
 
 
-def _responses(route: Route, schemas: _Schemas) -> dict[str, Any]:
+def _responses(route: Route, schemas: dict[Any, Schema]) -> dict[str, Any]:
     operation = route.operation
     native = is_native(route.path)
-    error = {JSON_TYPE: {"schema": schemas.error}} if native else {TEXT_TYPE: {"schema": {"type": "string"}}}
+    error = {JSON_TYPE: {"schema": schemas[RefusalAnswer]}} if native else {TEXT_TYPE: {"schema": {"type": "string"}}}
     success: dict[str, Any] = {"description": "Always rejected." if operation.status >= 400 else "Success."}
     if operation.answer is not None:
-        success["content"] = {operation.content_type: {"schema": schemas.answer}}
+        success["content"] = {operation.content_type: {"schema": schemas[operation.answer]}}
     elif operation.status >= 400:
         success["content"] = error
     either = success | {"content": error | success.get("content", {})}  # the status may also mean an error
@@ -156,10 +142,6 @@ def _query_parameter(parameter: Parameter) -> dict[str, Any]:
     (schema,), _ = build_schemas([parameter.type])
     described = {"name": parameter.name, "in": "query", "description": parameter.description, "schema": schema}
     return described | ({"required": True} if parameter.is_required else {})
-
-
-def _module(handler: Callable[..., Any]) -> str:
-    return str(inspect.unwrap(handler).__module__)
 
 
 def _read_docstring(handler: Callable[..., Any]) -> tuple[str, str]:

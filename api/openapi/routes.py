@@ -1,6 +1,6 @@
 """/openapi.json and /docs. They need no token, and are generated on first use."""
 
-from functools import cached_property
+from functools import cache
 from importlib.resources import files
 from typing import Any
 
@@ -23,47 +23,25 @@ from shoal.api.ui.routes import PAGE_HEADERS
 
 def documentation_blueprint(app: QuartTrio, title: str, version: str) -> Blueprint:
     """Return /openapi.json and /docs, which describe all routes that the app has once it is served."""
-    documentation = Documentation(app, title, version)
-    return make_blueprint(
-        "documentation",
-        (("/openapi.json", GET_HEAD, documentation.show_document), ("/docs", GET_HEAD, documentation.show_page)),
-    )
-
-
-class Documentation:
-    """The documentation of one app."""
-
-    def __init__(self, app: QuartTrio, title: str, version: str) -> None:
-        self._app = app
-        self._title = title
-        self._version = version
+    document = cache(lambda: build_document(app, title, version))
+    encoded = cache(lambda: encode_json(document()))
+    page = cache(lambda: _render(document()))
 
     @operation(None, PRETTY, answer=dict[str, Any])
-    def show_document(self, request: Request) -> Response:
+    def show_document(request: Request) -> Response:
         """Describe all routes of this listener, as OpenAPI 3.1."""
-        return Response(prettify(self._json) if request.query().is_pretty else self._json)
+        return Response(prettify(encoded()) if request.query().is_pretty else encoded())
 
     @operation(None, answer=str, content_type=HTML_TYPE)
-    def show_page(self, request: Request) -> Response:
+    def show_page(_request: Request) -> Response:
         """Show this listener's API reference as a web page."""
-        del request
-        return self._page
+        return page()
 
-    @cached_property
-    def _json(self) -> bytes:
-        return encode_json(self._document)
+    return make_blueprint("documentation", (("/openapi.json", GET_HEAD, show_document), ("/docs", GET_HEAD, show_page)))
 
-    @cached_property
-    def _document(self) -> dict[str, Any]:
-        return build_document(self._app, self._title, self._version)
 
-    @cached_property
-    def _page(self) -> Response:
-        template = files(__package__).joinpath("docs.html").read_text()
-        page = Environment(autoescape=True, trim_blocks=True, lstrip_blocks=True).from_string(template)
-        shown = page.render(
-            document=self._document,
-            describe_type=describe_type,
-            assets=f"/ui/{load_bundle().version}",
-        )
-        return Response(shown.encode(), 200, HTML_TYPE, PAGE_HEADERS)
+def _render(document: dict[str, Any]) -> Response:
+    template = files(__package__).joinpath("docs.html").read_text()
+    page = Environment(autoescape=True, trim_blocks=True, lstrip_blocks=True).from_string(template)
+    shown = page.render(document=document, describe_type=describe_type, assets=f"/ui/{load_bundle().version}")
+    return Response(shown.encode(), 200, HTML_TYPE, PAGE_HEADERS)

@@ -2,7 +2,3 @@
 
 Every route needs a token in `Authorization: Bearer`. Errors are JSON: {"error": message, "code": CODE}.
 """
-
-from shoal.api.peers.peer import peers_blueprint
-
-__all__ = ["peers_blueprint"]

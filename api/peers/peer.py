@@ -14,7 +14,7 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, describe_caller
 from shoal.api.http.body import json_response, read_body
 from shoal.api.http.cache import CachedListing
-from shoal.api.http.encoding import JsonList, Moment, format_second
+from shoal.api.http.encoding import JsonList, Moment, format_moment
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT
 from shoal.api.http.quart_app import make_blueprint
@@ -140,7 +140,7 @@ class PeerRoutes:
             "peer_id": local.id,
             "version": local.incarnation,
             "is_active": False,
-            "deactivated_at": format_second(local.since),
+            "deactivated_at": format_moment(local.since, "seconds"),
         }
         return json_response(request, answer)
 
@@ -153,7 +153,7 @@ def peer_answer(peer: PeerView) -> PeerAnswer:
         "public_key": peer.public_key,
         "is_local": peer.is_local,
         "address": str(peer.address),
-        "created_at": format_second(peer.created_at_ms / 1000),
+        "created_at": format_moment(peer.created_at_ms / 1000, "seconds"),
     }
 
 

@@ -22,10 +22,10 @@ from shoal.api.http.blocking import index_of
 from shoal.api.http.cache import CachedListing, RecentResponse
 from shoal.api.http.encoding import JsonList, encode_json
 from shoal.api.http.handlers import Handlers
-from shoal.api.http.join import join
 from shoal.api.http.log_stream import LogStreams
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import RequestCounter
+from shoal.api.http.remote import join
 from shoal.api.http.request import Query, Request, parse_bool
 from shoal.api.http.responses import TEXT_TYPE, Problem, Response, empty_response, with_header, write_response
 from shoal.api.metrics.runtime import runtime_metrics

@@ -70,13 +70,9 @@ class CoordinateRoutes(Handlers):
         path_parameter(name, request)
         is_other_segment = bool(options.query.first("segment"))
 
-        def build(directory: Directory) -> Coordinates | NotFound:
+        def build(directory: Directory) -> JsonList | NotFound:
             node = None if is_other_segment else directory.node(name)
-            return (
-                NotFound()
-                if node is None or node.coordinate is None
-                else [node_coordinate_shape(node, node.coordinate)]
-            )
+            return NotFound() if node is None or node.coordinate is None else _coordinates([node])
 
         watches, key = (COORDINATES, *node_watches(self._facade.catalog, name)), ("coordinate", name, is_other_segment)
         return Listing(watches, key, build, NotFound(), shows_coordinates=True), options

@@ -1,12 +1,18 @@
-"""Firing a user event on behalf of an HTTP client, which cannot wait indefinitely."""
+"""Commands that wait for other nodes, on behalf of an HTTP client, which cannot wait indefinitely."""
 
+from collections.abc import Sequence
 from typing import Any, Final
 
+import trio
+
 from shoal.api.facade import Facade
+from shoal.api.facade.cluster import JoinReport
 from shoal.api.facade.errors import Backpressure
 from shoal.api.facade.messaging import UserEvent
 from shoal.api.http.request import Request
 
+JOIN_S: Final = 4.5
+"""python-nomad disconnects after 5 s."""
 BACKPRESSURE_WAIT_S: Final = 4.0
 """Shorter than the 5 s timeout of common clients, so that they learn whether the event was fired."""
 
@@ -25,3 +31,15 @@ async def fire_with_bounded_wait(
     except Backpressure:
         with request.waiting_for_nodes():
             return await facade.messaging.fire(name, payload, wait_s=BACKPRESSURE_WAIT_S, **options)
+
+
+async def join(request: Request, facade: Facade, addresses: Sequence[str]) -> JoinReport:
+    """Join through the addresses, and report within `JOIN_S`.
+
+    Raises:
+        Problem: 429, too many requests are waiting for other nodes.
+    """
+    with request.waiting_for_nodes():
+        with trio.move_on_after(JOIN_S):
+            return await facade.cluster.join(addresses, JOIN_S)
+    return JoinReport(0, (f"no response within {JOIN_S} s",))
