@@ -6,13 +6,14 @@ from shoal.api.consul.answers import Checks, HealthEntries
 from shoal.api.consul.catalog.directory import Directory, node_watches, selection_watches, service_watches
 from shoal.api.consul.catalog.listing import Listing, Plan
 from shoal.api.consul.filters import CHECK, ENTRY
-from shoal.api.consul.handlers import NODE_NAME_MISSING, Handlers
+from shoal.api.consul.handlers import NODE_NAME_MISSING
 from shoal.api.consul.query_options import read_options
 from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import check_shape, entry_shape
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonList
+from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.openapi.parameters import CACHED, LISTING, PASSING, PEER, SERVICE_TAG
