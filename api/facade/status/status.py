@@ -7,7 +7,7 @@ from functools import partial
 from typing import Literal
 
 from shoal.api.facade.members import MemberView
-from shoal.api.facade.metrics import Metric, Sample
+from shoal.api.facade.metric_types import Metric, Sample
 from shoal.api.facade.status.differences import (
     compare,
     compare_clocks,
