@@ -10,7 +10,7 @@ from shoal.api.facade.catalog import CatalogNode, CatalogView
 from shoal.api.filter.filter import Filter, keep_all
 from shoal.api.filter.schema import Schema
 from shoal.api.http.blocking import WAIT_DEFAULT_S, bound_wait_s
-from shoal.api.http.request import Query, parse_index, parse_seconds
+from shoal.api.http.request import Query, parse_go_seconds, parse_index
 from shoal.protocol.error import InvalidRequest
 
 NEAR_SELF: Final = "_agent"
@@ -101,4 +101,4 @@ def read_wait_s(query: Query) -> float:
     Raises:
         InvalidRequest: if `wait` is not a duration.
     """
-    return bound_wait_s(query.read("wait", parse_seconds, 0.0, "Invalid wait time"))
+    return bound_wait_s(query.read("wait", parse_go_seconds, 0.0, "Invalid wait time"))

@@ -1,11 +1,11 @@
 """Reads and formats points in time."""
 
-import re
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final, Literal
 
 from shoal.node.runtime.host import wall_time
-from shoal.protocol.catalog.duration import SECOND, parse_duration
+from shoal.protocol.catalog.duration import parse_seconds
 from shoal.protocol.catalog.text import shorten
 from shoal.protocol.error import InvalidRequest
 
@@ -15,11 +15,9 @@ LAST_MOMENT: Final = 253_402_300_799.0
 
 def read_moment(text: str, name: str = "since") -> float:
     """Parse an RFC 3339 time with its zone, or an age such as `1h30m` or `2d`, into Unix time."""
-    try:
-        hours = re.sub(r"^([0-9]{1,5})d", lambda days: f"{int(days[1]) * 24}h", text)  # Go's durations have no days
-        return wall_time() - parse_duration(hours) / SECOND
-    except ValueError:
-        pass
+    with suppress(ValueError):
+        if not (age_s := parse_seconds(text)) or text[-1].isalpha():  # a plain number may be meant as a Unix time
+            return wall_time() - age_s
     try:
         moment = datetime.fromisoformat(text.replace(" ", "+"))  # an unescaped plus sign arrives as a space
         if moment.tzinfo is not None:

@@ -75,7 +75,7 @@ def parse_index(text: str) -> int:
     return int(text)
 
 
-def parse_seconds(text: str) -> float:
+def parse_go_seconds(text: str) -> float:
     """Parse a Go duration into seconds. Raises `ValueError` if it is malformed."""
     return parse_duration(text) / SECOND
 
@@ -189,7 +189,7 @@ class Query:
             return
         if stale := self.first("stale"):  # an empty value is true
             self.switch("stale", f"Expect `true` or `false` for `stale`, got {quote_input(stale)}")
-        self.read("wait", parse_seconds, 0.0, "Invalid wait time")
+        self.read("wait", parse_go_seconds, 0.0, "Invalid wait time")
         self.read("index", parse_index, 0, "Invalid index")
 
 

@@ -30,12 +30,13 @@ from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import OpenStreams, RequestCounter, wait_unless_closing
 from shoal.api.http.remote import fire_with_bounded_wait
-from shoal.api.http.request import ClientState, Request, parse_field, parse_index, parse_seconds
+from shoal.api.http.request import ClientState, Request, parse_field, parse_index
 from shoal.api.http.responses import Problem, Response, write_response
 from shoal.api.native import answers
 from shoal.api.native.event import END_TEXT, EVENTS_TYPE, HEARTBEAT_S, event_answer
 from shoal.api.openapi.parameters import EVENT_LIMIT, EVENT_NAME, PEEK, PRETTY, QUERY_NAME
 from shoal.node.runtime.scheduler import Steps
+from shoal.protocol.catalog.duration import parse_seconds
 from shoal.protocol.error import InvalidRequest
 
 STREAMS_MAX: Final = 128

@@ -31,7 +31,7 @@ from shoal.api.http.blocking import (
 from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
-from shoal.api.http.request import Query, Request, parse_index, parse_seconds
+from shoal.api.http.request import Query, Request, parse_index
 from shoal.api.http.responses import Problem, Response, quote_input, write_response
 from shoal.api.native.answers import (
     InMaintenanceAnswer,
@@ -46,6 +46,7 @@ from shoal.api.native.answers import (
 from shoal.api.openapi.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
 from shoal.node.runtime.scheduler import Backoff, Steps, gather
 from shoal.protocol.catalog.check import Check, CheckStatus, maintenance_reason
+from shoal.protocol.catalog.duration import parse_seconds
 from shoal.protocol.catalog.listed import ListedCheck
 
 LIST_WATCHES: Final = (TopicWatch("services"), TopicWatch("checks"))

@@ -8,11 +8,12 @@ from shoal.api.http.body import json_response, read_body, secret_response
 from shoal.api.http.encoding import format_moment
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
-from shoal.api.http.request import Request, parse_field, parse_seconds
+from shoal.api.http.request import Request, parse_field
 from shoal.api.http.responses import Problem, Response
 from shoal.api.native.answers import NewTokenAnswer, RevokedTokenAnswer, TokenAnswer, TokensAnswer
 from shoal.api.openapi.parameters import PRETTY
 from shoal.node.runtime.host import wall_time
+from shoal.protocol.catalog.duration import parse_seconds
 
 
 class TokenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -20,7 +20,7 @@ from shoal.api.http.cache import ResponseCache
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
-from shoal.api.http.request import Query, Request, parse_index, parse_seconds
+from shoal.api.http.request import Query, Request, parse_go_seconds, parse_index
 from shoal.api.http.responses import Response
 from shoal.api.nomad.answers import (
     NomadRegistration,
@@ -133,7 +133,7 @@ class ServiceRoutes(Handlers):
     def _respond(self, request: Request, watches: tuple[TopicWatch, ...], build: Steps[Built]) -> Steps[Response]:
         """Block if requested, then return the cached response or build a new one."""
         query, catalog = request.query(), self._facade.catalog
-        wait_s = query.read("wait", parse_seconds, 0.0)
+        wait_s = query.read("wait", parse_go_seconds, 0.0)
         wait_s = min(wait_s, WAIT_MAX_S) if wait_s > 0 else WAIT_MAX_S
         index = query.read("index", parse_index, 0)
         require_change(request, catalog, watches, index, wait_s)

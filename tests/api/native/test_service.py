@@ -160,7 +160,7 @@ async def test_service_name_may_contain_slashes_and_spaces(view: MemoryNode, pat
     assert len(answer.json["instances"]) == (name == "a/b c")
 
 
-BAD = ("index=-1", "index=x", "wait=15", "wait=x", "index=1&wait=1h%205m", "pretty&index=%ff")
+BAD = ("index=-1", "index=x", "wait=1m5", "wait=x", "index=1&wait=1h%205m", "pretty&index=%ff")
 
 
 @pytest.mark.parametrize("target", [f"{path}?{query}" for path in (LIST, WEB) for query in BAD] + [f"{WEB}?passing=x"])
