@@ -4,6 +4,7 @@ import fcntl
 import gc
 import logging
 import os
+import pickle
 import signal
 import tempfile
 from collections.abc import Iterator
@@ -112,6 +113,20 @@ def pytest_collection_finish() -> None:
     gc.freeze()
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_report_to_serializable(config: pytest.Config):
+    """Pickle a worker's reports, three per test. xdist's own serializer takes four times as long."""
+    data = yield
+    return {"pickled": pickle.dumps(data)} if data and hasattr(config, "workerinput") else data
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_report_from_serializable(data: dict) -> None:
+    """Unpickle a report's fields in place, for pytest's own hook."""
+    if "pickled" in data:
+        data.update(pickle.loads(data.pop("pickled")))
+
+
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # Behind a shell's `&` the tests, and all that they start, ignore SIGINT, and would interrupt in vain.
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -125,6 +140,12 @@ def closed_address() -> Iterator[str]:
     """Yield a loopback host:port that refuses connections. It stays bound, so no other program can take it."""
     with closed_port() as address:
         yield address
+
+
+@pytest.fixture
+def no_authority_bundle(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep each TLS context from parsing the system's bundle, which takes 0.1 s and signs no test's certificate."""
+    monkeypatch.setenv("SSL_CERT_FILE", os.devnull)
 
 
 @pytest.fixture(autouse=True)

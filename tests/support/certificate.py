@@ -7,14 +7,14 @@ from typing import Self
 
 import pytest
 
-_NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
+NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
 
 
 def make_certificate(folder: Path, names: str = "IP:127.0.0.1") -> tuple[Path, Path]:
     """Make a certificate for some names, and its key; skip the test where openssl cannot."""
     certificate, key = folder / "cert.pem", folder / "key.pem"
     _openssl(
-        *("req", "-x509", *_NEW_KEY, "-days", "2", "-subj", "/CN=n1", "-addext", f"subjectAltName={names}"),
+        *("req", "-x509", *NEW_KEY, "-days", "2", "-subj", "/CN=n1", "-addext", f"subjectAltName={names}"),
         *("-keyout", str(key), "-out", str(certificate)),
     )
     return certificate, key
@@ -34,7 +34,7 @@ class Authority:
         folder.mkdir()
         certificate, key = folder / "ca.pem", folder / "ca.key"
         _openssl(
-            *("req", "-x509", *_NEW_KEY, "-days", "2", "-subj", f"/CN={folder.name}"),
+            *("req", "-x509", *NEW_KEY, "-days", "2", "-subj", f"/CN={folder.name}"),
             *("-keyout", str(key), "-out", str(certificate)),
         )
         return cls(folder, certificate, key)
@@ -43,7 +43,7 @@ class Authority:
         """Issue a certificate for some names, and its key; with 0 days it has expired."""
         certificate, key, request = (self.folder / f"{name}.{end}" for end in ("pem", "key", "csr"))
         _openssl(
-            *("req", *_NEW_KEY, "-subj", f"/CN={name}", "-addext", f"subjectAltName={names}"),
+            *("req", *NEW_KEY, "-subj", f"/CN={name}", "-addext", f"subjectAltName={names}"),
             *("-keyout", str(key), "-out", str(request)),
         )
         _openssl(

@@ -11,6 +11,11 @@ from tests.shoal.cli.fake_agent import FakeAgent, serve
 Run = Callable[..., Result]
 
 
+@pytest.fixture(autouse=True)
+def _cheap_tls_contexts(no_authority_bundle: None) -> None:
+    """These tests create many."""
+
+
 @pytest.fixture
 def agent() -> Iterator[FakeAgent]:
     """Serve a fake agent without routes."""
