@@ -37,6 +37,10 @@ OFF = "off"
 """Pass this instead of an address to disable HTTP."""
 POLL_S = 0.05
 """The polling interval. At a millisecond per response, 20 polls per second cost an agent 2% of a core."""
+SLOW_POLL_S = 0.25
+"""The longest interval in a wait that is not a measurement."""
+POLL_SHARE = 0.125
+"""Between those two, the interval is this share of the time already waited."""
 
 EnterNetwork = Callable[[], AbstractContextManager[object]]
 """Enters a network namespace. An agent may be started in one namespace and queried from another."""
@@ -46,17 +50,22 @@ class ExpectationFailed(Exception):
     """A wait timed out, or a condition stopped holding. The message is a single line."""
 
 
-def wait_until(what: str, condition: Callable[[], object], timeout_s: float = SEEN_TIMEOUT_S) -> float:
+def wait_until(
+    what: str, condition: Callable[[], object], timeout_s: float = SEEN_TIMEOUT_S, *, poll_max_s: float = POLL_S
+) -> float:
     """Poll until a condition holds, and return the elapsed seconds.
+
+    The interval grows with the wait, up to `poll_max_s`. It shrinks again before the timeout, which stays as strict.
 
     Raises:
         ExpectationFailed: the wait timed out. The message includes `what`.
     """
     begun = time.monotonic()
     while not condition():
-        if time.monotonic() - begun > timeout_s:
+        waited_s = time.monotonic() - begun
+        if waited_s > timeout_s:
             raise ExpectationFailed(f"timed out after {timeout_s:g} s waiting until {what}")
-        time.sleep(POLL_S)
+        time.sleep(max(POLL_S, min(waited_s * POLL_SHARE, poll_max_s, timeout_s - waited_s)))
     return time.monotonic() - begun
 
 

@@ -11,6 +11,7 @@ from shoal.node.storage.key_file import write_key_file
 from shoal.simulations.processes.agent_process import (
     OFF,
     SEEN_TIMEOUT_S,
+    SLOW_POLL_S,
     AgentProcess,
     ExpectationFailed,
     wait_until,
@@ -104,6 +105,7 @@ class Cluster:
             f"{name} is {' or '.join(statuses) or 'gone'} on {', '.join(agent.name for agent in seers)}",
             lambda: all(agent.sees(name, *statuses) for agent in seers),
             timeout_s,
+            poll_max_s=SLOW_POLL_S,
         )
 
     def views(self, *names: str) -> dict[str, dict[str, dict[str, Any]]]:

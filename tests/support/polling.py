@@ -1,12 +1,16 @@
 """Waiting for a condition. The synchronous functions are shared with the scenarios that run real processes."""
 
 from collections.abc import Callable
+from functools import partial
 
 import trio
 
-from shoal.simulations.processes.agent_process import SEEN_TIMEOUT_S, hold_for, wait_until
+from shoal.simulations.processes import agent_process
+from shoal.simulations.processes.agent_process import SEEN_TIMEOUT_S, SLOW_POLL_S, hold_for
 
 __all__ = ["hold_for", "until", "wait_until"]
+
+wait_until = partial(agent_process.wait_until, poll_max_s=SLOW_POLL_S)
 
 
 async def until(condition: Callable[[], object], timeout_s: float = SEEN_TIMEOUT_S) -> None:
