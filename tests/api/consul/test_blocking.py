@@ -1,6 +1,7 @@
 """Blocking queries: how long they wait, which changes end them, and what waiting costs other requests."""
 
 from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
 
 import pytest
 import trio
@@ -22,6 +23,7 @@ from tests.api.memory_node import (
     token_of,
 )
 from tests.api.observe import Waiters
+from tests.support.polling import wait_until
 
 SERVICE = "/v1/health/service/web"
 LISTINGS = (
@@ -346,6 +348,40 @@ async def test_blocking_query_ends_on_disconnect() -> None:
             await client.stream.aclose()
             while waiters.count:
                 await trio.testing.wait_all_tasks_blocked()
+
+
+class _Steps(trio.abc.Instrument):
+    """Counts how often any task runs."""
+
+    count = 0
+
+    def before_task_step(self, task: trio.lowlevel.Task) -> None:
+        self.count += 1
+
+
+async def test_blocking_queries_do_no_work_while_they_wait(mock_clock: trio.testing.MockClock) -> None:
+    """During a minute, a server with 30 waiting connections runs its tasks no more often than one without any."""
+    view, steps = MemoryNode(), _Steps()
+    waiters = Waiters(view)
+    trio.lowlevel.add_instrument(steps)
+
+    async def steps_in_a_minute() -> int:
+        await trio.testing.wait_all_tasks_blocked()
+        before = steps.count
+        for _ in range(60):
+            mock_clock.jump(1)
+            await trio.testing.wait_all_tasks_blocked()
+        return steps.count - before
+
+    async with serving(make_consul_app(view)) as address, AsyncExitStack() as connections:
+        idle = await steps_in_a_minute()
+        for _ in range(30):
+            client = await RawClient.connect(address)
+            await connections.enter_async_context(client.stream)
+            await client.send(f"GET {SERVICE}?index={_index(view)} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+        await trio.to_thread.run_sync(wait_until, "all queries wait", lambda: waiters.count == 30)
+        assert await steps_in_a_minute() <= idle
+        assert waiters.count == 30
 
 
 async def test_blocking_query_returns_200_on_shutdown() -> None:

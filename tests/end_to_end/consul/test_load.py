@@ -36,8 +36,6 @@ IDLE_BYTES_MAX = 1024.0
 """Bytes that a node sends in a second at most while nothing changes."""
 WAITER_KIB_MAX = 48.0
 """Memory of one blocking query: 96 MiB for 2,000."""
-WAITERS_CPU_MAX = 0.01
-"""The part of a core that all blocking queries use while nothing changes, beyond what the node uses without them."""
 SPREAD_TIMEOUT_S = 60.0
 TICKS = os.sysconf("SC_CLK_TCK")
 
@@ -56,7 +54,7 @@ def cpu_s(agent: AgentProcess) -> float:
 
 def idle_cpu(agent: AgentProcess) -> float:
     """Return how much of a core an agent uses while it gets no requests."""
-    before = read_used(agent.pid)  # not in ticks, whose rounding alone can be more than the limit
+    before = read_used(agent.pid)  # not in ticks, whose rounding alone can be more than the result
     time.sleep(IDLE_S)
     return read_used(agent.pid).cpu_s_since(before) / IDLE_S
 
@@ -120,6 +118,7 @@ idle {rested:.0f} s later: bytes/s {seen[-1]}, processor {idle_cpu(owner):.4f}""
 
 
 def test_many_blocked_queries_cost_little_and_all_wake(tmp_path: Path) -> None:
+    """CPU time is only printed. `test_blocking_queries_do_no_work_while_they_wait` counts the work instead."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = WAITERS * 2 + 256
     if hard != resource.RLIM_INFINITY and hard < wanted:
@@ -130,9 +129,12 @@ def test_many_blocked_queries_cost_little_and_all_wake(tmp_path: Path) -> None:
         put(owner, "agent/service/register", {"Name": "web", "Check": {"TTL": "10m", "Status": "passing"}})
         wait_until("n2 has it", lambda: get(asked, "health/service/web"))
         index = consul(asked, "GET", "health/service/web").index
+        assert asked.metric("shoal_http_waiting_requests") == 0
         quiet_cpu, quiet_kib = idle_cpu(asked), asked.rss_kib()
         with _waiting(asked, index) as sockets:
-            _wait_settled(asked)
+            wait_until(
+                "all queries wait", lambda: asked.metric("shoal_http_waiting_requests") == WAITERS, SPREAD_TIMEOUT_S
+            )
             grown_kib, cpu = asked.rss_kib() - quiet_kib, idle_cpu(asked)
             begun, before = time.monotonic(), cpu_s(asked)
             put(owner, "agent/check/warn/service:web", note="wake up")
@@ -145,7 +147,6 @@ processor {quiet_cpu:.4f} without and {cpu:.4f} with
 all answered {took:.2f} s after a change, for {spent:.2f} s of processor"""
         )
         assert grown_kib / WAITERS < WAITER_KIB_MAX
-        assert cpu - quiet_cpu < WAITERS_CPU_MAX + 1 / (TICKS * IDLE_S)
 
 
 @contextmanager
@@ -160,18 +161,6 @@ def _waiting(agent: AgentProcess, index: int) -> Iterator[list[socket.socket]]:
     finally:
         for each in sockets:
             each.close()
-
-
-def _wait_settled(agent: AgentProcess) -> None:
-    """Wait until the agent's processor use is low again, so that all queries wait."""
-    get(agent, "health/service/web")  # it queues behind them; an agent that is starved of CPU looks idle too
-    seen: list[float] = []
-
-    def is_settled() -> bool:
-        seen.append(cpu_s(agent))
-        return len(seen) > 10 and seen[-1] - seen[-11] <= 1 / TICKS
-
-    wait_until("all queries wait", is_settled, SPREAD_TIMEOUT_S)
 
 
 def _read_all(sockets: list[socket.socket]) -> None:
