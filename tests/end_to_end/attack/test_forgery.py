@@ -147,7 +147,7 @@ def test_single_accuser_never_fails_an_alive_member(lasts_s: int, three: Cluster
         except TimeoutError:
             pass
         assert three.seed.sees("n2", "alive", "suspect")
-    assert _facts(three.seed, "n2")[1] > first
+    wait_until("n1 has a refutation", lambda: _facts(three.seed, "n2")[1] > first)  # the loop waited only for n1
     for event in ("member-failed", "member-leave", "member-reap"):
         assert not any(agent.logged(event, name="n2") for agent in three.agents)
 
