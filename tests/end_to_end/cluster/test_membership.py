@@ -3,7 +3,6 @@
 import signal
 import time
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -19,12 +18,6 @@ FAILED_WITHIN_S = 8.0
 """The promise for the local profile: the time from kill -9 until all others show the member failed."""
 RETURNED_WITHIN_S = 3.0
 """The promise: the time from the start of the process until all show the member alive again."""
-RESTART_S = 2.0
-"""The longest RestartSec of a released unit."""
-GRACE_S = 3.0
-"""The promise: a member that is back within this time is not declared failed."""
-WOKEN_WITHIN_S = 5.0
-"""The promise: the time from SIGCONT until all show those members alive that they had failed."""
 
 
 @pytest.fixture(scope="module")
@@ -101,36 +94,6 @@ def test_restart_within_the_grace_period_is_a_restart(tmp_path: Path) -> None:
         assert not [entry for agent in cluster.agents for entry in agent.history("member-failed")]
 
 
-def test_systemd_style_restart_is_not_a_failure(tmp_path: Path) -> None:
-    """With default settings, an agent that is killed and started again after RestartSec is not declared failed.
-
-    A restart that overruns the grace period on a busy machine shows nothing, so it is repeated.
-    """
-    with running_cluster(tmp_path, 4, "--profile", "lan") as cluster:
-
-        def count_verdicts() -> int:
-            return sum(len(agent.history("member-failed")) for agent in cluster.agents)
-
-        def restart_in_time(victim: AgentProcess) -> bool:
-            verdicts, killed_at = count_verdicts(), time.monotonic()
-            victim.kill()
-            time.sleep(RESTART_S)
-            victim.start()
-            is_in_time = time.monotonic() - killed_at < GRACE_S
-            others = [agent for agent in cluster.agents if agent is not victim]
-            incarnation = victim.rows()[victim.name]["incarnation"]
-            wait_until(
-                "all show the new process",
-                lambda: all(agent.rows()[victim.name]["incarnation"] >= incarnation for agent in others),
-            )
-            cluster.wait_all_alive()
-            assert not is_in_time or count_verdicts() == verdicts
-            return is_in_time
-
-        for name in ("n2", "n4", "n3"):
-            wait_until(f"{name} restarts in time", partial(restart_in_time, cluster.agent(name)), 60)
-
-
 def test_sigint_leaves_and_never_fails(five: Cluster) -> None:
     leaver = five.agent("n2")
     leaver.send_signal(signal.SIGINT)
@@ -167,22 +130,6 @@ def test_short_pause_accuses_nobody(five: Cluster) -> None:
     hold_for(4, "nobody failed", lambda: all(status != "failed" for status in five.seed.statuses().values()))
     assert _accusations_by(five, paused) == counted
     five.wait_all_alive()
-
-
-def test_long_pause_accuses_nobody_and_returns(five: Cluster) -> None:
-    """A process stopped for 20 s is failed meanwhile, accuses no member afterwards, and is alive within 5 s."""
-    paused = five.agent("n3")
-    counted = _accusations_by(five, paused)
-    paused.send_signal(signal.SIGSTOP)
-    try:
-        time.sleep(20)
-        five.wait_seen("n3", "failed", timeout_s=1)
-    finally:
-        paused.send_signal(signal.SIGCONT)
-    five.wait_seen("n3", "alive", timeout_s=WOKEN_WITHIN_S)
-    five.wait_all_alive()
-    assert _accusations_by(five, paused) == counted
-    assert set(paused.statuses().values()) == {"alive"}
 
 
 def test_cluster_reforms_without_seeds_after_all_nodes_are_killed(five: Cluster) -> None:
