@@ -40,11 +40,15 @@ PYTHON_WORD = re.compile(r"\b(str|int|float|bool|dict|list|None|NoneType|tuple|T
 @pytest.mark.parametrize(("method", "path", "body"), CASES)
 async def test_body_errors_use_json_type_names(method: str, path: str, body: Any) -> None:
     """No value of a wrong type puts a Python type into the response, or causes an internal error."""
+    view = None
     for asked in (fetch, fetch_consul):
-        answer = await asked(MemoryNode(), method, path, headers=ADMIN, body=json.dumps(body).encode())
+        view = view or MemoryNode()
+        answer = await asked(view, method, path, headers=ADMIN, body=json.dumps(body).encode())
         assert answer.status != 500
         if answer.status == 400:
             assert not PYTHON_WORD.search(answer.json["error"].replace("`shoal peers list`", ""))
+        else:
+            view = None  # the request may have changed it
 
 
 @pytest.mark.parametrize(

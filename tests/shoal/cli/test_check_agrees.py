@@ -28,7 +28,7 @@ def starts(run, config, monkeypatch, tmp_path):
 
     async def listen_and_exit(self):
         async with trio.open_nursery() as nursery:
-            await self._start_listeners(nursery)
+            await self._start_listeners(nursery, nursery)
             nursery.cancel_scope.cancel()
 
     monkeypatch.setattr(agent_run._Agent, "run", listen_and_exit)
