@@ -84,7 +84,8 @@ class Wording:
             message = message.format(scope=scope.value) + self.suffixes.get(scope, "")
         if status == HTTPStatus.UNAUTHORIZED:
             return Problem(status, "UNAUTHORIZED", message, {"WWW-Authenticate": "Bearer"})
-        return Problem(status, "FORBIDDEN", message)
+        challenge = {"WWW-Authenticate": f'Bearer error="insufficient_scope", scope="{scope.value}"'}  # RFC 6750
+        return Problem(status, "FORBIDDEN", message, challenge if self is NATIVE_WORDING else {})
 
 
 NATIVE_WORDING: Final = Wording(

@@ -10,12 +10,12 @@ from typing import Any
 
 import click
 
+from shoal.api.native.answers import ReloadAnswer
 from shoal.cli.agent import BadSetting
 from shoal.cli.lazy_group import CommandGroup
 from shoal.cli.output import json_option, print_json, print_table, print_text
 from shoal.cli.parameter import PathParam
 from shoal.cli.session import Session, agent_command
-from shoal.client.response import expect
 from shoal.client.token_file import candidate_directories
 from shoal.node.config.config import SETTINGS
 from shoal.node.config.display import definition_as_json, describe_definition, value_as_json
@@ -196,12 +196,12 @@ def reload(session: Session) -> None:
     Example:
       shoal reload
     """
-    response = session.client.send("POST", "/v1/cluster/reload")
-    changes, restart = (expect(response, list[object], "the result of a reload", key) for key in ("changes", "restart"))
+    response = session.client.request("POST", "/v1/cluster/reload", answer=ReloadAnswer)
+    changes, restart = response["changes"], response["restart"]
     if session.as_json:
         print_json(response)
         return
     for change in changes or ([] if restart else ["nothing changed"]):
-        print_text(escape(str(change)))
+        print_text(escape(change))
     if restart:
-        print_text(escape(f"restart the agent to apply: {', '.join(map(str, restart))}"))
+        print_text(escape(f"restart the agent to apply: {', '.join(restart)}"))

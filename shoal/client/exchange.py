@@ -295,4 +295,4 @@ def _read_response(response: http.client.HTTPResponse) -> Response:
         raise ValueError(f"body exceeds {BODY_SIZE_MAX >> 20} MiB")
     if response.length:  # read(n) does not report a body that ended early
         raise http.client.IncompleteRead(body, response.length)
-    return Response(response.status, body)
+    return Response(response.status, body, response.getheader("WWW-Authenticate", ""))

@@ -1,11 +1,11 @@
-"""HTTP responses: decoding them, checking their shape, and turning error responses into exceptions."""
+"""HTTP responses: decoding them, and turning error responses into exceptions."""
 
 import contextlib
 import http.client
 import re
 from dataclasses import dataclass
 from enum import Enum
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -14,13 +14,14 @@ from shoal.client.error import ClientError, RefusedError
 ERROR_TEXT_LENGTH_MAX = 400
 """An agent's messages are shorter. This truncates the HTML error pages of other servers."""
 
-T = TypeVar("T")
+_CHALLENGE = re.compile(r'error="insufficient_scope", scope="([^"]+)"')
+"""The error code for a missing scope (RFC 6750)."""
 
 
 class Cause(Enum):
     """Causes of an error that share a status and a `code` with others.
 
-    Each value matches the messages of every release and dialect. Nothing else in the client reads a message.
+    Each value matches the messages of every release and dialect, for responses that have no other sign of the cause.
     """
 
     UNKNOWN_TOKEN = r"ACL (?:token )?not found"
@@ -34,6 +35,8 @@ class Response:
 
     status: int
     body: bytes
+    challenge: str = ""
+    """The WWW-Authenticate header."""
 
     def json(self) -> Any:
         """Decode the body. Raises ClientError if it is not JSON."""
@@ -41,14 +44,6 @@ class Response:
             return msgspec.json.decode(self.body)
         except msgspec.DecodeError:
             raise ClientError("the response is not JSON: is this the HTTP address of a Shoal agent?") from None
-
-
-def expect(value: object, kind: type[T], what: str, key: str = "") -> T:
-    """Convert decoded JSON, or its field `key`, to `kind`. Raises ClientError if it has another shape."""
-    try:
-        return msgspec.convert(msgspec.convert(value, dict).get(key) if key else value, kind, strict=False)
-    except msgspec.ValidationError as error:
-        raise ClientError(f"the response is not {what} ({error}): is this a Shoal agent?") from None
 
 
 def rejection_error(url: str, response: Response, token_origin: str, is_withheld: bool = False) -> RefusedError:
@@ -63,7 +58,7 @@ def rejection_error(url: str, response: Response, token_origin: str, is_withheld
             "pass the right --data-dir, or --http with --token or --token-file"
         )
     elif response.status in (401, 403):
-        text = _explain_token(url, token_origin, *find_cause(response.status, reason)) or text
+        text = _explain_token(url, token_origin, *find_cause(response.status, reason, response.challenge)) or text
     return RefusedError(text, response.status, code, reason)
 
 
@@ -74,10 +69,12 @@ def _reason(body: bytes) -> str:
     return line if len(line) <= ERROR_TEXT_LENGTH_MAX else line[:ERROR_TEXT_LENGTH_MAX] + "..."
 
 
-def find_cause(status: int, message: str) -> tuple[Cause | None, str]:
+def find_cause(status: int, message: str, challenge: str = "") -> tuple[Cause | None, str]:
     """Return the cause of an error response, and the missing scope if it names one."""
     if status == 401:
         return Cause.UNKNOWN_TOKEN, ""
+    if found := _CHALLENGE.search(challenge):
+        return Cause.MISSING_SCOPE, found[1]
     for cause in Cause:
         if found := re.match(cause.value, message):
             return cause, "".join(found.groups(""))

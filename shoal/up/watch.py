@@ -11,8 +11,6 @@ import msgspec
 
 from shoal.client.error import ClientError
 from shoal.client.http import Client
-from shoal.client.members import MEMBERS_PATH, MemberRow
-from shoal.client.response import expect
 from shoal.node.storage.lock import LOCK_FILE_NAME, PID_LENGTH_MAX
 from shoal.protocol.status import Status
 from shoal.up.child import ChildAgent
@@ -21,6 +19,16 @@ POLL_TIMEOUT_S = 1.0
 """The longest that a stopped node can delay the table."""
 THREADS_MAX = 8
 """More threads would only compete for the machine's few cores."""
+
+
+class MemberRow(msgspec.Struct, frozen=True):
+    """The fields of a member that the table needs. Every node is polled, so the others are not decoded."""
+
+    id: str
+    name: str
+    address: str
+    status: str
+    is_local: bool = False
 
 
 class AgentView(msgspec.Struct, frozen=True):
@@ -132,5 +140,5 @@ def _lock_holder(child: ChildAgent) -> str:
 def _fetch(child: ChildAgent) -> AgentView:
     with contextlib.suppress(ClientError):
         if child.url:
-            return expect(Client(child.url, timeout_s=POLL_TIMEOUT_S).get(MEMBERS_PATH), AgentView, "a list of members")
+            return Client(child.url, timeout=POLL_TIMEOUT_S).request("GET", "/v1/cluster/members", answer=AgentView)
     return AgentView()

@@ -142,7 +142,10 @@ def _check_refusal(name: str, rule: str, method: str, case: str, answer: HttpRes
         return
     status, code = (401, "UNAUTHORIZED") if case in ("missing", "unknown") else (403, "FORBIDDEN")
     assert answer.status == status, (method, case)
-    assert answer.headers.get("www-authenticate") == ("Bearer" if status == 401 else None)
+    challenges = (
+        ["Bearer"] if status == 401 else [f'Bearer error="insufficient_scope", scope="{one.value}"' for one in Scope]
+    )
+    assert answer.headers["www-authenticate"] in challenges
     if answer.body:  # the response to a HEAD has no body
         assert answer.json["code"] == code
         assert set(answer.json) == {"error", "code"}

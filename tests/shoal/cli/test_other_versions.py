@@ -35,6 +35,11 @@ def test_fields_and_statuses_of_a_newer_agent_are_kept(agent, run):
     assert "draining" in run("members").stdout
 
 
+def test_missing_scope_is_read_from_the_challenge_whatever_the_message():
+    response = Response(403, b"reworded", 'Bearer error="insufficient_scope", scope="node:read"')
+    assert str(rejection_error("URL", response, "in FILE")) == "the token in FILE does not have the node:read scope"
+
+
 def test_rejected_host_is_not_mistaken_for_a_rejected_token():
     message = "the Host 'token.example' is not allowed"
     assert message in str(rejection_error("URL", Response(403, message.encode()), "in FILE"))

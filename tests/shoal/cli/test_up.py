@@ -14,7 +14,7 @@ from time import monotonic
 
 import pytest
 
-from shoal.client.members import read_members
+from shoal.client.typed import convert
 from shoal.up.agent_log import read_last_line
 from shoal.up.forked_process import CAN_FORK
 from shoal.up.watch import AgentView, summarize
@@ -223,8 +223,8 @@ def test_last_log_line_is_summarized(tmp_path: Path) -> None:
 
 
 def test_summary_counts_each_reported_status() -> None:
-    three = AgentView(read_members(three_members()))
-    two = AgentView(read_members([member(ID_1, "n1", "suspect")]))
+    three = convert(three_members(), AgentView)
+    two = convert({"members": [member(ID_1, "n1", "suspect")]}, AgentView)
 
     assert summarize(ID_1, [three]) == ("alive 1/1", True)
     assert summarize(ID_1, [three, two]) == ("alive 1, suspect 1 of 2", False)
