@@ -216,7 +216,7 @@ def _read_keys(token: JoinToken, handover: Handover) -> Keyring:
 async def _fetch_patiently(name: str, token: JoinToken, identity: Identity, retry_s: float) -> Handover:
     deadline, reported = trio.current_time() + retry_s, ""
     while True:
-        reason = "no response"
+        reason = ""
         try:
             for address in await Resolver().resolve(token.address, DEFAULT_GOSSIP_PORT):
                 try:
@@ -227,11 +227,11 @@ async def _fetch_patiently(name: str, token: JoinToken, identity: Identity, retr
                 except (trio.BrokenResourceError, EOFError):
                     reason = "the connection was closed"
         except TokenRejected as rejected:
-            rejected.may_be_spent = bool(reported or reason != "no response")
+            rejected.may_be_spent = bool(reported or reason)
             raise
         except InvalidRequest as error:  # the name does not resolve
             reason = str(error)
-        problem = f"cannot reach the join token's issuer at {token.address}: {reason}"
+        problem = f"cannot reach the join token's issuer at {token.address}: {reason or 'no response'}"
         if trio.current_time() >= deadline:
             raise InvalidRequest(f"{problem}; check that it is running and that its TCP port is open, then try again")
         if problem != reported:
