@@ -29,7 +29,13 @@ EVENTS = (
     ("leave_last", "Graceful leave, until every node has seen it", "s"),
     ("false_failed", "Healthy nodes declared failed", ""),
 )
-FAULT_ROWS = tuple((row.key, row.title[0].upper() + row.title[1:], row.unit) for row in ROWS if row.stage in FAULTS)
+FAULT_DETAILS = ("_suspect_median", "_suspect_last", "_p99")
+"""Saved, but not shown: suspicion times are not comparable with Serf's, and the last verdict bounds the p99."""
+FAULT_ROWS = tuple(
+    (row.key, row.title[0].upper() + row.title[1:], row.unit)
+    for row in ROWS
+    if row.stage in FAULTS and not row.key.endswith(FAULT_DETAILS)
+)
 RACK_160 = (
     ("rack_last", "40 of 160 dead: until every survivor has declared all of them failed", "s"),
     ("rack_failed", "40 of 160 dead: healthy nodes declared failed", ""),
