@@ -180,17 +180,14 @@ class DefinitionRules:
         found: dict[str, list[Any]] = {}
         for key, value in given.items():
             folded = fold_key(key)
-            if folded in unsupported:
-                self._drop_unsupported(key, value, unsupported[folded])
+            if row := unsupported.get(folded):
+                if any(row.is_requested(Fields({key: one})) for one in occurrences(value)):
+                    self._warn(f"ignored {quote(key)}: {row.reason}")
             elif folded not in known:
                 self._drop_unknown(key, list(known.values()), present)
             elif values := [one for one in occurrences(value) if one is not None]:
                 found.setdefault(known[folded], []).extend(values)
         return found
-
-    def _drop_unsupported(self, key: str, value: object, row: Unsupported) -> None:
-        if any(row.is_requested(Fields({key: one})) for one in occurrences(value)):
-            self._warn(f"ignored {quote(key)}: {row.reason}")
 
     def _drop_unknown(self, key: str, known: list[str], present: list[str]) -> None:
         reject_typo("field", key, known, present)

@@ -67,6 +67,8 @@ class DefinitionReader:
     def __init__(self) -> None:
         self.files: dict[str, Path] = {}
         """By `service ID` and `check ID`."""
+        self.bodies: dict[What, list[dict[str, Any]]] = {"service": [], "check": []}
+        """The definitions in the form that the routes read."""
         self._services: dict[str, Service] = {}
         self._checks: dict[str, CheckDefinition] = {}
         self._warnings: list[str] = []
@@ -90,7 +92,8 @@ class DefinitionReader:
                 warnings: list[str] = []
                 rules = DefinitionRules(warnings.append, is_toml=is_ours)
                 try:
-                    self._read_part(what, Fields(rules.service(part) if what == "service" else rules.check(part)), file)
+                    self.bodies[what].append(rules.service(part) if what == "service" else rules.check(part))
+                    self._read_part(what, Fields(self.bodies[what][-1]), file)
                 except InvalidRequest as error:
                     reason = error.reason if isinstance(error, Undecoded) else str(error)
                     hint = f" ({warnings[0]})" if warnings else ""  # an ignored key may be why a field is missing

@@ -3,9 +3,7 @@
 from pathlib import Path
 from typing import Any
 
-from shoal.node.config.definition_rules import DefinitionRules, find_blocks
-from shoal.node.config.definitions import CONSUL_SUFFIXES, KEYS, DefinitionReader, read_consul_file
-from shoal.node.config.duplicate_keys import occurrences
+from shoal.node.config.definitions import CONSUL_SUFFIXES, DefinitionReader, read_consul_file
 from shoal.node.config.files import read_config_text
 from shoal.node.config.parse import ConfigError
 from shoal.node.config.secret_text import exposure_warnings
@@ -32,11 +30,10 @@ def read_service_file(file: Path) -> tuple[list[dict[str, Any]], tuple[str, ...]
     except RecursionError:
         raise ConfigError(f"in {file}: its values are nested too deeply") from None
     warnings = reader.finish(scripts_enabled=True).warnings  # the agent decides whether it allows scripts
-    rules = DefinitionRules(lambda _: None, is_toml=is_toml)
-    services = {one.get("id") or one["name"]: one for one in map(rules.service, _find_parts(values, "service"))}
+    services = {one.get("id") or one["name"]: one for one in reader.bodies["service"]}
     if not services:
         raise ConfigError(f"{file} defines no service")
-    for check in map(rules.check, _find_parts(values, "check")):
+    for check in reader.bodies["check"]:
         if check.get("service_id") not in services:
             raise ConfigError(f"in {file}: check {check['name']!r} has no service_id; define node checks with --config")
         check["id"] = check.get("id") or check.get("check_id") or check["name"]
@@ -44,8 +41,3 @@ def read_service_file(file: Path) -> tuple[list[dict[str, Any]], tuple[str, ...]
     for service in services.values():
         service.pop("namespace", None)  # only the default passes validation
     return list(services.values()), (*exposure_warnings(file), *warnings)
-
-
-def _find_parts(values: dict[str, Any], what: str) -> list[dict[str, Any]]:
-    found = (value for key, value in values.items() if key.lower() in KEYS and key.lower().startswith(what))
-    return [part for value in found for part in find_blocks(occurrences(value)) or ()]

@@ -20,7 +20,7 @@ from shoal.protocol.distribution import Distribution
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
 from shoal.protocol.rekey.updater import KeyUpdater, tag_key_changes
 from shoal.protocol.security.datagram import MUTE_S, DatagramCipher, sealing_key_id
-from shoal.protocol.security.opened import Dropped, DropReason
+from shoal.protocol.security.opened import DropReason, Opened
 from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.swim.effects import (
     Changed,
@@ -161,8 +161,8 @@ class Driver:
         """Decrypt one datagram and pass it to the engine; one that is not valid is dropped and counted."""
         now = self.clock()
         opened = self.cipher.open(now, datagram)
-        if isinstance(opened, Dropped):
-            self.drops[opened.reason] += 1
+        if not isinstance(opened, Opened):
+            self.drops[opened] += 1
             return
         try:
             packet = decode_packet(opened.payload, self.verifier.open_statement, self.verifier.open_segment)

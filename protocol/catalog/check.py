@@ -19,9 +19,10 @@ from shoal.protocol.catalog.bounds import (
     SERVICE_ID_LENGTH_MAX,
 )
 from shoal.protocol.catalog.external_definition import ExternalDefinition
-from shoal.protocol.error import InvalidRequest, MalformedMessage
+from shoal.protocol.error import MalformedMessage
 from shoal.protocol.wire.field import (
     FIELDS_MAX,
+    as_request,
     expect_any_text,
     expect_fields,
     expect_int,
@@ -68,8 +69,6 @@ class CheckKind(Enum):
 
 _STATUSES = tuple(CheckStatus)
 _KINDS = tuple(CheckKind)
-_STATUS_NUMBERS = {status: number for number, status in enumerate(_STATUSES)}
-_KIND_NUMBERS = {kind: number for number, kind in enumerate(_KINDS)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +108,7 @@ class Check:
     def encode(self) -> bytes:
         """Return the value of its fact, with output and notes truncated."""
         output, notes = clip_output(self.output), _clip_notes(self.notes)
-        status, kind = _STATUS_NUMBERS[self.status], _KIND_NUMBERS[self.kind]
+        status, kind = _STATUSES.index(self.status), _KINDS.index(self.kind)
         added = () if self.external is None else (self.external.to_wire(),)
         return pack((self.name, status, notes, output, self.service_id, kind, *added))
 
@@ -152,12 +151,8 @@ class Check:
         Raises:
             InvalidRequest: a field exceeds its limit.
         """
-        try:
+        with as_request("check", f"check {self.id[:CHECK_ID_LENGTH_MAX]!r}: "):
             self.decode(self.id, replace(self, output="x" * OUTPUT_SIZE_MAX).encode())
-        except UnicodeEncodeError:
-            raise InvalidRequest("check contains invalid Unicode") from None
-        except MalformedMessage as error:
-            raise InvalidRequest(f"check {self.id[:CHECK_ID_LENGTH_MAX]!r}: {error}") from None
         return self
 
 
@@ -224,10 +219,7 @@ def _clip_notes(text: str) -> str:
     Raises:
         UnicodeEncodeError: it contains a lone surrogate.
     """
-    kept = text[:NOTES_LENGTH_MAX]
-    if 4 * len(kept) <= NOTES_SIZE_MAX or len(kept.encode()) <= NOTES_SIZE_MAX:
-        return kept
-    return kept.encode()[:NOTES_SIZE_MAX].decode(errors="ignore")
+    return text[:NOTES_LENGTH_MAX].encode()[:NOTES_SIZE_MAX].decode(errors="ignore")
 
 
 def _read_kind(number: Any) -> CheckKind:

@@ -27,6 +27,7 @@ from shoal.protocol.wire.fact import FACT_KEY_SIZE_MAX
 from shoal.protocol.wire.field import (
     FIELDS_MAX,
     U63_MAX,
+    as_request,
     expect_any_text,
     expect_blob,
     expect_fields,
@@ -72,26 +73,14 @@ class ExternalKey:
         Raises:
             InvalidRequest: a name is empty, too long, not Unicode, or contains a NUL.
         """
-        try:
-            return self._encode_strictly()
-        except UnicodeEncodeError:
-            raise InvalidRequest("external node name or ID contains invalid Unicode") from None
-        except MalformedMessage as error:
-            raise InvalidRequest(str(error)) from None
-
-    def _encode_strictly(self) -> bytes:
-        _check_names(self.node, self.part, self.id)
-        key = EXTERNAL_PREFIX + self.part.value + self.node.encode() + _SEPARATOR.encode() + self.id.encode()
+        with as_request("external node name or ID"):
+            _check_names(self.node, self.part, self.id)
+            key = EXTERNAL_PREFIX + self.part.value + self.node.encode() + _SEPARATOR.encode() + self.id.encode()
         if len(key) > FACT_KEY_SIZE_MAX:
-            raise MalformedMessage(
+            raise InvalidRequest(
                 f"external node name and ID are too long: {len(key)} bytes (the limit is {FACT_KEY_SIZE_MAX})"
             )
         return key
-
-    @staticmethod
-    def is_one(key: bytes) -> bool:
-        """Return whether a fact's key belongs to an external node."""
-        return key[:1] == EXTERNAL_PREFIX
 
     @classmethod
     def decode(cls, key: bytes) -> Self | None:
@@ -100,7 +89,7 @@ class ExternalKey:
         Raises:
             MalformedMessage: it belongs to an external node but is malformed.
         """
-        if not cls.is_one(key):
+        if key[:1] != EXTERNAL_PREFIX:
             return None
         try:
             part = Part(key[1:2])
@@ -203,9 +192,5 @@ class ExternalNode:
         Raises:
             InvalidRequest: a field exceeds its limit.
         """
-        try:
+        with as_request("external node"):
             return self.decode(self.encode())
-        except UnicodeEncodeError:
-            raise InvalidRequest("external node contains invalid Unicode") from None
-        except MalformedMessage as error:
-            raise InvalidRequest(str(error)) from None

@@ -214,7 +214,7 @@ def read_common_fields(fields: Fields, id: str, name: str) -> Service:
         enable_tag_override=fields.flag("enabletagoverride"),
         tagged_addresses=tuple(
             sorted(
-                (network, part.text("address"), _read_port(part))
+                (network, part.text("address"), _check_port(part.integer("port")))
                 for network, part in fields.part_map("taggedaddresses").items()
             )
         ),
@@ -283,8 +283,10 @@ def _with_kind(check: CheckDefinition, fields: Fields) -> CheckDefinition:
     )
     node, service = fields.text("aliasnode"), fields.text("aliasservice")
     if node or service:
-        if is_run or ttl_s > 0:
-            raise InvalidRequest(_alias_error(is_run, interval_s))
+        if is_run:
+            raise InvalidRequest(ALIAS_WITH_INTERVAL if interval_s > 0 else INTERVAL_MISSING)
+        if ttl_s > 0:
+            raise InvalidRequest(ALIAS_WITH_TTL)
         return replace(check, alias_node=node, alias_service=service)
     if ttl_s > 0:
         return replace(check, ttl_s=ttl_s)
@@ -301,13 +303,6 @@ def _with_kind(check: CheckDefinition, fields: Fields) -> CheckDefinition:
     raise InvalidRequest(INTERVAL_MISSING if is_run else TTL_MISSING)
 
 
-def _alias_error(is_run: bool, interval_s: float) -> str:
-    """Return the error message for an alias that also has another type."""
-    if not is_run:
-        return ALIAS_WITH_TTL
-    return ALIAS_WITH_INTERVAL if interval_s > 0 else INTERVAL_MISSING
-
-
 def _read_args(fields: Fields) -> tuple[str, ...]:
     args = fields.texts("args") or fields.texts("scriptargs")
     script = fields.text("script")
@@ -320,7 +315,7 @@ def _read_args(fields: Fields) -> tuple[str, ...]:
 def _read_service_port(fields: Fields) -> int:
     """Return `Port`, or else the default port in `Ports`."""
     if fields.integer("port") or not PORTS.is_requested(fields):
-        return _read_port(fields)
+        return _check_port(fields.integer("port"))
     port = find_default_port(fields.raw("ports"))
     if not port:
         raise InvalidRequest("Invalid service Ports: no entry has a Port")
@@ -334,10 +329,6 @@ def _read_socket_path(fields: Fields) -> str:
     if fields.is_set("socketpath"):
         fields.discard("socketpath", "it must be a string")
     return ""
-
-
-def _read_port(fields: Fields) -> int:
-    return _check_port(fields.integer("port"))
 
 
 def _check_port(port: int) -> int:

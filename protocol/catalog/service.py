@@ -25,7 +25,9 @@ from shoal.protocol.catalog.bounds import (
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.wire.field import (
     FIELDS_MAX,
+    as_request,
     expect_any_text,
+    expect_array,
     expect_bool,
     expect_fields,
     expect_int,
@@ -107,7 +109,7 @@ class Service:
         return cls(
             id,
             expect_any_text(name, "service name", SERVICE_NAME_LENGTH_MAX, 1),
-            _read_tags(tags),
+            tuple(expect_any_text(tag, "tag", TAG_LENGTH_MAX) for tag in expect_array(tags, "tags", TAGS_MAX)),
             expect_any_text(address, "address", ADDRESS_LENGTH_MAX),
             expect_int(port, "port", PORT_MAX),
             expect_pairs(meta, "meta", META_MAX, META_KEY_LENGTH_MAX, META_VALUE_LENGTH_MAX),
@@ -123,20 +125,11 @@ class Service:
         Raises:
             InvalidRequest: a field exceeds its limit.
         """
-        for what, values, count_max in (("tags", self.tags, TAGS_MAX), ("meta entries", self.meta, META_MAX)):
-            if len(values) > count_max:
-                raise InvalidRequest(
-                    f"service {self.id[:SERVICE_ID_LENGTH_MAX]!r}: too many {what}: {len(values)} (the limit is "
-                    f"{count_max})"
-                )
-        try:
+        with as_request("service", f"service {self.id[:SERVICE_ID_LENGTH_MAX]!r}: "):
+            for what, values, count_max in (("tags", self.tags, TAGS_MAX), ("meta entries", self.meta, META_MAX)):
+                if len(values) > count_max:
+                    raise MalformedMessage(f"too many {what}: {len(values)} (the limit is {count_max})")
             return self.decode(self.id, self.encode())
-        except UnicodeEncodeError:
-            raise InvalidRequest("service contains invalid Unicode") from None
-        except OverflowError:
-            raise InvalidRequest("service contains a number that is out of range") from None
-        except MalformedMessage as error:
-            raise InvalidRequest(f"service {self.id[:SERVICE_ID_LENGTH_MAX]!r}: {error}") from None
 
 
 def service_key(id: str) -> bytes:
@@ -155,17 +148,9 @@ def name_service(service: Service) -> Service:
     return replace(service, id=service.id or service.name, meta=tuple(sorted(service.meta))).checked()
 
 
-def _read_tags(value: Any) -> tuple[str, ...]:
-    if type(value) is not tuple or len(value) > TAGS_MAX:
-        raise MalformedMessage(f"tags must be an array of at most {TAGS_MAX} items")
-    return tuple(expect_any_text(tag, "tag", TAG_LENGTH_MAX) for tag in value)
-
-
 def _read_tagged_addresses(value: Any) -> tuple[tuple[str, str, int], ...]:
-    if type(value) is not tuple or len(value) > TAGGED_ADDRESSES_MAX:
-        raise MalformedMessage(f"tagged addresses must be an array of at most {TAGGED_ADDRESSES_MAX} items")
     found: list[tuple[str, str, int]] = []
-    for item in value:
+    for item in expect_array(value, "tagged addresses", TAGGED_ADDRESSES_MAX):
         name, address, port = expect_fields(item, "tagged address", 3)
         expect_any_text(name, "tagged address's name", TAGGED_ADDRESS_NAME_LENGTH_MAX, 1)
         if found and name <= found[-1][0]:

@@ -12,7 +12,6 @@ form the `identity`, and a later `issued_at` with the same identity is a renewal
 import json
 import re
 from base64 import b64encode
-from binascii import Error as NotBase64
 from binascii import a2b_base64
 from collections.abc import Collection
 from dataclasses import dataclass, field
@@ -167,12 +166,12 @@ def _read_payload(text: str, raw: bytes, issuer: bytes) -> License:
 def _read_object(text: str, noun: str) -> dict[str, Any]:
     """Parse a JSON object, rejecting duplicate keys, NaN and Infinity."""
     try:
-        value = json.loads(text, object_pairs_hook=_unique, parse_constant=_reject_constant, parse_int=_read_int)
-    except _DuplicateKey as duplicate:
-        raise InvalidRequest(f"{noun} has a duplicate key {_quote(duplicate.key)}") from None
+        value = json.loads(text, object_pairs_hook=_unique, parse_constant=int, parse_int=_read_int)
+    except KeyError as duplicate:
+        raise InvalidRequest(f"{noun} has a duplicate key {_quote(duplicate.args[0])}") from None
     except RecursionError:
         raise InvalidRequest(f"{noun} is nested too deeply") from None
-    except ValueError:  # JSONDecodeError, and a number that is too long
+    except ValueError:  # JSONDecodeError, a number that is too long, and `int` of NaN or Infinity
         raise InvalidRequest(f"{noun} is not JSON") from None
     if _is_deeper(value, _DEPTH_MAX):
         raise InvalidRequest(f"{noun} is nested too deeply")
@@ -181,17 +180,11 @@ def _read_object(text: str, noun: str) -> dict[str, Any]:
     return value
 
 
-class _DuplicateKey(Exception):
-    def __init__(self, key: str) -> None:
-        super().__init__(key)
-        self.key = key
-
-
 def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found: dict[str, Any] = {}
     for key, value in pairs:
         if key in found:
-            raise _DuplicateKey(key)
+            raise KeyError(key)
         found[key] = value
     return found
 
@@ -211,15 +204,11 @@ def _read_int(digits: str) -> int:
     return int(digits)
 
 
-def _reject_constant(word: str) -> Any:
-    raise ValueError(word)
-
-
 def _read_base64(value: object, noun: str, size: int | None) -> bytes:
     """Decode base64, accepting only the canonical encoding."""
     try:
         raw = a2b_base64(value, strict_mode=True) if isinstance(value, str) else None
-    except (NotBase64, ValueError):  # ValueError: non-ASCII characters
+    except ValueError:
         raw = None
     if raw is None or b64encode(raw).decode() != value:
         raise InvalidRequest(f"the license's {noun} is not base64")

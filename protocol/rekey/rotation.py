@@ -90,7 +90,8 @@ def rotate(updater: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Si
     try:
         yield from _ask(clock, began + AGREE_LONGEST_S, lambda: engine.context.disagreeing_since(began))
         sponsors = keyring.sponsors()
-        yield from _free_slots(keyring, sign)
+        if len(keyring.key_ids) >= KEY_COUNT_MAX:  # make room by keeping only the primary
+            yield from _retire(sign, *keyring.key_ids[1:])
         before = keyring.key_ids
         added = sign(KeyStep.ADD, key)
         key_id = added.key_id
@@ -111,9 +112,7 @@ def rotate(updater: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Si
             if keyring.primary in rivals:
                 raise _changed_elsewhere(keyring, key_id) from None
             raise _refused(engine, sponsors | keyring.sponsors()) from None
-        for other in others:
-            with suppress(InvalidRequest):  # already retired elsewhere
-                yield sign(KeyStep.RETIRE, other)
+        yield from _retire(sign, *others)
         behind = yield from _ask(clock, clock() + FOLLOW_LONGEST_S, engine.keys.behind)
     finally:
         engine.keys.end_rotation()
@@ -129,9 +128,8 @@ def rotate(updater: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Si
     )
 
 
-def _free_slots(keyring: Keyring, sign: Sign) -> Generator[Step, InvalidRequest | None, None]:
-    """Retire all keys except the primary if the keyring is full."""
-    for key_id in keyring.key_ids[1:] if len(keyring.key_ids) >= KEY_COUNT_MAX else ():
+def _retire(sign: Sign, *key_ids: bytes) -> Generator[Step, InvalidRequest | None, None]:
+    for key_id in key_ids:
         with suppress(InvalidRequest):  # already retired elsewhere
             yield sign(KeyStep.RETIRE, key_id)
 
@@ -141,8 +139,7 @@ def _put_in_use(keyring: Keyring, sign: Sign, key_id: bytes) -> Generator[Step, 
     for _ in range(KEY_COUNT_MAX):
         if (yield sign(KeyStep.USE, key_id)) is None or keyring.primary == key_id:
             return
-        with suppress(InvalidRequest):  # already retired elsewhere
-            yield sign(KeyStep.RETIRE, keyring.primary)
+        yield from _retire(sign, keyring.primary)
 
 
 def _changed_elsewhere(keyring: Keyring, key_id: bytes) -> RotationIncomplete:
@@ -153,29 +150,25 @@ def _changed_elsewhere(keyring: Keyring, key_id: bytes) -> RotationIncomplete:
 
 
 def _refused(engine: Engine, sponsors: frozenset[MemberId]) -> RotationIncomplete:
-    return RotationIncomplete(_explain_refusal(engine, sponsors))
-
-
-def _explain_refusal(engine: Engine, sponsors: frozenset[MemberId]) -> str:
     """Explain, as far as this node can tell, why no member accepted the new key."""
     others = [engine.membership.get(id) for id in sponsors if id != engine.context.own_id]
     names = sorted({engine.membership.shown_name(member) for member in others if member is not None})
     if not names:
-        return NOBODY_FOLLOWS
-    return f"{NOBODY_FOLLOWS}. Unused keys were added by {', '.join(names)}: revoke any you do not trust"
+        return RotationIncomplete(NOBODY_FOLLOWS)
+    return RotationIncomplete(
+        f"{NOBODY_FOLLOWS}. Unused keys were added by {', '.join(names)}: revoke any you do not trust"
+    )
 
 
 def _ask(
     clock: Callable[[], float], until: float, find: Callable[[], list[MemberId]]
 ) -> Generator[Step, InvalidRequest | None, list[MemberId]]:
     """Send keys to the members that `find` returns, until there are none or time is up. Return those that remain."""
-    for turn in count():
-        found = find()
-        if not found or clock() >= until:
-            return found
-        yield choose_batch(found, turn)
+    turns = count()
+    while (found := find()) and clock() < until:
+        yield choose_batch(found, next(turns))
         yield ASK_PAUSE_S
-    return []
+    return found
 
 
 def _is_shown(engine: Engine, key_id: bytes) -> bool:

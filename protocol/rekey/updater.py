@@ -94,17 +94,7 @@ class KeyUpdater:
 
     def update_engine(self, now: float) -> None:
         """Give the engine a new snapshot of the keyring."""
-        keyring = self.keyring
-        self.engine.keys.set_keys(
-            now,
-            keyring.changes,
-            keyring.key_ids,
-            keyring.digest,
-            self._operator,
-            keyring.former_members,
-            keyring.earlier,
-            keyring.newest_key_id,
-        )
+        self.engine.keys.set_keys(now, self.keyring, self._operator)
 
     def drop_keys_of(self, now: float, id: MemberId) -> bool:
         """Retire a revoked member's keys where others can replace them. Return whether there were any."""

@@ -29,8 +29,8 @@ class FrameType(IntEnum):
     REFUSE = 4
 
 
-class FrameSealer:
-    """Seals one direction of a stream."""
+class FrameCipher:
+    """One direction of a stream. The sender only seals with it, and the receiver only opens."""
 
     __slots__ = ("_counter", "_key")
 
@@ -43,16 +43,6 @@ class FrameSealer:
         nonce = _NONCE.pack(self._counter)
         self._counter += 1
         return encode_frame(seal(bytes((kind,)) + text, b"", nonce, self._key))
-
-
-class FrameOpener:
-    """Opens one direction of a stream."""
-
-    __slots__ = ("_counter", "_key")
-
-    def __init__(self, key: bytes) -> None:
-        self._key = key
-        self._counter = 0
 
     def open(self, frame: bytes) -> tuple[FrameType, bytes]:
         """Decrypt the next frame, given without its length prefix, and return its type and text.
@@ -77,7 +67,7 @@ class Channel:
 
     __slots__ = ("_buffer", "_closed", "_opener", "_sealer", "closed_by_peer")
 
-    def __init__(self, sealer: FrameSealer, opener: FrameOpener, rest: bytes = b"") -> None:
+    def __init__(self, sealer: FrameCipher, opener: FrameCipher, rest: bytes = b"") -> None:
         """Continue from a finished handshake. `rest` is any data that was received after it."""
         self._sealer = sealer
         self._opener = opener

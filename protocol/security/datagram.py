@@ -28,7 +28,7 @@ from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
 from shoal.protocol.security.aead import NONCE_SIZE, TAG_SIZE, open_sealed, seal
 from shoal.protocol.security.identity import Entropy, Identity
 from shoal.protocol.security.key_source import KeySource
-from shoal.protocol.security.opened import DROPPED, Dropped, DropReason, Opened
+from shoal.protocol.security.opened import DropReason, Opened
 from shoal.protocol.security.session import PeerSession
 from shoal.protocol.security.verifier import LookupKey, Verifier
 from shoal.protocol.ulid import ULID_SIZE, MemberId
@@ -80,12 +80,6 @@ MUTED_MAX = 1_024
 """Muted senders. Beyond this, the mute that would end first is dropped."""
 
 _INTRODUCTION_PERSON = b"shoal-intro-1"
-
-
-_TOO_SHORT = DROPPED[DropReason.TOO_SHORT]
-_MALFORMED = DROPPED[DropReason.MALFORMED]
-_UNKNOWN_KEY = DROPPED[DropReason.UNKNOWN_KEY]
-_NOT_OPENED = DROPPED[DropReason.NOT_OPENED]
 
 
 EMPTY_PACKET = encode_packet(Packet())
@@ -243,30 +237,35 @@ class DatagramCipher:
 
     # --- receiving ------------------------------------------------------------------------------
 
-    def open(self, now: float, datagram: bytes) -> Opened | Dropped:
+    def open(self, now: float, datagram: bytes) -> Opened | DropReason:
         """Authenticate and decrypt a datagram, without ever raising. `now` is monotonic, in seconds."""
         size = len(datagram)
         if size < SEALED_OVERHEAD:
-            return _TOO_SHORT
+            return DropReason.TOO_SHORT
         if size > DATAGRAM_SIZE_MAX:
-            return DROPPED[DropReason.TOO_LONG]
+            return DropReason.TOO_LONG
         if datagram[0] != VERSION_BYTE:
-            return DROPPED[DropReason.VERSION]
+            return DropReason.VERSION
         sender = MemberId(datagram[_KEY_ID_END:HEADER_SIZE])
         if sender == self._id:
-            return DROPPED[DropReason.OWN_ECHO]
+            return DropReason.OWN_ECHO
         if self._muted and self._muted.covers(now, sender):
-            return DROPPED[DropReason.MUTED]
+            return DropReason.MUTED
         if self._revoked(sender):
-            return DROPPED[DropReason.REVOKED]
+            return DropReason.REVOKED
         if self._generation != self._keyring.generation:
             self._drop_keys()
         kind = datagram[1]
-        if kind == KIND_SEALED:
-            return self._open_sealed(sender, datagram)
-        if kind == KIND_INTRODUCTION:
-            return self._open_introduction(now, sender, datagram)
-        return _MALFORMED
+        try:
+            if kind == KIND_SEALED:
+                return self._open_sealed(sender, datagram)
+            if kind == KIND_INTRODUCTION:
+                return self._open_introduction(now, sender, datagram)
+        except BadSignature:
+            return DropReason.BAD_SIGNATURE
+        except MalformedMessage:  # an invalid record or public key
+            pass
+        return DropReason.MALFORMED
 
     def mute(self, peer_id: MemberId, until: float) -> None:
         """Drop a peer's datagrams until the given time."""
@@ -279,16 +278,13 @@ class DatagramCipher:
 
     # --- helpers --------------------------------------------------------------------------------
 
-    def _open_sealed(self, sender: MemberId, datagram: bytes) -> Opened | Dropped:
+    def _open_sealed(self, sender: MemberId, datagram: bytes) -> Opened | DropReason:
         session = self._sessions.get(sender)
         if session is None:
             public_key = self._lookup_key(sender)
             if public_key is None:
-                return DROPPED[DropReason.UNKNOWN_SENDER]
-            try:
-                session = self._session(sender, public_key)
-            except MalformedMessage:
-                return _MALFORMED
+                return DropReason.UNKNOWN_SENDER
+            session = self._session(sender, public_key)
         else:
             self._sessions.move_to_end(sender)
         header, nonce = datagram[:HEADER_SIZE], datagram[HEADER_SIZE:_BODY_START]
@@ -298,28 +294,25 @@ class DatagramCipher:
             session.introduction_size = 0
         return opened
 
-    def _open_introduction(self, now: float, sender: MemberId, datagram: bytes) -> Opened | Dropped:
+    def _open_introduction(self, now: float, sender: MemberId, datagram: bytes) -> Opened | DropReason:
         header, nonce = datagram[:HEADER_SIZE], datagram[HEADER_SIZE:_BODY_START]
         key = self._introduction_key(header[2:_KEY_ID_END], sender)
         if key is None:
-            return _UNKNOWN_KEY
+            return DropReason.UNKNOWN_KEY
         body = open_sealed(datagram[_BODY_START:], header + self._id, nonce, key)
         if body is None:
-            return _NOT_OPENED
+            return DropReason.NOT_OPENED
         parts = _split_introduction(body)
         if parts is None:
-            return _MALFORMED
+            return DropReason.MALFORMED
         record = self._open_record(now, parts[0], lambda: self._is_known_sender(sender, header, nonce, parts[1]))
         if not isinstance(record, Record):
             return record
         if record.id != sender:
-            return _MALFORMED
+            return DropReason.MALFORMED
         if self._is_held_back(record):  # leave the replay window to the process that owns the id
             return Opened(sender, EMPTY_PACKET, record, b"")
-        try:
-            session = self._session(sender, record.public_key)
-        except MalformedMessage:
-            return _MALFORMED
+        session = self._session(sender, record.public_key)
         opened = self._open_inner(sender, session, header, nonce, parts[1], len(datagram))
         if type(opened) is not Opened:
             return opened
@@ -336,7 +329,7 @@ class DatagramCipher:
             return False
         return key is not None and open_sealed(inner, header, nonce, key) is not None
 
-    def _open_record(self, now: float, raw: bytes, is_known_sender: Callable[[], bool]) -> Record | Dropped:
+    def _open_record(self, now: float, raw: bytes, is_known_sender: Callable[[], bool]) -> Record | DropReason:
         """Verify an introduction's record, subject to the rate limit on newcomers.
 
         Cached records and known peers are exempt, or a flood of newcomers could block a member's refutations. A bad
@@ -346,32 +339,27 @@ class DatagramCipher:
         statement = self._verifier.recall(raw)
         if statement is None:
             if not self._newcomers.take(now) and not is_known_sender():
-                return DROPPED[DropReason.INTRODUCTION_BUDGET]
-            try:
-                statement = self._verifier.open_statement(raw)
-            except MalformedMessage:
-                return _MALFORMED
-            except BadSignature:
-                return DROPPED[DropReason.BAD_SIGNATURE]
-        return statement if isinstance(statement, Record) else _MALFORMED
+                return DropReason.INTRODUCTION_BUDGET
+            statement = self._verifier.open_statement(raw)
+        return statement if isinstance(statement, Record) else DropReason.MALFORMED
 
     def _open_inner(
         self, sender: MemberId, session: PeerSession, header: bytes, nonce: bytes, sealed: bytes, size: int
-    ) -> Opened | Dropped:
+    ) -> Opened | DropReason:
         """Decrypt the layer under the session key, check it for replay, and update the session."""
         key = session.receive_key(header[2:_KEY_ID_END])
         if key is None:
-            return _UNKNOWN_KEY
+            return DropReason.UNKNOWN_KEY
         text = open_sealed(sealed, header, nonce, key)
         if text is None:
-            return _NOT_OPENED
+            return DropReason.NOT_OPENED
         start, counter = _COUNT.unpack_from(nonce)
         newest_key_id = text[:PREFIX_SIZE]
         window = session.window
         if start > window.start >= 0:  # the peer restarted, and may have forgotten us
             session.answered = session.introduced = False
         if not window.accept(start, counter):
-            return DROPPED[DropReason.REPLAYED]
+            return DropReason.REPLAYED
         if newest_key_id != session.shown_key_id:
             session.set_newest_key(newest_key_id)
         session.credit = min(session.credit + size, CREDIT_MAX)

@@ -29,7 +29,7 @@ from nacl.exceptions import CryptoError
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.security.aead import KEY_SIZE
-from shoal.protocol.security.channel import Channel, FrameOpener, FrameSealer, FrameType
+from shoal.protocol.security.channel import Channel, FrameCipher, FrameType
 from shoal.protocol.security.handshake_failure import (
     HandshakeFailed,
     HandshakeRefused,
@@ -101,8 +101,8 @@ class _Side(ABC):
         self._buffer = FrameBuffer(HELLO_SIZE_MAX)
         self._own_frame = b""
         self._transcript = b""
-        self._sealer: FrameSealer | None = None
-        self._opener: FrameOpener | None = None
+        self._sealer: FrameCipher | None = None
+        self._opener: FrameCipher | None = None
         self.state = state
         self.peer: PeerHello | None = None
         """The authenticated peer. None before `DECIDING`."""
@@ -201,9 +201,9 @@ class _Side(ABC):
     def _check_claim(self) -> None:
         """Check the peer's hello, now that an encrypted frame shows that it was not replayed."""
 
-    @abstractmethod
     def _after_proof(self) -> bytes:
         """Check the peer after its proof was verified, and return the response."""
+        return b""
 
     def _seal(self, kind: FrameType, text: bytes = b"") -> bytes:
         if self._sealer is None:
@@ -230,8 +230,8 @@ class _Side(ABC):
             blake2b(shared + self._transcript, key=cluster_key, person=person, digest_size=KEY_SIZE).digest()
             for person in _SESSION_PERSONS
         ]
-        self._sealer = FrameSealer(keys[self._role])
-        self._opener = FrameOpener(keys[1 - self._role])
+        self._sealer = FrameCipher(keys[self._role])
+        self._opener = FrameCipher(keys[1 - self._role])
 
     def _met_own_id(self, peer: PeerHello, reply: bytes = b"") -> HandshakeFailed:
         """Return the exception for a peer with our id: either this process, or a copy of it."""
@@ -375,9 +375,6 @@ class Responder(_Side):
 
     def _check_claim(self) -> None:
         """Do nothing: the hello was checked on arrival, and a replayer learns nothing from the result."""
-
-    def _after_proof(self) -> bytes:
-        return b""
 
 
 def _refused_in_clear(reason: Refusal) -> HandshakeRefused:

@@ -212,8 +212,6 @@ def _hello_key(cluster_key: bytes) -> bytes:
 
 def _read_content(value: Any, kind: int, key_id: bytes, version: int) -> PeerHello:
     id, public_key, name, license_id, cluster_id, host, port, purpose, begun, start = expect_fields(value, "hello", 10)
-    if type(name) is not str:
-        raise MalformedMessage("name must be a string")
     least = 1 if kind == TYPE_INITIATOR else 0
     number = expect_int(purpose, "purpose", max(Purpose) if least else 0, least)
     return PeerHello(

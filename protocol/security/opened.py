@@ -1,6 +1,5 @@
 """The result of receiving a datagram: its payload, or the reason it was dropped."""
 
-from dataclasses import dataclass
 from enum import Enum
 from typing import NamedTuple
 
@@ -28,13 +27,6 @@ class DropReason(Enum):
     MALFORMED = "malformed"
 
 
-@dataclass(frozen=True, slots=True)
-class Dropped:
-    """A datagram that was discarded."""
-
-    reason: DropReason
-
-
 class Opened(NamedTuple):
     """An authenticated datagram that is not a replay.
 
@@ -46,7 +38,3 @@ class Opened(NamedTuple):
     introduction: Record | None
     """The sender's verified record, when it introduced itself."""
     newest_key_id: bytes
-
-
-DROPPED = {reason: Dropped(reason) for reason in DropReason}
-"""Preallocated results, so that dropping a datagram allocates nothing."""

@@ -8,7 +8,7 @@ from nacl.exceptions import CryptoError
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.security.identity import Identity, exchange_key
 from shoal.protocol.security.key_source import KeySource
-from shoal.protocol.ulid import ClusterId, MemberId
+from shoal.protocol.ulid import MemberId
 
 WINDOW = 1_024
 """Counters remembered below the highest one seen. A sender uses one counter for all its peers, so this covers about ten
@@ -29,23 +29,6 @@ def share_secret(identity: Identity, peer_public_key: bytes) -> bytes:
         return crypto_scalarmult(identity.exchange_secret, exchange_key(peer_public_key))
     except CryptoError:
         raise MalformedMessage("cannot derive a shared secret from the public key") from None
-
-
-def derive_pair_key(
-    *,
-    cluster_key: bytes,
-    shared: bytes,
-    sender: tuple[MemberId, bytes],
-    receiver: tuple[MemberId, bytes],
-    cluster_id: ClusterId,
-) -> bytes:
-    """Return the key that seals datagrams from `sender` to `receiver`, each an id and its public key.
-
-    BLAKE2b (key = cluster key, person "shoal-datagram-1", 32 bytes) over the shared secret, sender id,
-    receiver id, sender's and receiver's Ed25519 public keys, cluster id.
-    """
-    text = shared + sender[0] + receiver[0] + sender[1] + receiver[1] + cluster_id
-    return blake2b(text, key=cluster_key, person=_PAIR_PERSON, digest_size=_PAIR_KEY_SIZE).digest()
 
 
 class ReplayWindow:
@@ -93,7 +76,7 @@ class PeerSession:
     __slots__ = (
         "_identity",
         "_keyring",
-        "_peer",
+        "_peer_id",
         "_receive_keys",
         "_send",
         "_shared",
@@ -101,6 +84,7 @@ class PeerSession:
         "credit",
         "introduced",
         "introduction_size",
+        "public_key",
         "shown_key_id",
         "window",
     )
@@ -113,7 +97,9 @@ class PeerSession:
         """
         self._identity = identity
         self._keyring = keyring
-        self._peer = (peer_id, public_key)
+        self._peer_id = peer_id
+        self.public_key = public_key
+        """The peer's Ed25519 key."""
         self._shared = share_secret(identity, public_key)
         self._send: tuple[bytes, bytes] | None = None
         self._receive_keys: dict[bytes, bytes] = {}
@@ -129,19 +115,11 @@ class PeerSession:
         self.shown_key_id: bytes | None = None
         """The newest cluster key that the peer has advertised."""
 
-    @property
-    def public_key(self) -> bytes:
-        """The peer's Ed25519 key."""
-        return self._peer[1]
-
     def send_key(self) -> tuple[bytes, bytes]:
         """Return the key id and key for sending: based on the peer's newest key if we have it, else on the primary."""
         if self._send is None:
-            cluster_key = None
             key_id = self.shown_key_id
-            if key_id is not None:
-                cluster_key = self._keyring.key_for(key_id, self._peer[0])
-            if key_id is None or cluster_key is None:
+            if key_id is None or (cluster_key := self._keyring.key_for(key_id, self._peer_id)) is None:
                 key_id = self._keyring.primary
                 cluster_key = self._keyring.key_for(key_id)
             self._send = (key_id, self._derive(cluster_key or b"", outgoing=True))
@@ -151,7 +129,7 @@ class PeerSession:
         """Return the key for the peer's datagrams under a cluster key, or None if it may not use that key."""
         key = self._receive_keys.get(key_id)
         if key is None:
-            cluster_key = self._keyring.key_for(key_id, self._peer[0])
+            cluster_key = self._keyring.key_for(key_id, self._peer_id)
             if cluster_key is None:
                 return None
             key = self._receive_keys[key_id] = self._derive(cluster_key, outgoing=False)
@@ -168,11 +146,12 @@ class PeerSession:
         self._receive_keys.clear()
 
     def _derive(self, cluster_key: bytes, *, outgoing: bool) -> bytes:
-        me = (self._identity.id, self._identity.public_key)
-        return derive_pair_key(
-            cluster_key=cluster_key,
-            shared=self._shared,
-            sender=me if outgoing else self._peer,
-            receiver=self._peer if outgoing else me,
-            cluster_id=self._keyring.cluster_id,
-        )
+        """Return the key that seals datagrams in one direction.
+
+        BLAKE2b (key = cluster key, person "shoal-datagram-1", 32 bytes) over the shared secret, sender id,
+        receiver id, sender's and receiver's Ed25519 public keys, cluster id.
+        """
+        me, peer = (self._identity.id, self._identity.public_key), (self._peer_id, self.public_key)
+        sender, receiver = (me, peer) if outgoing else (peer, me)
+        text = self._shared + sender[0] + receiver[0] + sender[1] + receiver[1] + self._keyring.cluster_id
+        return blake2b(text, key=cluster_key, person=_PAIR_PERSON, digest_size=_PAIR_KEY_SIZE).digest()

@@ -138,10 +138,10 @@ class Verifier:
         if not self._check(raw[:SIGNATURE_SIZE], statement_text(self._cluster_id, raw[SIGNATURE_SIZE:]), key):
             if author in self._disputed or (held is None and not isinstance(statement, Record)):
                 return None
-            raise BadSignature(f"{format_ulid(statement_author(statement))} did not sign this statement")
+            raise BadSignature(f"{format_ulid(author)} did not sign this statement")
         self.verified_count += 1
         if held is not None and key != held:
-            self._dispute(author)
+            put_bounded(self._disputed, author, None, DISPUTED_MAX)
             return None
         if held is None and isinstance(statement, Record):
             put_bounded(self._shown, author, key, SHOWN_MAX)
@@ -171,9 +171,6 @@ class Verifier:
     def remember(self, statement: Statement) -> None:
         """Cache a statement without verifying it. Use this for statements that this node signed or stored."""
         put_bounded(self._remembered, statement.raw, statement, self._remembered_max, refresh=True)
-
-    def _dispute(self, id: MemberId) -> None:
-        put_bounded(self._disputed, id, None, DISPUTED_MAX)
 
     def _issuer_key(self, statement: Revocation | KeyChange) -> bytes | None:
         """Return the issuer key embedded in a statement, or None if the statement must be ignored."""

@@ -3,14 +3,15 @@
 `unpack` and the `expect_*` functions raise only MalformedMessage.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from ipaddress import ip_address
 from typing import Any
 
 import msgpack
 
-from shoal.protocol.error import MalformedMessage
+from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.ulid import ULID_SIZE, MemberId
 from shoal.protocol.wire.text import find_refused
 
@@ -87,6 +88,19 @@ def _take_scanner() -> msgpack.Unpacker:
         return msgpack.Unpacker(max_buffer_size=REUSED_SCANNER_SIZE)
 
 
+@contextmanager
+def as_request(what: str, prefix: str = "") -> Iterator[None]:
+    """Raise InvalidRequest if a local value cannot be encoded, or if other members would reject it."""
+    try:
+        yield
+    except UnicodeEncodeError:
+        raise InvalidRequest(f"{what} contains invalid Unicode") from None
+    except OverflowError:
+        raise InvalidRequest(f"{what} contains a number that is out of range") from None
+    except MalformedMessage as error:
+        raise InvalidRequest(f"{prefix}{error}") from None
+
+
 def expect_tuple(value: Any, what: str, size: int) -> tuple[Any, ...]:
     """Accept an array of exactly `size` items."""
     if type(value) is not tuple or len(value) != size:
@@ -145,6 +159,13 @@ def expect_blob(value: Any, what: str, size_max: int) -> bytes:
     if type(value) is not bytes or len(value) > size_max:
         raise MalformedMessage(f"{what} must be at most {size_max} bytes")
     return value
+
+
+def expect_chunks(value: Any, what: str, size: int, count_max: int) -> tuple[Any, ...]:
+    """Accept at most `count_max` concatenated items of `size` bytes, and split them."""
+    if len(expect_blob(value, what, size * count_max)) % size:
+        raise MalformedMessage(f"{what} are truncated: they must be {size} bytes each")
+    return tuple(value[at : at + size] for at in range(0, len(value), size))
 
 
 def expect_id(value: Any) -> MemberId:

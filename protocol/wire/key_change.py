@@ -14,9 +14,9 @@ from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.field import (
     U63_MAX,
-    expect_blob,
     expect_bool,
     expect_bytes,
+    expect_chunks,
     expect_fields,
     expect_id,
     expect_int,
@@ -111,9 +111,8 @@ def read_key_change(raw: bytes, body: Any) -> KeyChange:
     known = KeyStep(expect_int(step, "step", max(KeyStep), min(KeyStep)))
     adds = known is KeyStep.ADD
     expect_bytes(key, "key" if adds else "key id", CLUSTER_KEY_SIZE if adds else KEY_ID_SIZE)
-    expect_blob(tails, "list of excluded IDs", SHUT_OUT_MAX * _TAIL_SIZE)
-    if len(tails) % _TAIL_SIZE or (tails and not (adds and rotates)):
-        raise MalformedMessage("excluded IDs are truncated, or the key change does not add a rotation's key")
+    if tails and not (adds and rotates):
+        raise MalformedMessage("the key change has excluded IDs, but does not add a rotation's key")
     return KeyChange(
         raw,
         expect_id(issuer),
@@ -123,5 +122,5 @@ def read_key_change(raw: bytes, body: Any) -> KeyChange:
         expect_bool(rotates, "rotates"),
         key if adds else b"",
         derive_key_id(key) if adds else key,
-        tuple(tails[at : at + _TAIL_SIZE] for at in range(0, len(tails), _TAIL_SIZE)),
+        expect_chunks(tails, "excluded IDs", _TAIL_SIZE, SHUT_OUT_MAX),
     )

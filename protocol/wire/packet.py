@@ -19,6 +19,7 @@ from shoal.protocol.wire.field import (
     U32_MAX,
     U64_MAX,
     expect_blob,
+    expect_chunks,
     expect_fields,
     expect_host,
     expect_id,
@@ -28,7 +29,7 @@ from shoal.protocol.wire.field import (
     pack,
     unpack,
 )
-from shoal.protocol.wire.key_change import KEY_ID_SIZE
+from shoal.protocol.wire.key_change import KEY_COUNT_MAX, KEY_ID_SIZE
 from shoal.protocol.wire.layout import Layouts
 from shoal.protocol.wire.message import (
     Ack,
@@ -74,8 +75,6 @@ PACKET_SIZE_MAX = 1_400
 """The size of a datagram on the wire. It fits an Ethernet frame with space for tunnels (memberlist's value)."""
 PACKET_ITEM_MAX = 64
 """Messages and claims per packet. No legitimate packet of 1,400 bytes has more."""
-KEYS_SHOWN_MAX = 8
-"""A keyring has at most this many installed keys."""
 BUDGET_MS_MAX = 600_000
 """No probe lasts ten minutes, even on a slow profile at the highest awareness score."""
 
@@ -193,13 +192,7 @@ def _read_padding(item: tuple[Any, ...]) -> Message:
 
 def _read_keys_shown(item: tuple[Any, ...]) -> Message:
     _, ids, view_hash = expect_fields(item, "keys shown", 3)
-    expect_blob(ids, "key ids", KEYS_SHOWN_MAX * KEY_ID_SIZE)
-    if len(ids) % KEY_ID_SIZE:
-        raise MalformedMessage(f"key IDs must be {KEY_ID_SIZE} bytes each")
-    return KeysShown(
-        tuple(ids[at : at + KEY_ID_SIZE] for at in range(0, len(ids), KEY_ID_SIZE)),
-        expect_int(view_hash, "hash", U64_MAX),
-    )
+    return KeysShown(expect_chunks(ids, "key ids", KEY_ID_SIZE, KEY_COUNT_MAX), expect_int(view_hash, "hash", U64_MAX))
 
 
 _LAYOUTS: Layouts[Message] = Layouts(

@@ -314,12 +314,14 @@ def decode_statement(raw: bytes) -> Statement:
     raise UnknownStatement(f"unknown statement kind {kind} (expected 1 to 6)")
 
 
-def check_name(name: str) -> str:
+def check_name(name: object) -> str:
     """Accept a member name.
 
     Raises:
         MalformedMessage: the name is not 1 to 64 letters, digits, ".", "_" or "-" starting with a letter or digit.
     """
+    if not isinstance(name, str):
+        raise MalformedMessage("name must be a string")
     if not NAME_PATTERN.match(name):
         raise MalformedMessage(
             f"invalid member name {name[:80]!r}: must be 1 to {NAME_LENGTH_MAX} letters, digits, '.', '_' or '-', "
@@ -381,8 +383,6 @@ def _read_record(raw: bytes, body: Any) -> Record:
     ) = expect_fields(body, "record", _RECORD_FIELD_COUNT)  # fmt: skip
     capabilities, grace_s = (*body[_RECORD_FIELD_COUNT:], 0, 0)[:2]
     is_stopping = type(capabilities) is int and type(grace_s) is int and grace_s > 0 and not has_left
-    if type(name) is not str:
-        raise MalformedMessage("name must be a string")
     if type(flat_tags) is not tuple or len(flat_tags) % 2:
         raise MalformedMessage("tags must be key-value pairs")
     lowest, highest, current = expect_tuple(protocol_range, "protocol range", 3)

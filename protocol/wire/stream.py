@@ -6,7 +6,6 @@ delegates the lists of a sync to `sync`.
 The decoder raises only MalformedMessage and whatever `open_statement` and `open_segment` raise.
 """
 
-from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -82,23 +81,18 @@ def decode_stream_message(
     item = unpack(data)
     if type(item) is not tuple or not item or type(item[0]) is not int:
         raise MalformedMessage("a stream message must be an array that begins with its kind")
-    if item[0] == kinds.TUNNEL_PACKET:
-        payload = expect_blob(expect_fields(item, "tunnel packet", 2)[1], "packet", STREAM_MESSAGE_SIZE_MAX)
-        return TunnelPacket(decode_packet(payload, open_statement, open_segment))
-    read = _STREAM_READERS.get(item[0])
-    if read is None:
-        return _LAYOUTS.read(item)
-    return read(item, open_statement)
-
-
-def _read_join(item: tuple[Any, ...], open_statement: OpenStatement) -> StreamMessage:
-    _, record = expect_fields(item, "join", 2)
-    return Join(_record_claim(record, open_statement))
-
-
-def _read_join_answer(item: tuple[Any, ...], open_statement: OpenStatement) -> StreamMessage:
-    _, record, reach = expect_fields(item, "join response", 3)
-    return JoinAnswer(_record_claim(record, open_statement), expect_bool(reach, "reach"))
+    match item[0]:
+        case kinds.TUNNEL_PACKET:
+            payload = expect_blob(expect_fields(item, "tunnel packet", 2)[1], "packet", STREAM_MESSAGE_SIZE_MAX)
+            return TunnelPacket(decode_packet(payload, open_statement, open_segment))
+        case kinds.JOIN:
+            _, record = expect_fields(item, "join", 2)
+            return Join(_record_claim(record, open_statement))
+        case kinds.JOIN_ANSWER:
+            _, record, reach = expect_fields(item, "join response", 3)
+            return JoinAnswer(_record_claim(record, open_statement), expect_bool(reach, "reach"))
+    read = SYNC_READERS.get(item[0])
+    return _LAYOUTS.read(item) if read is None else read(item, open_statement)
 
 
 def _record_claim(item: Any, open_statement: OpenStatement) -> Claim:
@@ -118,8 +112,3 @@ _LAYOUTS: Layouts[StreamMessage] = Layouts(
         kinds.SYNC_END: (SyncEnd, []),
     }
 )
-_STREAM_READERS: dict[int, Callable[[tuple[Any, ...], OpenStatement], StreamMessage]] = {
-    kinds.JOIN: _read_join,
-    kinds.JOIN_ANSWER: _read_join_answer,
-    **SYNC_READERS,
-}

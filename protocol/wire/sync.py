@@ -81,13 +81,13 @@ def _read_sync_summaries(item: tuple[Any, ...], _: OpenStatement) -> StreamMessa
 
 def _read_sync_claims(item: tuple[Any, ...], open_statement: OpenStatement) -> StreamMessage:
     _, raw_claims, wanted, forgotten, last = expect_fields(item, "sync claims", 5)
-    expect_array(raw_claims, "claims", CLAIMS_MAX)
-    if sum(map(_raw_size, raw_claims)) > CLAIMS_SIZE_MAX:
+    raws = list(map(_raw, expect_array(raw_claims, "claims", CLAIMS_MAX)))
+    if sum(map(len, raws)) > CLAIMS_SIZE_MAX:
         raise MalformedMessage(f"claims exceed {CLAIMS_SIZE_MAX} bytes")
     expect_array(wanted, "wanted", WANTED_MAX)
     expect_array(forgotten, "forgotten", WANTED_MAX)
     # records first: accusations can be checked only with the keys of their authors
-    order = sorted(range(len(raw_claims)), key=lambda index: not _is_record(raw_claims[index]))
+    order = sorted(range(len(raws)), key=lambda index: not raws[index].startswith(bytes([KIND_RECORD]), SIGNATURE_SIZE))
     claims = {index: read_claim(raw_claims[index], open_statement) for index in order}
     gone = []
     for entry in forgotten:
@@ -117,15 +117,10 @@ SYNC_READERS: dict[int, Callable[[tuple[Any, ...], OpenStatement], StreamMessage
 }
 
 
-def _raw_size(item: Any) -> int:
-    """Return the size of the statement in an item, or 0 for an invalid item, which is rejected later."""
+def _raw(item: Any) -> bytes:
+    """Return the statement in an item, or nothing for an invalid item, which is rejected later."""
     raw = item[0] if type(item) is tuple and item else item
-    return len(raw) if type(raw) is bytes else 0
-
-
-def _is_record(item: Any) -> bool:
-    raw = item[0] if type(item) is tuple and item else item
-    return type(raw) is bytes and raw[SIGNATURE_SIZE : SIGNATURE_SIZE + 1] == bytes((KIND_RECORD,))
+    return raw if type(raw) is bytes else b""
 
 
 def _topic(value: Any) -> Topic:

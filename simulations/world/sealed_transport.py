@@ -13,7 +13,7 @@ from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
 from shoal.protocol.rekey.updater import tag_key_changes
 from shoal.protocol.security.datagram import MUTE_S, sealing_key_id
 from shoal.protocol.security.identity import Identity, StatementSigner
-from shoal.protocol.security.opened import Dropped, DropReason
+from shoal.protocol.security.opened import DropReason
 from shoal.protocol.swim.context import Sign
 from shoal.protocol.swim.effects import KeyChangeReceived, Send
 from shoal.protocol.swim.gossip.gossiper import Room
@@ -188,8 +188,8 @@ class SealedTransport:
         world, guard = self._world, self._guards[target.index]
         now = target.now(world.schedule.now)
         opened = guard.cipher.open(now, datagram)
-        if isinstance(opened, Dropped):
-            self.drops[opened.reason.value] += 1
+        if isinstance(opened, DropReason):
+            self.drops[opened.value] += 1
             return
         sender, introduction = opened.sender, opened.introduction
         try:

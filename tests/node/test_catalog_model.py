@@ -44,7 +44,7 @@ def _value(rng: Random, key: bytes, version: int) -> bytes:
         return rng.choice((b"", GARBAGE))
     service = Service("a", rng.choice(("web", "Web", "db")), ("t" * rng.choice((1, 300)),)).encode()
     check = Check("a", str(version), rng.choice(list(CheckStatus)), service_id=rng.choice(("", *IDS))).encode()
-    if ExternalKey.is_one(key):
+    if key.startswith(b"x"):
         body = {b"n": ExternalNode("x", str(version)).encode(), b"s": service, b"c": check}[key[1:2]]
         return ExternalEntry(version, body).encode()
     return {b"s": service, b"c": check, b"v": Coordinate().encode()}[key[:1]]

@@ -124,7 +124,8 @@ class Watches:
         context = self._context
         if context.silent:
             return
-        successors = self._successors()
+        capable = (id for id in ring_successors(context) if context.is_capable(id, CAN_WATCH))
+        successors = list(islice(capable, WATCHED_COUNT))
         for id in [id for id in self._watched if id not in successors]:
             self._unwatch(id)
         for id in successors:
@@ -137,11 +138,6 @@ class Watches:
                 context.emit(Dial(watch.stream, id, watch.address, Purpose.WATCH))
             elif watch.stream is None:
                 self._arm(watch.dial_at)
-
-    def _successors(self) -> list[MemberId]:
-        """Return the next live members on the ring that accept watch connections and are not restarting."""
-        capable = (id for id in ring_successors(self._context) if self._context.is_capable(id, CAN_WATCH))
-        return list(islice(capable, WATCHED_COUNT))
 
     def _distance(self, id: MemberId) -> tuple[bool, bytes]:
         """Return a sort key that puts this node's successor first and its predecessor last."""

@@ -5,14 +5,13 @@ from collections.abc import Callable, Iterable
 from math import inf
 from typing import NamedTuple
 
-from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import ULID_SIZE, MemberId
-from shoal.protocol.wire.field import expect_blob, expect_bool, expect_bytes, expect_int, expect_tuple
+from shoal.protocol.wire.field import expect_blob, expect_bool, expect_bytes, expect_chunks, expect_int, expect_tuple
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KEY_VERSION_MAX, KeyChange, KeyStep
 from shoal.protocol.wire.statement import RECORD_SIZE_MAX, decode_statement
 
-FORMER_SIZE_MAX = 16_384 * ULID_SIZE
-"""The size in bytes of the member IDs that may still use a former key."""
+ADMITTED_MAX = 16_384
+"""The limit on the members that may receive a key or use a former one. It matches the largest cluster."""
 
 KnownS = Callable[[MemberId], float]
 """Returns how many seconds this node has known a member. It is infinite for the node itself."""
@@ -100,10 +99,7 @@ def read_former(row: object) -> FormerKey:
     """Parse the output of `former_row`. Rows from earlier versions lack the last field."""
     whole = (*row, False) if type(row) is tuple and len(row) == 3 else row
     one, changes, members, is_ended = expect_tuple(whole, "former key", 4)
-    ids = expect_blob(members, "member ids", FORMER_SIZE_MAX)
-    if len(ids) % ULID_SIZE:
-        raise MalformedMessage("truncated list of member IDs")
-    admitted = frozenset(MemberId(ids[at : at + ULID_SIZE]) for at in range(0, len(ids), ULID_SIZE))
+    admitted = frozenset(expect_chunks(members, "member IDs", ULID_SIZE, ADMITTED_MAX))
     return FormerKey(read_held(one), read_changes(changes), admitted, expect_bool(is_ended, "ended"))
 
 

@@ -67,7 +67,8 @@ def _read(lines: list[str]) -> Keyring:
         elif noun == "key" and len(keys) < KEY_COUNT_MAX:
             keys.append(_read_key(value))
         elif noun == "primary" and primary is None:
-            primary = _read_primary(value)
+            key_id, stamp = _split(value, "primary", 2)
+            primary = _read_hex(key_id, "primary"), _read_stamp(stamp)
         else:
             raise InvalidRequest(
                 f"the key file has an unexpected {noun[:20]!r} line: expected one cluster, at most {KEY_COUNT_MAX} "
@@ -100,11 +101,6 @@ def _read_key(value: str) -> tuple[int, bytes]:
     if derive_key_id(key) != _read_hex(key_id, "key id"):
         raise InvalidRequest(f"the key file's key ID {key_id[:8]!r} does not match its key")
     return _read_stamp(stamp), key
-
-
-def _read_primary(value: str) -> tuple[bytes, int]:
-    key_id, stamp = _split(value, "primary", 2)
-    return _read_hex(key_id, "primary"), _read_stamp(stamp)
 
 
 def _split(value: str, noun: str, count: int) -> list[str]:

@@ -30,6 +30,8 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import ChangeKind, Contact
 from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.keys.held_key import ADMITTED_MAX
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import SHUT_OUT_MAX, KeyChange, KeyStep
@@ -46,8 +48,6 @@ CLOSED_EVERY_S = 300.0
 """The minimum time between such pauses, so that an insider cannot block joins by rotating repeatedly."""
 CUT_MARGIN_S = 10.0
 """How long before the first suspicion a partition is assumed to have begun."""
-ADMITTED_MAX = 16_384
-"""The limit on the members that may receive a key or use a former one. It matches the largest cluster."""
 ANSWER_LONGEST_S = 5.0
 """The timeout for a response to `ShowKeys`. Late and unsolicited responses are ignored."""
 RECENT_REVOCATIONS = 4
@@ -117,37 +117,22 @@ class KeySharing:
         self._met_before: frozenset[MemberId] = frozenset()
         self._recent: deque[Revocation] = deque(maxlen=RECENT_REVOCATIONS)
 
-    def set_keys(
-        self,
-        now: float,
-        changes: tuple[KeyChange, ...],
-        key_ids: tuple[bytes, ...],
-        digest: bytes,
-        operator: MemberId | None,
-        former_members: frozenset[MemberId] = frozenset(),
-        earlier: frozenset[bytes] = frozenset(),
-        newest_key_id: bytes = b"",
-    ) -> None:
-        """Update the snapshot of the keyring.
-
-        Args:
-            operator: the ID of the operator key. If it is set, nobody else may change keys.
-            former_members: the members that may still use the most recently retired key.
-            earlier: the IDs of the keys that a rotation in progress will supersede. They are not sent to anyone.
-        """
+    def set_keys(self, now: float, keyring: Keyring, operator: MemberId | None) -> None:
+        """Take a snapshot of the keyring. `operator` is the ID of the operator key, if nobody else may change keys."""
+        changes, key_ids, digest = keyring.changes, keyring.key_ids, keyring.digest
         is_start = not self.key_ids
         if not is_start and digest != self.digest:
             self.changed_at, self.may_differ = now, True
-        self.newest_key_id = newest_key_id
+        self.newest_key_id = keyring.newest_key_id
         self._just_revoked.clear()
         self._changes, self.key_ids, self.digest, self._operator = changes, key_ids, digest, operator
-        self._earlier = earlier
+        self._earlier = keyring.earlier
         rotations = {one.key_id: one for one in changes if one.step is KeyStep.ADD and one.rotates}
         for change in rotations.values():
             if change.key_id not in self._members:
                 self._came_at[change.key_id] = -inf if is_start else now
-                if is_start and former_members:
-                    self._members[change.key_id] = former_members
+                if is_start and keyring.former_members:
+                    self._members[change.key_id] = keyring.former_members
                 else:
                     self._members[change.key_id] = self._known_before(now, change.issuer)
                 self._kept[change.key_id] = (change.issuer, now + CLOSED_S)

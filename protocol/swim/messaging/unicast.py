@@ -17,7 +17,7 @@ from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.swim.values.delivery import AdmitMessage, DeliveryError, MessageEnded, MessageReceived
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.field import U32_MAX
+from shoal.protocol.wire.field import U32_MAX, as_request
 from shoal.protocol.wire.transfer import (
     MESSAGE_PAYLOAD_MAX,
     QUERY_PAYLOAD_MAX,
@@ -58,10 +58,8 @@ class Unicast:
 
     def start_query(self, now: float, members: Iterable[MemberId], name: str, payload: bytes, timeout_s: float) -> int:
         """Start a query and return its ID."""
-        try:
+        with as_request("the query's name"):
             check_query_name(name)
-        except MalformedMessage as error:
-            raise InvalidRequest(str(error)) from None
         _check_size("query", payload, QUERY_PAYLOAD_MAX)
         _check_timeout(timeout_s)
         self._last_id += 1

@@ -10,7 +10,7 @@ from shoal.protocol.security.datagram import (
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.hello import OwnHello
 from shoal.protocol.security.identity import Entropy, Identity, StatementSigner
-from shoal.protocol.security.opened import Dropped, DropReason, Opened
+from shoal.protocol.security.opened import DropReason, Opened
 from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import ClusterId, MemberId
@@ -195,5 +195,5 @@ def opened(node: Node, datagram: bytes, now: float = 0.0) -> Opened:
 def reason(node: Node, datagram: bytes, now: float = 0.0) -> DropReason:
     """Return why a datagram is dropped; fail if it opens."""
     found = node.gate.open(now, datagram)
-    assert isinstance(found, Dropped), found
-    return found.reason
+    assert isinstance(found, DropReason), found
+    return found

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.error import InvalidRequest, MalformedMessage
-from shoal.protocol.security.channel import CHANNEL_TEXT_MAX, Channel, FrameOpener, FrameSealer, FrameType
+from shoal.protocol.security.channel import CHANNEL_TEXT_MAX, Channel, FrameCipher, FrameType
 from shoal.protocol.wire.framing import FRAME_SIZE_MAX, encode_frame
 
 KEYS = (bytes(32), bytes(range(32)))
@@ -14,8 +14,8 @@ KEYS = (bytes(32), bytes(range(32)))
 def make_channels() -> tuple[Channel, Channel]:
     """Return both ends of a channel."""
     return (
-        Channel(FrameSealer(KEYS[0]), FrameOpener(KEYS[1])),
-        Channel(FrameSealer(KEYS[1]), FrameOpener(KEYS[0])),
+        Channel(FrameCipher(KEYS[0]), FrameCipher(KEYS[1])),
+        Channel(FrameCipher(KEYS[1]), FrameCipher(KEYS[0])),
     )
 
 
@@ -104,7 +104,7 @@ def test_channel_refuses_frames_of_the_handshake(kind: FrameType, text: bytes) -
     """Valid frames of a handshake, and a close with a text, raise MalformedMessage in a channel."""
     _, there = make_channels()
     with pytest.raises(MalformedMessage):
-        there.receive(FrameSealer(KEYS[0]).seal(kind, text))
+        there.receive(FrameCipher(KEYS[0]).seal(kind, text))
 
 
 def test_channel_refuses_unknown_types_and_empty_seals() -> None:

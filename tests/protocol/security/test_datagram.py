@@ -17,7 +17,7 @@ from shoal.protocol.security.datagram import (
     PAYLOAD_MAX,
     SEALED_OVERHEAD,
 )
-from shoal.protocol.security.opened import Dropped, DropReason, Opened
+from shoal.protocol.security.opened import DropReason, Opened
 from tests.protocol.security.sample import (
     NOW_MS,
     Node,
@@ -206,7 +206,7 @@ def test_datagram_known_introductions_cost_no_budget() -> None:
     datagrams = [node.seal(receiver) for node in fresh]
     results = [receiver.gate.open(0.0, datagram) for datagram in datagrams]
     assert sum(isinstance(found, Opened) for found in results) == NEWCOMERS_BURST - 1
-    assert results[-1] == Dropped(DropReason.INTRODUCTION_BUDGET)
+    assert results[-1] == DropReason.INTRODUCTION_BUDGET
     assert opened(receiver, known.seal(receiver)).introduction == known.record
     assert opened(receiver, fresh[-1].seal(receiver), now=1.0 / NEWCOMERS_PER_SECOND).sender == fresh[-1].id
 

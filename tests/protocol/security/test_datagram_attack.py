@@ -14,7 +14,7 @@ from shoal.protocol.security.datagram import (
     VERSION_BYTE,
 )
 from shoal.protocol.security.identity import StatementSigner
-from shoal.protocol.security.opened import Dropped, DropReason, Opened
+from shoal.protocol.security.opened import DropReason, Opened
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.wire.statement import SIGNATURE_SIZE, encode_accusation
 from tests.protocol.security.sample import NOW_MS, Node, make_keyring, make_pair, opened, reason
@@ -182,16 +182,16 @@ def test_invalid_stored_public_key_drops_the_datagram() -> None:
 @given(st.binary(max_size=1_500))
 def test_arbitrary_bytes_are_dropped(data: bytes) -> None:
     _, other = make_pair()
-    assert isinstance(other.gate.open(0.0, data), Dropped)
-    assert isinstance(other.gate.open(0.0, b"\xd1\x01" + data), Dropped)
-    assert isinstance(other.gate.open(0.0, b"\xd1\x02" + other.keyring.primary + data), Dropped)
+    assert isinstance(other.gate.open(0.0, data), DropReason)
+    assert isinstance(other.gate.open(0.0, b"\xd1\x01" + data), DropReason)
+    assert isinstance(other.gate.open(0.0, b"\xd1\x02" + other.keyring.primary + data), DropReason)
 
 
 @given(st.binary(max_size=700))
 def test_attack_arbitrary_bodies_of_introductions(body: bytes) -> None:
     """An introduction with any body, as a holder of the cluster key can write it, is dropped without an error."""
     one, other = make_pair()
-    assert isinstance(other.gate.open(0.0, introduction_by_hand(one, other, body)), Dropped)
+    assert isinstance(other.gate.open(0.0, introduction_by_hand(one, other, body)), DropReason)
 
 
 @given(st.integers(0, 10_000), st.booleans())
@@ -202,5 +202,5 @@ def test_attack_mutated_datagrams(bit: int, introduces: bool) -> None:
         one.gate.forget_answer(other.id)
     datagram = one.seal(other)
     mutated = int.from_bytes(datagram, "big") ^ 1 << bit % (len(datagram) * 8)
-    assert isinstance(other.gate.open(0.0, mutated.to_bytes(len(datagram), "big")), Dropped)
+    assert isinstance(other.gate.open(0.0, mutated.to_bytes(len(datagram), "big")), DropReason)
     assert isinstance(other.gate.open(0.0, datagram), Opened)

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
-from shoal.protocol.security.channel import FrameSealer, FrameType
+from shoal.protocol.security.channel import FrameCipher, FrameType
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.handshake_failure import HandshakeFailed, HandshakeRefused
 from shoal.protocol.security.handshake_state import HandshakeState
@@ -130,7 +130,7 @@ def test_attack_signature_under_the_other_role() -> None:
     assert responder._opener is not None
     wrong_label = initiator._identity.sign(initiator._proof_text(1))
     with pytest.raises(HandshakeRefused) as refused:
-        responder.receive(FrameSealer(responder._opener._key).seal(FrameType.PROOF, wrong_label))
+        responder.receive(FrameCipher(responder._opener._key).seal(FrameType.PROOF, wrong_label))
     assert refused.value.reason is Refusal.BAD_SIGNATURE
 
 
@@ -231,7 +231,7 @@ def test_attack_refusal_without_a_known_reason(text: bytes) -> None:
     initiator, responder = make_initiator(), make_responder()
     initiator.receive(responder.receive(initiator.start()))
     assert initiator._opener is not None
-    sealer = FrameSealer(initiator._opener._key)
+    sealer = FrameCipher(initiator._opener._key)
     sealer._counter = initiator._opener._counter
     with pytest.raises(MalformedMessage):
         initiator.receive(sealer.seal(FrameType.REFUSE, text))
@@ -243,7 +243,7 @@ def test_attack_accept_or_proof_of_the_wrong_shape() -> None:
         initiator, responder = make_initiator(), make_responder()
         initiator.receive(responder.receive(initiator.start()))
         assert initiator._opener is not None
-        sealer = FrameSealer(initiator._opener._key)
+        sealer = FrameCipher(initiator._opener._key)
         sealer._counter = initiator._opener._counter
         with pytest.raises(MalformedMessage):
             initiator.receive(sealer.seal(kind, text))
@@ -252,7 +252,7 @@ def test_attack_accept_or_proof_of_the_wrong_shape() -> None:
     assert initiator._sealer is not None
     assert responder._opener is not None
     with pytest.raises(MalformedMessage, match="64 bytes, not 63"):
-        responder.receive(FrameSealer(responder._opener._key).seal(FrameType.PROOF, bytes(63)))
+        responder.receive(FrameCipher(responder._opener._key).seal(FrameType.PROOF, bytes(63)))
 
 
 def test_attack_hello_of_the_other_role() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.refusal import Refusal
-from shoal.protocol.security.channel import FrameSealer, FrameType
+from shoal.protocol.security.channel import FrameCipher, FrameType
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.handshake_failure import HandshakeRefused
 from shoal.protocol.security.handshake_state import (
@@ -39,7 +39,7 @@ class Scene:
         """Return a frame as the peer would encrypt it next, or garbage while there are no keys."""
         if self.side._opener is None:
             return GARBAGE
-        sealer = FrameSealer(self.side._opener._key)
+        sealer = FrameCipher(self.side._opener._key)
         sealer._counter = self.side._opener._counter
         return sealer.seal(kind, text)
 

@@ -9,7 +9,7 @@ import pytest
 from nacl.bindings import crypto_scalarmult, crypto_scalarmult_base
 
 from shoal.protocol.error import MalformedMessage
-from shoal.protocol.security.channel import FrameOpener, FrameType
+from shoal.protocol.security.channel import FrameCipher, FrameType
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.hello import TYPE_INITIATOR, TYPE_RESPONDER, choose_key, open_hello, read_clear
 from shoal.protocol.security.identity import Identity, exchange_key
@@ -75,7 +75,7 @@ def opened(key: bytes, frames: list[bytes]) -> list[bytes]:
     """Return the texts of the frames that a key opens, with any counter."""
     texts = []
     for place, frame in enumerate(frames):
-        opener = FrameOpener(key)
+        opener = FrameCipher(key)
         opener._counter = place
         try:
             kind, text = opener.open(frame)

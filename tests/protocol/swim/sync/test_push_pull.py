@@ -9,6 +9,7 @@ from shoal.protocol.error import MalformedMessage
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import KeyChangeReceived
 from shoal.protocol.swim.engine import Engine
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.sync import push_pull as sync_module
 from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, claims_about, position_of
 from shoal.protocol.swim.sync.push_pull import EXPECTED, PushPullSync, SyncStage
@@ -107,12 +108,18 @@ def test_sync_spreads_a_reap() -> None:
     assert one.membership.hash.digest == other.membership.hash.digest
 
 
+def keyring_with(change):
+    keyring = Keyring.generate(1, bytes)
+    keyring.merge_change(change, lambda _: 0.0)
+    return keyring
+
+
 def test_sync_exchanges_keyrings_that_differ() -> None:
     """Two sides with different keyrings offer them, although their views are equal."""
     one, other = pair()
     ours, theirs = ME.add_key(b"k" * 32), PEER.add_key(b"l" * 32)
-    one.keys.set_keys(0.0, (ours,), (ours.key_id,), b"1" * 16, None)
-    other.keys.set_keys(0.0, (theirs,), (theirs.key_id,), b"2" * 16, None)
+    one.keys.set_keys(0.0, keyring_with(ours), None)
+    other.keys.set_keys(0.0, keyring_with(theirs), None)
     conversation = sync(one, other)
     assert [m.changes for m in conversation.messages if isinstance(m, KeyringOffer)] == [(ours,), (theirs,)]
     assert only(KeyChangeReceived, one.context.drain()) == [KeyChangeReceived(PEER.id, theirs)]
@@ -127,7 +134,7 @@ def test_sync_sends_revocations_before_it_offers_keys(forward: bool) -> None:
     """
     one, other = pair(SUBJECT.record(5))
     added = ME.add_key(b"k" * 32)
-    one.keys.set_keys(0.0, (added,), (added.key_id,), b"1" * 16, None)
+    one.keys.set_keys(0.0, keyring_with(added), None)
     one.handle_packet(0.0, ME.id, packet(ME.revoke(SUBJECT.id, 7)))
     one.put_fact(0.0, 1, b"key", b"value")
     order: list[str] = []
