@@ -207,7 +207,6 @@ class Fields:
     def part_map(self, name: str) -> "dict[str, Fields]":
         """Return a map of objects, reading null as an empty object. Keys keep their case."""
         value = self._container(name, dict, "a map of objects", _is_object)
-        _check_count(name, len(value))
         parts = {_key(name, key): Fields(item or {}) for key, item in value.items()}
         self._parts[name] = list(parts.values())
         return parts
@@ -224,7 +223,6 @@ class Fields:
     def parts(self, name: str) -> "list[Fields]":
         """Return a list of objects, skipping nulls."""
         value = self._container(name, list, "a list of objects", _is_object)
-        _check_count(name, len(value))
         return list(self._parts.setdefault(name, [Fields(item) for item in value if item is not None]))
 
     def _container(self, name: str, shape: type[Any], wanted: str, is_valid: Callable[[object], bool]) -> Any:
@@ -236,6 +234,8 @@ class Fields:
             if not is_valid(item):
                 where = f"item {place}" if shape is list else f"the value of {quote(replace_surrogates(str(place)))}"
                 raise Undecoded(f"{self._label(name)} must be {wanted}, but {where} is {kind_of(item)}")
+        if is_valid is _is_object and len(value) > PARTS_MAX:
+            raise Undecoded(f"{name} has too many objects: {len(value)} (the limit is {PARTS_MAX})")
         return value
 
     def _wrong(self, name: str, wanted: str, value: object) -> Undecoded:
@@ -268,11 +268,6 @@ def _is_blank(value: object) -> bool:
         elif item:
             return False
     return True
-
-
-def _check_count(name: str, count: int) -> None:
-    if count > PARTS_MAX:
-        raise Undecoded(f"{name} has too many objects: {count} (the limit is {PARTS_MAX})")
 
 
 def _number(name: str, value: object) -> float:

@@ -263,7 +263,7 @@ class DatagramCipher:
                 return self._open_introduction(now, sender, datagram)
         except BadSignature:
             return DropReason.BAD_SIGNATURE
-        except MalformedMessage:  # an invalid record or public key
+        except MalformedMessage:  # an invalid introduction, record or public key
             pass
         return DropReason.MALFORMED
 
@@ -302,10 +302,8 @@ class DatagramCipher:
         body = open_sealed(datagram[_BODY_START:], header + self._id, nonce, key)
         if body is None:
             return DropReason.NOT_OPENED
-        parts = _split_introduction(body)
-        if parts is None:
-            return DropReason.MALFORMED
-        record = self._open_record(now, parts[0], lambda: self._is_known_sender(sender, header, nonce, parts[1]))
+        raw, inner = _split_introduction(body)
+        record = self._open_record(now, raw, lambda: self._is_known_sender(sender, header, nonce, inner))
         if not isinstance(record, Record):
             return record
         if record.id != sender:
@@ -313,7 +311,7 @@ class DatagramCipher:
         if self._is_held_back(record):  # leave the replay window to the process that owns the id
             return Opened(sender, EMPTY_PACKET, record, b"")
         session = self._session(sender, record.public_key)
-        opened = self._open_inner(sender, session, header, nonce, parts[1], len(datagram))
+        opened = self._open_inner(sender, session, header, nonce, inner, len(datagram))
         if type(opened) is not Opened:
             return opened
         session.answered = session.answered or session.introduced
@@ -412,13 +410,13 @@ class DatagramCipher:
             session.drop_keys()
 
 
-def _split_introduction(body: bytes) -> tuple[bytes, bytes] | None:
-    """Return an introduction's record and inner layer, or None if their sizes are invalid."""
+def _split_introduction(body: bytes) -> tuple[bytes, bytes]:
+    """Return an introduction's record and inner layer, or raise MalformedMessage if their sizes are invalid."""
     if len(body) < _SIZES.size:
-        return None
+        raise MalformedMessage("truncated introduction")
     record_size, inner_size = _SIZES.unpack_from(body)
     record_end = _SIZES.size + record_size
     end = record_end + inner_size
     if inner_size < TAG_SIZE + PREFIX_SIZE or end > len(body):
-        return None
+        raise MalformedMessage("invalid sizes in an introduction")
     return body[_SIZES.size : record_end], body[record_end:end]
