@@ -366,7 +366,7 @@ def _storage(node: Node) -> tuple[Metric, ...]:
             not node.storage_failure,
         ),
         counter("shoal_state_failures_total", "Failed writes to the data directory.", node.storage_failure_count),
-        gauge("shoal_journal_stored", "1 if the node can write its journal, otherwise 0.", not node.journal_failure),
+        gauge("shoal_journal_stored", "1 if the node can write its journal, otherwise 0.", not node.history.failure),
         counter("shoal_journal_failures_total", "Failed writes to the journal.", node.history.failure_count),
         counter(
             "shoal_journal_dropped_total",

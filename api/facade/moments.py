@@ -18,12 +18,10 @@ def read_moment(text: str, name: str = "since") -> float:
     with suppress(ValueError):
         if not (age_s := parse_seconds(text)) or text[-1].isalpha():  # a plain number may be meant as a Unix time
             return wall_time() - age_s
-    try:
+    with suppress(ValueError, OverflowError):
         moment = datetime.fromisoformat(text.replace(" ", "+"))  # an unescaped plus sign arrives as a space
         if moment.tzinfo is not None:
             return moment.timestamp()
-    except (ValueError, OverflowError):
-        pass
     raise InvalidRequest(
         f"{name}: invalid time {shorten(text)!a}: use a timestamp (2026-11-21T02:28:23Z) or an age (15m)"
     )

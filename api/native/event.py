@@ -20,7 +20,6 @@ import trio
 from msgspec import Raw
 
 from shoal.api.facade import Facade
-from shoal.api.facade.event_fields import check_fields, service_fields
 from shoal.api.facade.events import (
     MEMBERS,
     RING_MAX,
@@ -34,7 +33,9 @@ from shoal.api.facade.events import (
     Kinds,
     ServiceChange,
     UserEvent,
+    check_fields,
     parse_kinds,
+    service_fields,
 )
 from shoal.api.facade.moments import read_moment
 from shoal.api.facade.tokens import Scope

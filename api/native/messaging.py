@@ -208,22 +208,19 @@ class MessagingRoutes(Handlers):
 
         If several readers acknowledge the same message, one succeeds and the others get 404.
         """
-        if not self._facade.messaging.messages().acknowledge(_read_message_id(message_id)):
+        if not self._facade.messaging.messages().acknowledge(_read_id(message_id)):
             raise Problem(404, "NOT_FOUND", "no message in the inbox has this ID: another reader may have taken it")
         return json_response(request, answers.AcceptedAnswer(ok=True))
 
     @operation(Scope.EVENT_READ, PRETTY, answer=answers.AcceptedAnswer)
     async def requeue(self, request: Request, message_id: str) -> Response:
         """Return one of the last 64 acknowledged messages to the front of the inbox, with a new ID."""
-        if not self._facade.messaging.messages().requeue(_read_message_id(message_id)):
+        if not self._facade.messaging.messages().requeue(_read_id(message_id)):
             raise Problem(404, "NOT_FOUND", "no recently acknowledged message has this ID")
         return json_response(request, answers.AcceptedAnswer(ok=True))
 
     def _find_query(self, text: str) -> Query:
-        try:
-            query = self._facade.messaging.pending_query(parse_index(text))
-        except ValueError:
-            query = None
+        query = self._facade.messaging.pending_query(_read_id(text))
         if query is None:
             raise Problem(404, "NOT_FOUND", "no open query has this ID: it may have timed out or been answered")
         return query
@@ -236,37 +233,30 @@ class MessagingRoutes(Handlers):
         write: Writer[T],
         close: Callable[[], None] = lambda: None,
     ) -> Response:
+        """Stream an event for each item, until the source ends, the server stops or the token loses its scope."""
+        closing = request.closing
+        received: list[T | None] = []
 
-        body = _relay(source, write, request.closing, lambda: self._access.allows(request, scope))
-        return self._streams.respond(body, EVENTS_TYPE, STREAMS_MAX, close)
+        async def receive() -> None:
+            received.append(await anext(source, None))
 
+        async def body() -> AsyncIterator[bytes]:
+            yield b"retry: 2000\nid: 0\n\n"
+            while not closing.is_set():
+                await wait_unless_closing(receive, closing, HEARTBEAT_S)
+                if not self._access.allows(request, scope):
+                    yield END_TEXT
+                    return
+                if not received:
+                    yield KEEPALIVE_TEXT
+                elif (item := received.pop()) is None:
+                    return
+                else:
+                    async with aclosing(write(item)) as chunks:
+                        async for chunk in chunks:
+                            yield chunk
 
-async def _relay(
-    source: AsyncIterator[T],
-    write: Writer[T],
-    closing: trio.Event,
-    may_follow: Callable[[], bool],
-) -> AsyncIterator[bytes]:
-    """Yield an event for each item, until the source ends, `closing` is set or `may_follow` returns False."""
-    received: list[T | None] = []
-
-    async def receive() -> None:
-        received.append(await anext(source, None))
-
-    yield b"retry: 2000\nid: 0\n\n"
-    while not closing.is_set():
-        await wait_unless_closing(receive, closing, HEARTBEAT_S)
-        if not may_follow():
-            yield END_TEXT
-            return
-        if not received:
-            yield KEEPALIVE_TEXT
-        elif (item := received.pop()) is None:
-            return
-        else:
-            async with aclosing(write(item)) as chunks:
-                async for chunk in chunks:
-                    yield chunk
+        return self._streams.respond(body(), EVENTS_TYPE, STREAMS_MAX, close)
 
 
 def _event_text(answer: Mapping[str, Any]) -> bytes:
@@ -305,8 +295,8 @@ def _hand_over(request: Request, inbox: Inbox) -> Writer[InboxEntry]:
     return write
 
 
-def _read_message_id(text: str) -> int:
-    """Return 0, which no message has, for a malformed ID."""
+def _read_id(text: str) -> int:
+    """Return 0, which no message or query has, for a malformed ID."""
     try:
         return parse_index(text)
     except ValueError:

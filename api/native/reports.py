@@ -71,16 +71,12 @@ def read_search(parameter: Callable[[str], str | None], kinds: list[str]) -> Sea
     until = read_moment(text, "until") if (text := parameter("until")) else inf
     if since > until:
         raise InvalidRequest("since is later than until: swap them")
-    try:
-        limit = _parse_number(parameter("limit") or str(LIMIT))
-    except ValueError:
-        limit = 0
+    limit = _parse_number(parameter("limit") or str(LIMIT)) or 0
     if not 1 <= limit <= LIMIT_MAX:
         raise InvalidRequest(f"limit must be a whole number from 1 to {LIMIT_MAX}")
-    try:
-        cursor = _parse_number(text) if (text := parameter("cursor")) else None
-    except ValueError:
-        raise InvalidRequest("invalid cursor: pass the `next` field of the previous page") from None
+    cursor = _parse_number(text := parameter("cursor") or "")
+    if text and cursor is None:
+        raise InvalidRequest("invalid cursor: pass the `next` field of the previous page")
     return Search(kinds, limit, parameter("name") or "", since, until, cursor)
 
 
@@ -91,7 +87,7 @@ def entry_answer(fields: dict[str, Any]) -> dict[str, Any]:
     return {"time": format_moment(fields.pop("at")), "kind": fields["kind"], "event": fields["event"], **fields}
 
 
-def _parse_number(text: str) -> int:
-    if not (text.isascii() and text.isdigit()) or int(text).bit_length() > 64:
-        raise ValueError("not an unsigned 64-bit integer")
-    return int(text)
+def _parse_number(text: str) -> int | None:
+    """Return an unsigned 64-bit integer, or None if the text is not one."""
+    is_number = text.isascii() and text.isdigit() and len(text) <= len(str(2**64))
+    return int(text) if is_number and int(text) < 2**64 else None

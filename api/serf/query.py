@@ -1,6 +1,7 @@
 """The `query` command."""
 
 import logging
+from contextlib import nullcontext
 from typing import Final
 
 import trio
@@ -26,8 +27,7 @@ async def run_query(
 ) -> None:
     """Send the acks and responses, then `done` once every member has finished or the query has timed out."""
     wants_acks = request.flag("RequestAck")
-    query = _start(facade, request)
-    try:
+    with _start(facade, request) or nullcontext() as query:
         await connection.send(seq)
         task_status.started()
         while query is not None and (result := await anext(query, None)) is not None:
@@ -35,9 +35,6 @@ async def run_query(
                 await connection.send(seq, _record("response", result.member, result.payload))
             elif isinstance(result, QueryAck) and wants_acks:
                 await connection.send(seq, _record("ack", result.member))
-    finally:
-        if query is not None:
-            query.close()
     await trio.sleep(DONE_DELAY_S)
     await connection.send(seq, _record("done"))
 

@@ -12,7 +12,6 @@ from shoal.node.messaging.values import (
     QueryResult,
     QuerySummary,
     TooManyQueries,
-    check_name,
     check_seconds,
     identify,
 )
@@ -96,7 +95,6 @@ class Asker:
 
     def start(self, name: str, payload: bytes, filter: EventFilter, timeout: float | None) -> RunningQuery:
         """Start a query. `Messaging.query` documents the contract."""
-        check_name(name)
         engine = self._driver.engine
         if timeout is None:
             scale = max(1, math.ceil(math.log10(engine.membership.live_count + 1)))

@@ -8,8 +8,9 @@ so each message still goes to one reader, and a reader that stalls or vanishes h
 
 import threading
 from collections import OrderedDict, deque
+from collections.abc import AsyncIterator
 from itertools import count
-from typing import NamedTuple, Self
+from typing import NamedTuple
 
 import trio
 
@@ -85,7 +86,7 @@ class InboxEntry(NamedTuple):
     message: Message
 
 
-class Inbox:
+class Inbox(AsyncIterator[Message]):
     """The messages that no reader has taken yet, as an async iterator that is safe to cancel.
 
     While it is full, senders get an error.
@@ -107,9 +108,6 @@ class Inbox:
     def waiting_count(self) -> int:
         """The number of unread messages."""
         return len(self._messages)
-
-    def __aiter__(self) -> Self:
-        return self
 
     async def __anext__(self) -> Message:
         while True:
@@ -181,16 +179,13 @@ class Inbox:
         self._add(Message(*identify(self._driver.engine.membership, effect.sender), effect.payload), is_last=True)
 
 
-class InboxCursor:
+class InboxCursor(AsyncIterator[InboxEntry]):
     """What `Inbox.peek` returns. It is safe to cancel, and needs no closing."""
 
     def __init__(self, inbox: Inbox) -> None:
         self._inbox = inbox
         self._ready: deque[int] = deque()
         self._highest_id = 0
-
-    def __aiter__(self) -> Self:
-        return self
 
     async def __anext__(self) -> InboxEntry:
         await trio.lowlevel.checkpoint()

@@ -78,12 +78,9 @@ def compile_pattern(what: str, pattern: str, spent: TimeSpent) -> Callable[[str]
     try:
         return Regexp(pattern, spent).is_in
     except MissingRe2:
-        return _compile_without_re2(what, pattern, spent)
+        pass
     except BadRegexp as error:
         raise InvalidRequest(f"invalid {what} filter: {error}") from None
-
-
-def _compile_without_re2(what: str, pattern: str, spent: TimeSpent) -> Callable[[str], bool]:
     try:
         return Pattern(pattern, spent).is_in
     except BadRegexp as error:

@@ -1,14 +1,15 @@
 """A queue from the engine's synchronous effects to async readers."""
 
 from collections import deque
-from typing import Generic, Self, TypeVar
+from collections.abc import AsyncIterator
+from typing import Self, TypeVar
 
 import trio
 
 T = TypeVar("T")
 
 
-class Mailbox(Generic[T]):
+class Mailbox(AsyncIterator[T]):
     """An async iterator that is safe to cancel. Each item goes to one reader, and the owner enforces the limit.
 
     Unlike a memory channel, it lets its owner inspect and remove the items that are waiting.
@@ -33,9 +34,6 @@ class Mailbox(Generic[T]):
 
     def __exit__(self, *exc_info: object) -> None:
         self.close()
-
-    def __aiter__(self) -> Self:
-        return self
 
     async def __anext__(self) -> T:
         await trio.lowlevel.checkpoint()

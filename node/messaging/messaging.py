@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 from itertools import islice
 
+from shoal.node.arguments import as_text
 from shoal.node.events.bus import EventBus
 from shoal.node.events.event import USER, Event, EventKind, UserEvent
 from shoal.node.messaging.asking import Asker, RunningQuery
@@ -11,7 +12,7 @@ from shoal.node.messaging.filters import build_filter
 from shoal.node.messaging.responding import Query, Responder, Responders
 from shoal.node.messaging.subscription import Subscription
 from shoal.node.messaging.user_events import UserEvents
-from shoal.node.messaging.values import as_payload, check_name
+from shoal.node.messaging.values import as_payload
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
@@ -76,7 +77,7 @@ class Messaging:
             Backpressure: if there is still no capacity after `wait_s`. The event was not fired.
         """
         filter = build_filter(nodes, tags, node, service, service_tag)
-        return await self.events.fire(name, as_payload(payload), filter, coalesce=coalesce, wait_s=wait_s)
+        return await self.events.fire(as_text("a name", name), as_payload(payload), filter, coalesce, wait_s)
 
     def subscribe(self, name: str | None = None, *, replay: bool = False) -> Subscription:
         """Return an async iterator of `UserEvent` and `EventsLost` that starts at this call.
@@ -89,7 +90,7 @@ class Messaging:
             replay: Also yield the events that the node or the cluster still holds, even from before the join.
         """
         if name is not None:
-            check_name(name)
+            as_text("a name", name)
         return Subscription(self._bus, self.start_index(name, replay=replay), name, self.events if replay else None)
 
     def subscribe_from_now(self) -> Subscription:
@@ -148,7 +149,7 @@ class Messaging:
             InvalidRequest: if a limit is exceeded or a pattern is invalid.
             TooManyQueries: if too many queries are open.
         """
-        return self.asker.start(name, as_payload(payload), build_filter(nodes, tags), timeout)
+        return self.asker.start(as_text("a name", name), as_payload(payload), build_filter(nodes, tags), timeout)
 
     def respond(self, name: str | None = None) -> Responder:
         """Receive the queries with this name, or all queries, until the returned responder is closed.
@@ -161,7 +162,7 @@ class Messaging:
             TooManyQueries: if the node has too many responders.
         """
         if name is not None:
-            check_name(name)
+            as_text("a name", name)
         return self.responders.add(name)
 
     def pending_query(self, id: int) -> Query | None:

@@ -1,7 +1,7 @@
 """A reader of user events. It is only a position in the event bus, so a slow reader costs the node nothing."""
 
 from collections import deque
-from typing import Self
+from collections.abc import AsyncIterator
 
 import trio
 
@@ -14,7 +14,7 @@ BATCH_MAX = 512
 TOO_SLOW = "the reader fell behind the node's history"
 
 
-class Subscription:
+class Subscription(AsyncIterator[UserEvent | EventsLost]):
     """An async iterator of user events and loss reports. It is safe to cancel, and needs no closing.
 
     A loss report counts events of all names, because the names of lost events are unknown.
@@ -30,9 +30,6 @@ class Subscription:
         self._replay = replay
         self._replayed: dict[RunKey, int] = {}
         self._skipped_count = -1
-
-    def __aiter__(self) -> Self:
-        return self
 
     async def __anext__(self) -> UserEvent | EventsLost:
         await self._fill()

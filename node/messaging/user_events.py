@@ -24,7 +24,7 @@ from shoal.node.events.bus import EventBus
 from shoal.node.events.event import EventKind, EventsLost, UserEvent
 from shoal.node.messaging.coalescer import Coalescer
 from shoal.node.messaging.filters import Matcher
-from shoal.node.messaging.values import check_name, identify
+from shoal.node.messaging.values import identify
 from shoal.node.runtime.regexp import SlowRegexp
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.storage.error import StoreError
@@ -90,10 +90,9 @@ class UserEvents:
     # --- firing ---------------------------------------------------------------------------------
 
     async def fire(
-        self, name: str, payload: bytes, filter: EventFilter, *, coalesce: bool, wait_s: float | None
+        self, name: str, payload: bytes, filter: EventFilter, coalesce: bool, wait_s: float | None
     ) -> UserEvent:
         """Fire an event, waiting up to `wait_s` for capacity. `Messaging.fire` documents the contract."""
-        check_name(name)
         if filter != NO_FILTER:
             Matcher(filter)
         await trio.lowlevel.checkpoint()
@@ -184,7 +183,12 @@ class UserEvents:
                 self.journal.record(item)
         await self._store(cursors)
         for item in selected:
-            self._route(item)
+            if isinstance(item, EventsLost):
+                self._report(item)
+            elif item.coalesce:
+                self.coalescer.add(self._driver.now, item)
+            else:
+                self._publish(item)
             await self._release_due()
         await self._release_due()
         if self.coalescer.deadline == math.inf:  # filters have excluded the coalescing events
@@ -252,14 +256,6 @@ class UserEvents:
             return is_selected and matcher.matches_services(self._services.services().values())
         except (InvalidRequest, SlowRegexp) as error:
             return str(error)
-
-    def _route(self, event: UserEvent | EventsLost) -> None:
-        if isinstance(event, EventsLost):
-            self._report(event)
-        elif event.coalesce:
-            self.coalescer.add(self._driver.now, event)
-        else:
-            self._publish(event)
 
     async def _release_due(self) -> None:
         if self.coalescer.deadline <= self._driver.now:

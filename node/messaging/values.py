@@ -101,12 +101,6 @@ def as_payload(payload: object) -> bytes:
     return bytes(payload)
 
 
-def check_name(name: object) -> None:
-    """Raise InvalidRequest unless the name of an event or query is a string. The engine checks its content."""
-    if not isinstance(name, str):
-        raise InvalidRequest(f"a name must be a string, not {type(name).__name__}")
-
-
 def check_seconds(what: str, value: object, maximum: float) -> None:
     """Raise InvalidRequest unless a value is a positive number of seconds, at most `maximum`."""
     if not isinstance(value, int | float) or not 0 < value <= maximum:

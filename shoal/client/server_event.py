@@ -46,14 +46,10 @@ def read_events(response: http.client.HTTPResponse, deadline: Deadline) -> Itera
             data.append(value)
         elif not field and not value:
             if data or index is not None:
-                yield _event(kind, index, "\n".join(data))
+                try:
+                    yield ServerEvent(kind, index, msgspec.json.decode(text) if (text := "\n".join(data)) else None)
+                except msgspec.DecodeError:
+                    raise ValueError("event is not valid JSON") from None
             kind, index, data, size = "message", None, [], 0
         elif not field:
             size = 0  # a keepalive comment
-
-
-def _event(kind: str, index: int | None, data: str) -> ServerEvent:
-    try:
-        return ServerEvent(kind, index, msgspec.json.decode(data) if data else None)
-    except msgspec.DecodeError:
-        raise ValueError("event is not valid JSON") from None

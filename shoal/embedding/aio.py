@@ -7,11 +7,11 @@ async with shoal.aio.Cluster(shoal.Config.lan(name="n1", join=["10.0.0.1"])) as 
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast, overload
 
-from shoal.embedding.change import Lost, MemberChange, Watched
+from shoal.embedding.change import BaseChanges, Lost, MemberChange, Watched
 from shoal.embedding.cluster import BaseCluster, Raised, join
 from shoal.embedding.feed import BaseStream
 from shoal.embedding.instance import Instance
@@ -341,20 +341,12 @@ class Cluster(BaseCluster):
         return await self.instances(name, passing=passing)
 
 
-class Changes(Generic[T]):
+class Changes(BaseChanges, AsyncIterator[T | Lost], Generic[T]):
     """An async iterator of changes that ends when the node stops."""
 
     def __init__(self, view: MembersView, kinds: Kinds = MEMBERS) -> None:
         self._news = asyncio.Event()
         self._subscription = view.subscribe(_make_waker(self._news), kinds)
-
-    def include_local(self) -> Self:
-        """Also report when this node itself leaves or returns; return the iterator."""
-        self._subscription.includes_local = True
-        return self
-
-    def __aiter__(self) -> Self:
-        return self
 
     async def __anext__(self) -> T | Lost:
         while True:
@@ -367,7 +359,7 @@ class Changes(Generic[T]):
             await self._news.wait()
 
 
-class Stream(BaseStream[T]):
+class Stream(BaseStream[T], AsyncIterator[T]):
     """An async iterator that ends when it is closed or the node stops. A canceled read loses nothing."""
 
     async def __aenter__(self) -> Self:
@@ -375,9 +367,6 @@ class Stream(BaseStream[T]):
 
     async def __aexit__(self, *raised: *Raised) -> None:
         self.close()
-
-    def __aiter__(self) -> Self:
-        return self
 
     async def __anext__(self) -> T:
         news = asyncio.Event()

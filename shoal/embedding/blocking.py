@@ -8,11 +8,11 @@ with shoal.blocking.Cluster(shoal.Config.lan(name="n1", join=["10.0.0.1"])) as c
 
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast, overload
 
-from shoal.embedding.change import Lost, MemberChange, Watched
+from shoal.embedding.change import BaseChanges, Lost, MemberChange, Watched
 from shoal.embedding.cluster import BaseCluster, Raised, join
 from shoal.embedding.feed import BaseStream, Feed, T_co
 from shoal.embedding.instance import Instance
@@ -385,18 +385,13 @@ class Cluster(BaseCluster):
         return self.instances(name, passing=passing)
 
 
-class Changes(Generic[T]):
+class Changes(BaseChanges, Generic[T]):
     """An iterator of changes that ends when the node stops."""
 
     def __init__(self, view: MembersView, timeout_s: float | None, kinds: Kinds = MEMBERS) -> None:
         self._news = threading.Event()
         self._timeout_s = _read_timeout(timeout_s)
         self._subscription = view.subscribe(self._news.set, kinds)
-
-    def include_local(self) -> Self:
-        """Also report when this node itself leaves or returns; return the iterator."""
-        self._subscription.includes_local = True
-        return self
 
     def __iter__(self) -> Self:
         return self
@@ -421,15 +416,12 @@ class UntimedChanges(Changes[T]):
         return cast("T | Lost", super().__next__())
 
 
-class Stream(BaseStream[T_co]):
+class Stream(BaseStream[T_co], Iterator[T_co]):
     """An iterator that ends when it is closed or the node stops. Any thread may read or close it."""
 
     def __init__(self, feed: Feed[Any], timeout_s: float | None = None, *, is_shared: bool = False) -> None:
         super().__init__(feed, is_shared=is_shared)
         self._timeout_s = _read_timeout(timeout_s)
-
-    def __iter__(self) -> Self:
-        return self
 
     def __next__(self) -> T_co:
         deadline, news = _deadline(self._timeout_s), threading.Event()

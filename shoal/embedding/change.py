@@ -4,6 +4,7 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Self
 
 from shoal.embedding.member import Member
 from shoal.node.events.event import MEMBERS, CheckChange, Kinds, ServiceChange
@@ -93,3 +94,14 @@ class Subscription:
                 lost, self._lost_count = Lost(self._lost_count), 0
                 return lost
             return self._buffer.popleft() if self._buffer else None
+
+
+class BaseChanges:
+    """What the iterators of changes share."""
+
+    _subscription: Subscription
+
+    def include_local(self) -> Self:
+        """Also report when this node itself leaves or returns; return the iterator."""
+        self._subscription.includes_local = True
+        return self

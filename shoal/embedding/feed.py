@@ -130,11 +130,9 @@ class BaseStream(Generic[T_co]):
         self._feed = feed
         self._release = weakref.finalize(self, (lambda: None) if is_shared else feed.close)
         self._release.atexit = False
-        self._is_closed = False
 
     def close(self) -> None:
         """End the iteration, also for a reader that is waiting. Calling this twice is safe."""
-        self._is_closed = True
         self._release()
         self._feed.wake()
 
@@ -145,6 +143,6 @@ class BaseStream(Generic[T_co]):
         self.close()
 
     def _take(self) -> T_co | None:
-        if self._is_closed:
+        if not self._release.alive:
             raise StopAsyncIteration
         return self._feed.take()

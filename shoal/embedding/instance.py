@@ -1,8 +1,7 @@
 """The instances of a service as an embedding program sees them: listing them, and watching the list."""
 
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass, field
-from typing import Self
 
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
@@ -66,7 +65,7 @@ async def list_instances(facade: Facade, name: str, passing: bool = False, tags:
     return found
 
 
-class InstanceWatch:
+class InstanceWatch(AsyncIterator[list[Instance]]):
     """An async iterator that yields a service's instances at once, and again whenever they differ.
 
     Nothing is buffered: a slow reader skips to the latest list, and a canceled read loses nothing.
@@ -80,9 +79,6 @@ class InstanceWatch:
         self._passing = passing
         self._index = 0
         self._seen: list[tuple[str, str, Service, CheckStatus]] | None = None
-
-    def __aiter__(self) -> Self:
-        return self
 
     async def __anext__(self) -> list[Instance]:
         catalog = self._facade.catalog

@@ -38,17 +38,13 @@ def owners(
     `weigh` returns a member's weight, 1 to 100; a member of weight 0 owns nothing.
     """
     members, count = list(members), as_count("count", count)
-    _check_arguments(key, members)
-    ranked = sorted(((score(key, member.id, weigh(member)), member.id, member) for member in members), reverse=True)
-    return [member for best, _, member in ranked[: max(0, count)] if best]
-
-
-def _check_arguments(key: object, members: Iterable[object]) -> None:
     if not isinstance(key, str | bytes | bytearray | memoryview):
         raise invalid("a key", "a string or bytes", key)
     for member in members:
         if not isinstance(getattr(member, "id", None), str):
             raise invalid("each member", "one of Cluster.members() or Node.snapshots()", member)
+    ranked = sorted(((score(key, member.id, weigh(member)), member.id, member) for member in members), reverse=True)
+    return [member for best, _, member in ranked[: max(0, count)] if best]
 
 
 @dataclass(frozen=True, slots=True)

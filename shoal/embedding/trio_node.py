@@ -7,14 +7,14 @@ for `instances` and `register`.
 from collections.abc import AsyncIterator, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
 import trio
 
 from shoal.api.facade import Facade
 from shoal.api.facade.cluster import ClusterOperations
 from shoal.embedding import registration
-from shoal.embedding.change import Lost, MemberChange, Watched
+from shoal.embedding.change import BaseChanges, Lost, MemberChange, Watched
 from shoal.embedding.instance import Instance, InstanceWatch, list_instances
 from shoal.embedding.member import Member as Snapshot
 from shoal.embedding.member import identify
@@ -435,20 +435,12 @@ class Services:
         return await list_instances(self._facade, name, passing)
 
 
-class Changes(Generic[T]):
+class Changes(BaseChanges, AsyncIterator[T | Lost], Generic[T]):
     """An async iterator of changes that ends when the node stops."""
 
     def __init__(self, view: MembersView, kinds: Kinds) -> None:
         self._readers = trio.lowlevel.ParkingLot()
         self._subscription = view.subscribe(self._readers.unpark_all, kinds)
-
-    def include_local(self) -> Self:
-        """Also report when this node itself leaves or returns; return the iterator."""
-        self._subscription.includes_local = True
-        return self
-
-    def __aiter__(self) -> Self:
-        return self
 
     async def __anext__(self) -> T | Lost:
         await trio.lowlevel.checkpoint()

@@ -2,7 +2,7 @@
 
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from datetime import timedelta
 from typing import Self, TypeVar
@@ -121,16 +121,13 @@ class Cluster(run.Base):
             return self._submit(operation, timeout).result()
 
 
-class EventStream:
+class EventStream(Iterator[Event | None]):
     """An iterator of events. It ends when the cluster closes."""
 
     def __init__(self, changes: blocking.Changes[MemberChange], converter: EventConverter | None = None) -> None:
         self._converter = converter or EventConverter(list)
         self._changes = changes
         self._held: deque[Event] = deque()
-
-    def __iter__(self) -> Self:
-        return self
 
     def __next__(self) -> Event | None:
         while not self._held:

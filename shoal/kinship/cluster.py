@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import timedelta
 from typing import Self, TypeVar
@@ -116,16 +116,13 @@ class Cluster(run.Base):
             return await asyncio.wrap_future(self._submit(operation))
 
 
-class EventStream:
+class EventStream(AsyncIterator[Event]):
     """An async iterator of events. It ends when the cluster closes."""
 
     def __init__(self, changes: aio.Changes[MemberChange], converter: EventConverter | None = None) -> None:
         self._converter = converter or EventConverter(list)
         self._changes = changes
         self._held: deque[Event] = deque()
-
-    def __aiter__(self) -> Self:
-        return self
 
     async def __anext__(self) -> Event:
         while not self._held:

@@ -156,15 +156,12 @@ class Ring(Generic[C]):
 
 
 @dataclass(slots=True)
-class _AsyncChanges:
+class _AsyncChanges(AsyncIterator[RingChanged]):
     """Unlike an async generator, this iterator remains usable after a timeout has canceled a read."""
 
     ring: Ring[Any]
     events: AsyncIterator[object]
     held: dict[str, Member]
-
-    def __aiter__(self) -> AsyncIterator[RingChanged]:
-        return self
 
     async def __anext__(self) -> RingChanged:
         async for event in self.events:

@@ -95,7 +95,7 @@ def _membership(node: Node, facade: Subjects) -> Iterator[Problem]:
 
 
 def _operation(node: Node, facade: Subjects) -> Iterator[Problem]:
-    if failure := node.storage_failure or node.journal_failure:
+    if failure := node.storage_failure or node.history.failure:
         yield _problem(Kind.DISK_FAILING, failure, is_critical=bool(node.storage_failure))
     if node.driver.is_often_late:
         yield _problem(Kind.TIMERS_LATE, f"timers keep firing more than {VERY_LATE_S * 1000:.0f} ms late")

@@ -8,7 +8,7 @@ import msgspec
 
 from shoal.agent.handlers.event import HandlerEvent, Origin
 from shoal.agent.handlers.webhook_slack import encode_slack
-from shoal.api.facade.event_fields import check_fields, service_fields
+from shoal.api.facade.events import check_fields, service_fields
 from shoal.api.facade.members import MemberView
 from shoal.node.events.event import CheckChange, ServiceChange
 
