@@ -16,9 +16,6 @@ def log_effects(driver: Driver) -> None:
     """Subscribe the log to a driver's effects."""
     membership = driver.engine.membership
 
-    def on_traced(effect: Traced) -> None:
-        log_trace(effect, "" if effect.about is None else driver.names.find(effect.about))
-
     def consequence(id: MemberId) -> str:
         if driver.engine.context.is_capable(id, STREAM_PACKETS):
             return "events, queries and messages use TCP until then"
@@ -57,7 +54,7 @@ def log_effects(driver: Driver) -> None:
             effect.address,
         )
 
-    driver.subscribe(on_traced, Traced)
+    driver.subscribe(lambda effect: log_trace(effect, driver.names.find), Traced)
     driver.subscribe(on_blocked, DatagramsBlocked)
     driver.subscribe(on_path_changed, PathChanged)
     driver.subscribe(on_duplicate, DuplicateFound)

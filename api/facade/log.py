@@ -9,8 +9,7 @@ import json
 import logging
 import re
 from collections import deque
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, suppress
 from copy import copy
 from math import isfinite
 from typing import Any, Final
@@ -18,6 +17,7 @@ from typing import Any, Final
 import trio
 
 from shoal.api.facade.moments import format_moment
+from shoal.node.process.log import FIELDS
 from shoal.protocol.escape import escape, escape_json, quote
 
 LINES_MAX: Final = 512
@@ -32,8 +32,6 @@ LOG_LEVELS: Final = {
     "warn": logging.WARNING,
     "error": logging.ERROR,
 }
-FIELDS: Final = "fields"
-"""The record attribute that holds an event's fields, as in `node.process.log`."""
 TEMPLATE: Final = "template"
 """The attribute of a retained record that holds its message with `***` in place of each argument."""
 LOST: Final = "log lines were dropped because the client read them too slowly"
@@ -43,27 +41,27 @@ _PLACEHOLDER: Final = re.compile(r"%[-#0-9.]*[a-z]")
 _MARK_WIDTH: Final = len("[ERROR] ")
 
 
+def attach_to_log(handler: logging.Handler) -> ExitStack:
+    """Pass the records of all the node's loggers to a handler, until the result is closed."""
+    logger, attachment = logging.getLogger("shoal"), ExitStack()
+    logger.addHandler(handler)
+    attachment.callback(logger.removeHandler, handler)
+    return attachment
+
+
 class LogFollower(logging.Handler):
     """Buffers the log for one client. Records may arrive on any thread; the client reads them on the Trio thread."""
 
     never_blocks = True
     """Tells the node's logging to call this handler directly instead of through a queue and a thread."""
 
-    def __init__(self, level: int, *, is_json: bool = False) -> None:
+    def __init__(self, level: int, formatter: logging.Formatter) -> None:
         super().__init__(level)
-        self.setFormatter(JsonLine() if is_json else TextLine())
+        self.setFormatter(formatter)
         self._lines: deque[str] = deque()
         self._lost_count = 0
         self._has_lines = trio.Event()
         self._loop = trio.lowlevel.current_trio_token()
-
-    def attach(self) -> None:
-        """Start receiving the records of all the node's loggers."""
-        logging.getLogger("shoal").addHandler(self)
-
-    def detach(self) -> None:
-        """Stop receiving records."""
-        logging.getLogger("shoal").removeHandler(self)
 
     def emit(self, record: logging.LogRecord) -> None:
         """Buffer a record, or count it as lost if the buffer is full."""
@@ -104,15 +102,6 @@ class LogHistory(logging.Handler):
     def __init__(self) -> None:
         super().__init__()
         self._records: deque[logging.LogRecord] = deque(maxlen=LINES_MAX)
-
-    @contextmanager
-    def attached(self) -> Iterator[None]:
-        """Collect the records of all the node's loggers."""
-        logging.getLogger("shoal").addHandler(self)
-        try:
-            yield
-        finally:
-            logging.getLogger("shoal").removeHandler(self)
 
     def emit(self, record: logging.LogRecord) -> None:
         """Keep a copy that refers to no live objects, such as a traceback. This may be called on any thread."""

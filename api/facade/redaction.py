@@ -8,10 +8,11 @@ import logging
 from copy import copy
 from typing import Any, Final
 
-from shoal.api.facade.log import FIELDS, TEMPLATE
+from shoal.api.facade.log import TEMPLATE
 from shoal.node.config.config import SETTINGS, Config
 from shoal.node.config.display import MASK, value_as_json
 from shoal.node.config.schema import Kind
+from shoal.node.process.log import FIELDS
 
 VERBATIM_LOGGERS: Final = frozenset(
     f"shoal.{name}"

@@ -1,11 +1,12 @@
 """The node's log as a streaming response, for /v1/cluster/logs and the monitor routes of Consul and Nomad."""
 
 from collections.abc import AsyncIterator, Callable
+from contextlib import ExitStack
 from functools import partial
 from math import inf
 from typing import Final
 
-from shoal.api.facade.log import LogFollower
+from shoal.api.facade.log import LogFollower, attach_to_log
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.pipeline import OpenStreams, wait_unless_closing
@@ -50,6 +51,7 @@ class LogStreams:
                 if chunk := frame(follower.pop().encode(errors="replace")):
                     yield chunk
 
-        response = self._streams.respond(chunks(), content_type, LOG_STREAMS_MAX, follower.detach)
-        follower.attach()
+        attachment = ExitStack()
+        response = self._streams.respond(chunks(), content_type, LOG_STREAMS_MAX, attachment.close)
+        attachment.enter_context(attach_to_log(follower))
         return response

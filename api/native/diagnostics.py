@@ -81,8 +81,7 @@ class DiagnosticRoutes(Handlers):
         first = OPENED + "".join(f"{formatter.format(record)}\n" for record in earlier).encode()
         if not follows:
             return Response(first, 200, EVENTS_TYPE)
-        follower = LogFollower(level)
-        follower.setFormatter(formatter)
+        follower = LogFollower(level, formatter)
         return self._streams.open(request, follower, first, EVENTS_TYPE, lambda batch: batch or b":\n\n", HEARTBEAT_S)
 
     @operation(Scope.ADMIN, PRETTY, answer=DebugAnswer)

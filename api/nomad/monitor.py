@@ -13,7 +13,7 @@ from typing import Final
 from uuid import UUID
 
 from shoal.api.facade import Facade
-from shoal.api.facade.log import LOG_LEVELS, LogFollower
+from shoal.api.facade.log import LOG_LEVELS, JsonLine, LogFollower, TextLine
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import encode_json
@@ -63,7 +63,7 @@ class NomadMonitor(Handlers):
         query.read("log_include_location", parse_bool, False)
         check_region(self._facade, query)
         self._check_target(query)
-        follower = LogFollower(level, is_json=is_json)
+        follower = LogFollower(level, JsonLine() if is_json else TextLine())
         if is_plain:
             return self._logs.open(request, follower, b"", heartbeat_s=HEARTBEAT_S)
         return self._logs.open(request, follower, HEARTBEAT, JSON_TYPE, _frame, HEARTBEAT_S)

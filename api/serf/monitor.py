@@ -6,7 +6,7 @@ from typing import Final
 
 import trio
 
-from shoal.api.facade.log import LOG_LEVELS, LogFollower, LogHistory, TextLine
+from shoal.api.facade.log import LOG_LEVELS, LogFollower, LogHistory, TextLine, attach_to_log
 from shoal.api.serf.cluster import Rejected
 from shoal.api.serf.connection import Connection
 
@@ -34,16 +34,12 @@ async def follow_log(
     connection: Connection, seq: int, history: LogHistory, level: int, task_status: trio.TaskStatus[None]
 ) -> None:
     """Send the earlier lines, then each new one."""
-    follower = LogFollower(level)
-    follower.setFormatter(SerfLine())
+    follower = LogFollower(level, SerfLine())
     lines = list(map(follower.format, history.records(level)))
-    follower.attach()
-    try:
+    with attach_to_log(follower):
         await connection.begin_stream(seq, task_status)
         while True:
             for line in lines:
                 await connection.send(seq, {"Log": line})
             await follower.wait()
             lines = follower.pop().split("\n")[:-1]
-    finally:
-        follower.detach()

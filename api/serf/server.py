@@ -6,6 +6,7 @@ from typing import Final
 
 import trio
 
+from shoal.api.facade.log import attach_to_log
 from shoal.api.serf.session import Shared, serve_session
 from shoal.node.runtime.keepalive import enable_keepalive
 
@@ -17,23 +18,21 @@ _log: Final = logging.getLogger("shoal.rpc")
 
 async def serve(shared: Shared, listening: socket, task_status: trio.TaskStatus[None]) -> None:
     """Serve the clients of a listening socket until canceled, then close it."""
-    count, has_warned = 0, False
+    count = 0
 
     async def admit(stream: trio.SocketStream) -> None:
-        nonlocal count, has_warned
+        nonlocal count
         if count >= CONNECTIONS_MAX:
-            if not has_warned:
-                _log.warning("the RPC server has reached its limit of %d connections: closing new ones", count)
-            has_warned = True
+            _log.warning("the RPC server has reached its limit of %d connections: closing new ones", count)
             return
-        count, has_warned = count + 1, False
+        count += 1
         try:
             enable_keepalive(stream)
             await serve_session(shared, stream)
         finally:
             count -= 1
 
-    with listening, shared.log_history.attached():
+    with listening, attach_to_log(shared.log_history):
         listener = trio.SocketListener(trio.socket.from_stdlib_socket(listening))
         task_status.started()
         await trio.serve_listeners(admit, [listener])

@@ -34,11 +34,7 @@ TRACE_MARGIN = "  | "
 FindName = Callable[[MemberId], str]
 """Returns the name of a member, or an empty string if it is unknown."""
 
-CHANGE_LEVELS = {
-    ChangeKind.SUSPECT: logging.WARNING,
-    ChangeKind.FAILED: logging.WARNING,
-    ChangeKind.CONFLICT: logging.WARNING,
-}
+WARNING_CHANGES = (ChangeKind.SUSPECT, ChangeKind.FAILED, ChangeKind.CONFLICT)
 _encode_json = json.JSONEncoder(ensure_ascii=False).encode
 _member_log = logging.getLogger("shoal.member")
 _trace_log = logging.getLogger("shoal.trace")
@@ -99,7 +95,7 @@ def _level(change: Change) -> int:
     """Return the log level of a change. A failure detected before this node joined is not a warning."""
     if change.cause is Cause.LISTED_ACCUSED:
         return logging.DEBUG if change.kind is ChangeKind.SUSPECT else logging.INFO
-    return CHANGE_LEVELS.get(change.kind, logging.INFO)
+    return logging.WARNING if change.kind in WARNING_CHANGES else logging.INFO
 
 
 def is_tracing() -> bool:
@@ -107,9 +103,9 @@ def is_tracing() -> bool:
     return _trace_log.isEnabledFor(logging.DEBUG)
 
 
-def log_trace(traced: Traced, name: str) -> None:
-    """Log a routine step of the engine; `name` is the member it concerns, or empty if there is none."""
-    about = {"name": name} if name else {}
+def log_trace(traced: Traced, find_name: FindName) -> None:
+    """Log a routine step of the engine, with the name of the member that it concerns."""
+    about = {"name": name} if traced.about is not None and (name := find_name(traced.about)) else {}
     fields = {key: _shown(key, value) for key, value in traced.fields}
     log_event(_trace_log, logging.DEBUG, traced.step, **about, **fields)
 

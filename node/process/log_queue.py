@@ -195,15 +195,25 @@ class _Queues:
             queue.close()
 
 
-class _Dispatcher(logging.Handler):
-    """Passes a record to each handler that its logger would call, through a queue unless the handler cannot block."""
+class Handoff(logging.Handler):
+    """A logger's filter that takes over the delivery of its records, as the only handler of a relay logger."""
 
     def __init__(self, logger: logging.Logger) -> None:
         super().__init__()
         self._logger = logger
+        self._relay = logging.Logger(logger.name)  # noqa: LOG001
+        """Outside the hierarchy. It runs the remaining filters and `callHandlers`, which error trackers hook."""
+        self._relay.addHandler(self)
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        """Deliver a record, and return False so that the logger does not deliver it again."""
+        filters = self._logger.filters
+        self._relay.filters = filters[filters.index(self) + 1 :]
+        self._relay.handle(record)
+        return False
 
     def handle(self, record: logging.LogRecord) -> bool:
-        """Dispatch a record without holding a lock."""
+        """Pass a record to each of the logger's handlers, through a queue if it can block. Holds no lock."""
         handlers: list[logging.Handler] = []
         logger: logging.Logger | None = self._logger
         while logger is not None:
@@ -217,24 +227,6 @@ class _Dispatcher(logging.Handler):
             else:
                 _queues.of(handler).put(handler, record)
         return True
-
-
-class Handoff(logging.Filter):
-    """A logger's filter that takes over the delivery of its records."""
-
-    def __init__(self, logger: logging.Logger) -> None:
-        super().__init__()
-        self._logger = logger
-        self._relay = logging.Logger(logger.name)  # noqa: LOG001
-        """Outside the hierarchy. It runs the remaining filters and `callHandlers`, which error trackers hook."""
-        self._relay.addHandler(_Dispatcher(logger))
-
-    def filter(self, record: logging.LogRecord) -> bool:
-        """Deliver a record, and return False so that the logger does not deliver it again."""
-        filters = self._logger.filters
-        self._relay.filters = filters[filters.index(self) + 1 :]
-        self._relay.handle(record)
-        return False
 
 
 def dropped_count() -> int:

@@ -15,7 +15,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from shoal.node.process.log import FIELDS, LOGGERS
 from shoal.node.process.periodic import sleep_until_due
@@ -42,22 +42,16 @@ class _Message:
     count: int = 0
 
 
-@dataclass(slots=True)
-class _Repeated:
-    """The recent messages of one template. `others` holds the latest one that exceeded the limit."""
-
-    messages: dict[str, _Message] = field(default_factory=dict)
-    others: _Message | None = None
-
-
 class RepeatLimit(logging.Filter):
     """A logging filter that suppresses and counts repeated warnings. Thread-safe."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         super().__init__()
         self._clock = clock
-        self._templates: dict[Template, _Repeated] = {}
-        """Bounded by the number of logging calls in the source."""
+        self._templates: dict[Template, dict[str, _Message]] = {}
+        """The recent messages. Bounded by the number of logging calls in the source."""
+        self._others: dict[Template, _Message] = {}
+        """The latest message that exceeded each template's limit."""
         self._lock = threading.Lock()
 
     def filter(self, record: logging.LogRecord) -> bool:
@@ -69,11 +63,11 @@ class RepeatLimit(logging.Filter):
         except (TypeError, ValueError):  # the arguments do not match the format; the handler reports that
             return True
         with self._lock:
-            repeated = self._templates.setdefault((record.name, record.levelno, str(record.msg)), _Repeated())
+            template = record.name, record.levelno, str(record.msg)
             key = f"{text}: {record.exc_info[0]}" if record.exc_info else text
-            message = repeated.messages.get(key)
+            message = self._templates.setdefault(template, {}).get(key)
             if message is None:
-                return self._admit(repeated, key, text, now)
+                return self._admit(template, key, text, now)
             if now < message.since + PERIOD_S:
                 message.count += 1
                 return False
@@ -83,19 +77,19 @@ class RepeatLimit(logging.Filter):
             message.since, message.count = now, 0
             return True
 
-    def _admit(self, repeated: _Repeated, key: str, text: str, now: float) -> bool:
+    def _admit(self, template: Template, key: str, text: str, now: float) -> bool:
         """Track a new message and return True, or count it among the others if its template is at the limit."""
-        if len(repeated.messages) >= MESSAGES_MAX:
-            for old, message in list(repeated.messages.items()):
+        messages = self._templates[template]
+        if len(messages) >= MESSAGES_MAX:
+            for old, message in list(messages.items()):
                 if not message.count and now >= message.since + PERIOD_S:
-                    del repeated.messages[old]
-        if len(repeated.messages) < MESSAGES_MAX:
-            repeated.messages[key] = _Message(text, now)
+                    del messages[old]
+        if len(messages) < MESSAGES_MAX:
+            messages[key] = _Message(text, now)
             return True
-        if repeated.others is None:
-            repeated.others = _Message(text, now)
-        repeated.others.text = text
-        repeated.others.count += 1
+        others = self._others.setdefault(template, _Message(text, now))
+        others.text = text
+        others.count += 1
         return False
 
     async def run(self) -> None:
@@ -109,19 +103,18 @@ class RepeatLimit(logging.Filter):
         now = self._clock()
         lines: list[tuple[Template, str]] = []
         with self._lock:
-            for template, repeated in list(self._templates.items()):
-                for key, message in list(repeated.messages.items()):
+            for template, messages in list(self._templates.items()):
+                for key, message in list(messages.items()):
                     if not is_last and now < message.since + PERIOD_S:
                         continue
                     if message.count:
                         lines.append((template, _count_repeats(message, now)))
                         message.since, message.count = now, 0
                     else:
-                        del repeated.messages[key]
-                if repeated.others is not None and (is_last or now >= repeated.others.since + PERIOD_S):
-                    lines.append((template, _count_others(repeated.others, now)))
-                    repeated.others = None
-                if not repeated.messages and repeated.others is None:
+                        del messages[key]
+                if template in self._others and (is_last or now >= self._others[template].since + PERIOD_S):
+                    lines.append((template, _count_others(self._others.pop(template), now)))
+                if not messages and template not in self._others:
                     del self._templates[template]
         for (name, level, _), text in lines:
             logging.getLogger(name).log(level, "%s", text, extra={_COUNTED: True})
@@ -130,6 +123,7 @@ class RepeatLimit(logging.Filter):
         """Reset all counts."""
         with self._lock:
             self._templates.clear()
+            self._others.clear()
 
 
 def _count_repeats(message: _Message, now: float) -> str:

@@ -6,10 +6,10 @@ abstract namespace. If the variable is unset, nothing is sent.
 
 import logging
 import os
+import re
 import socket
 import time
 from collections.abc import Mapping
-from typing import Self
 
 STATUS_LENGTH_MAX = 200
 """One line in `systemctl status`."""
@@ -20,18 +20,12 @@ _log = logging.getLogger("shoal.agent")
 class Notifier:
     """Notifies the service manager, if there is one. Each method returns whether it sent anything, and logs errors."""
 
-    def __init__(self, socket_name: str, watchdog_interval_s: float | None = None) -> None:
-        self._path = "\0" + socket_name[1:] if socket_name.startswith("@") else socket_name
-        self.watchdog_interval_s = watchdog_interval_s
-        """How often to call `watchdog`: half of the manager's timeout, or None if it has none."""
-
-    @classmethod
-    def from_environ(cls, environ: Mapping[str, str] = os.environ) -> Self:
+    def __init__(self, environ: Mapping[str, str] = os.environ) -> None:
         """Read $NOTIFY_SOCKET, $WATCHDOG_USEC and $WATCHDOG_PID; invalid values are ignored."""
         name = environ.get("NOTIFY_SOCKET", "")
-        if not name.startswith(("/", "@")):
-            return cls("")
-        return cls(name, _watchdog_interval_s(environ))
+        self._path = re.sub("^@", "\0", name) if name.startswith(("/", "@")) else ""
+        self.watchdog_interval_s = _watchdog_interval_s(environ) if self._path else None
+        """How often to call `watchdog`: half of the manager's timeout, or None if it has none."""
 
     def ready(self, status: str = "") -> bool:
         """Report that startup or a reload has finished."""

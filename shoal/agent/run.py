@@ -16,6 +16,7 @@ from shoal.agent.activation import NO_SOCKETS, Inherited, inherit_sockets
 from shoal.agent.handler_loader import Handlers, check_handlers
 from shoal.agent.reload import Reloader
 from shoal.api.facade import Facade
+from shoal.api.facade.log import attach_to_log
 from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.config import Config
 from shoal.node.journal.actions import requested_via
@@ -88,7 +89,7 @@ class _Agent:
         self._node = node
         self._inherited = inherited
         self._config = config
-        self._notifier = Notifier.from_environ()
+        self._notifier = Notifier()
         self._reloader = Reloader(node, config, reload, self._notifier)
         self._facade = Facade(node, self._reloader.reload)
         self._shutdown = trio.Event()
@@ -103,7 +104,7 @@ class _Agent:
         # The receiver outlives the nursery, because a task that started reading a closed receiver would crash.
         with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals, ExitStack() as stack:
             if self._config.serves_http:
-                stack.enter_context(self._facade.log_history.attached())
+                stack.enter_context(attach_to_log(self._facade.log_history))
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._handle_signals, nursery, signals)
                 handlers = Handlers(self._facade, nursery)

@@ -18,8 +18,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
 
 if TYPE_CHECKING:
-    from shoal.agent.handlers.event import HandlerEvent
-    from shoal.agent.handlers.sink import Trial
+    from shoal.agent.handlers.event import HandlerEvent, Trial
     from shoal.node.config.handlers import HandlerSpec
 
 

@@ -10,7 +10,7 @@ from typing import IO, Any
 
 from shoal.node.process import parent_death
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
-from shoal.up.agent_log import AgentLog, LogEntry
+from shoal.up.agent_log import LogEntry, find_event
 from shoal.up.fork_server import COMMAND
 from shoal.up.forked_process import CAN_FORK, ForkedProcess, fork_server
 
@@ -46,10 +46,8 @@ class ChildAgent:
     process: Process | None = None
     listening: LogEntry = field(default_factory=dict)
     """The `listening` event of the current process, with its ID and bound addresses. Empty until it is logged."""
-    _log: AgentLog = field(init=False)
-
-    def __post_init__(self) -> None:
-        self._log = AgentLog(self.log_path)
+    _log_offset: int = field(default=0, init=False)
+    """Where the output of the current process begins."""
 
     @property
     def data_dir(self) -> Path:
@@ -94,8 +92,8 @@ class ChildAgent:
             raise RuntimeError(f"{self.name} is already running")
         arguments = self.arguments(self.bind, self.http_bind, ["--log-json", *self.options, *more], join)
         self.log_path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._log.begin_process()
         with self.log_path.open("ab") as log:
+            self._log_offset = log.tell()
             self.process = self._launch(arguments, log)
         self.listening = {}
 
@@ -106,7 +104,7 @@ class ChildAgent:
     def poll_listening(self) -> bool:
         """Return whether the agent has bound its ports, and if so set `listening`."""
         if self.process and not self.listening:
-            self.listening = next((entry for entry in self._log.latest() if entry.get("event") == "listening"), {})
+            self.listening = find_event(self.log_path, self._log_offset, "listening")
         return bool(self.listening)
 
     def send_signal(self, number: int) -> None:

@@ -18,6 +18,7 @@ from typing import IO, Any
 from shoal.client.error import ClientError
 from shoal.client.http import Client
 from shoal.client.response import Response
+from shoal.simulations.processes.agent_log import AgentLog
 from shoal.simulations.processes.child import child_environ, start_activated
 from shoal.simulations.processes.port_block import free_address
 from shoal.up.agent_log import LogEntry
@@ -100,6 +101,10 @@ class AgentProcess(ChildAgent):
     """Receives stderr instead of a file, so that the agent behaves as it does interactively."""
     started_at: float = 0.0
     """The monotonic time just before the current process was started."""
+    _log: AgentLog = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._log = AgentLog(self.log_path)
 
     # --- life -----------------------------------------------------------------------------------
 
@@ -119,6 +124,7 @@ class AgentProcess(ChildAgent):
         return self.directory / f"{self.name}.err"
 
     def _launch(self, arguments: list[str], log: IO[bytes]) -> Process:
+        self._log.begin_process()
         is_plain = not self.launcher and self.command == COMMAND  # a forked child runs the fork server's program
         command = None if self.is_forked and is_plain else (*self.launcher, *self.command)
         with self.run_in(), self.stderr_path.open("wb") as errors:

@@ -14,7 +14,7 @@ from shoal.api.consul.serialize import coordinate_shape
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.facade import OWN_VERSION_KEY
-from shoal.api.facade.log import LOG_LEVELS, LogFollower, stream_record
+from shoal.api.facade.log import LOG_LEVELS, JsonLine, LogFollower, TextLine, stream_record
 from shoal.api.facade.tokens import Scope
 from shoal.api.filter.filter import keep_all
 from shoal.api.http.auth import Access, describe_caller
@@ -151,7 +151,7 @@ class AgentRoutes(Handlers):
         level = (LOG_LEVELS | {"err": logging.ERROR}).get(wanted.lower())
         if level is None:
             raise InvalidRequest(f"Bad request: Unknown log level: {escape(wanted[:QUOTED_LENGTH_MAX])}")
-        follower = LogFollower(level, is_json=query.first("logjson") is not None)
+        follower = LogFollower(level, TextLine() if query.first("logjson") is None else JsonLine())
         first = follower.format(stream_record(logging.INFO, "streaming the log", loglevel=wanted.lower()))
         return self._logs.open(request, follower, f"{first}\n".encode())
 

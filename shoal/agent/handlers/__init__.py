@@ -1,8 +1,7 @@
 """Event handlers: scripts and webhooks that the agent runs for events.
 
-    event       what a handler receives
-    sink        the interface of a running handler
-    dispatch    reads the node's events, offers them to the matching sinks, and applies reloads
+    event       what a handler receives and returns
+    dispatch    reads the node's events, offers them to the matching sinks (running handlers), and applies reloads
     script      the sink that runs a shell command
     script_input
                 a script's environment and standard input, in Serf's format

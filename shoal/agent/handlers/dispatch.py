@@ -10,9 +10,9 @@ the node's user events, calls `finish_webhooks`, and cancels the tasks, which sa
 
 import logging
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
-from typing import cast
+from typing import TYPE_CHECKING, TypeAlias
 
 import trio
 
@@ -20,13 +20,18 @@ from shoal.agent.handlers.event import HandlerEvent, all_tags
 from shoal.agent.handlers.script import ScriptSink
 from shoal.agent.handlers.script_backlog import pop_backlog, save_backlog
 from shoal.agent.handlers.script_order import RunOrder
-from shoal.agent.handlers.sink import DurableSink, Sink
 from shoal.api.facade import Facade
 from shoal.api.facade.serf_events import MemberEvent, MemberFeed
 from shoal.node.config.handlers import HandlerSpec
 from shoal.node.events.event import CATALOG, USER, CheckChange, Event, EventKind, EventsLost, ServiceChange, UserEvent
 from shoal.node.messaging.responding import Responder
 from shoal.protocol.ulid import MemberId, parse_ulid
+
+if TYPE_CHECKING:
+    from shoal.agent.handlers.webhook_courier import Courier
+
+Sink: TypeAlias = "ScriptSink | Courier"
+"""A handler with its own queue, which accepts events even before `run` and after `finish`."""
 
 DRAIN_S = 3.0
 """How long a stopping agent keeps starting queued scripts."""
@@ -213,8 +218,8 @@ class Dispatcher:
 
     async def flush(self) -> None:
         """Wait until the webhooks have stored what they were offered. Raises StoreError if one cannot."""
-        for sink in [handler.sink for handler in self._handlers.values() if handler.spec.url]:
-            await cast(DurableSink, sink).flush()
+        for sink in [one.sink for one in self._handlers.values() if not isinstance(one.sink, ScriptSink)]:
+            await sink.flush()
 
     async def _follow_queries(self, handler: _Handler, responder: Responder) -> None:
         async for query in responder:
@@ -234,14 +239,11 @@ class Dispatcher:
                 event = replace(event, members=tuple(one for one in event.members if spec.accepts_tags(all_tags(one))))
                 count *= bool(event.members)
             else:
-                count *= spec.accepts_tags(self._tags_of(event.sender_id))
+                sender = self._facade.members.get(MemberId(parse_ulid(event.sender_id)))
+                count *= spec.accepts_tags({} if sender is None else all_tags(sender))
         for _ in range(count if spec.script else min(count, 1)):
             handler.sink.offer(event)
         return count > 0
-
-    def _tags_of(self, id: str) -> Mapping[str, str]:
-        member = self._facade.members.get(MemberId(parse_ulid(id)))
-        return {} if member is None else all_tags(member)
 
 
 async def _finish(sinks: Iterable[Sink]) -> None:

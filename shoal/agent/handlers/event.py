@@ -1,4 +1,4 @@
-"""The values that a handler receives."""
+"""The values that a handler receives and returns."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -49,6 +49,16 @@ class HandlerEvent:
             case CheckChange(check=check, service=service):
                 return check.id, check.name, *((service.name, service.id) if service else ())
         return (self.name,)
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """The outcome of one run or delivery attempt."""
+
+    ok: bool
+    summary: str
+    """For example "exit code 0" or "HTTP 503"."""
+    output: bytes = b""
 
 
 def all_tags(member: MemberView) -> Mapping[str, str]:

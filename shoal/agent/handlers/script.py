@@ -7,13 +7,13 @@ import logging
 import os
 from collections import deque
 from collections.abc import Mapping
+from functools import partial
 
 import trio
 
-from shoal.agent.handlers.event import HandlerEvent, Origin
+from shoal.agent.handlers.event import HandlerEvent, Origin, Trial
 from shoal.agent.handlers.script_input import environment, standard_input
 from shoal.agent.handlers.script_order import Run, RunOrder
-from shoal.agent.handlers.sink import Trial
 from shoal.api.facade import Facade
 from shoal.api.facade.metrics import HandlerStats
 from shoal.api.facade.serf_events import serf_tags
@@ -21,8 +21,9 @@ from shoal.node.config.config import Config
 from shoal.node.config.handlers import HandlerSpec
 from shoal.node.config.selector import SERF_MEMBER_KINDS
 from shoal.node.messaging.responding import Query
+from shoal.node.process.program import Policy, run_program
 from shoal.node.services.checks.result import Tail
-from shoal.node.services.checks.script import Policy, run_program
+from shoal.node.services.checks.script import read_tail
 from shoal.node.storage.http_url import local_url
 from shoal.node.transport.http.dial import reason_of
 from shoal.protocol.error import InvalidRequest
@@ -45,7 +46,12 @@ async def run_script(
     variables = environment(event, origin, inherited)
     try:
         code = await run_program(
-            ["/bin/sh", "-c", spec.script], spec.timeout_s, tail, standard_input(event), variables, policy
+            ["/bin/sh", "-c", spec.script],
+            spec.timeout_s,
+            partial(read_tail, tail),
+            standard_input(event),
+            variables,
+            policy,
         )
     except (OSError, ValueError) as error:  # ValueError: a NUL in the event's name
         return Trial(False, f"could not start: {reason_of(error)}")
@@ -104,8 +110,9 @@ class ScriptSink:
     async def run(self) -> None:
         """Run the script for each queued event, until canceled or closed."""
         while not self._is_closed:
-            if not self._queue:
-                self._end_overflow()
+            if self._is_overflowing and not self._queue:
+                self._is_overflowing = False
+                _log.warning("handler %s has caught up; events dropped so far: %d", self.spec.name, self.stats.dropped)
             if not (self._queue and self._order.may_start(self._queue[0])):
                 await self._changed.park()
                 continue
@@ -146,11 +153,6 @@ class ScriptSink:
         self._is_closed = True
         self._changed.unpark_all()
         return kept
-
-    def _end_overflow(self) -> None:
-        if self._is_overflowing:
-            self._is_overflowing = False
-            _log.warning("handler %s has caught up; events dropped so far: %d", self.spec.name, self.stats.dropped)
 
     async def _handle(self, event: HandlerEvent) -> None:
         local = self._facade.members.local()

@@ -9,8 +9,7 @@ webhook_courier    the sink: delivers the queue in order, with retries
 webhook_alerts     the sink for Alertmanager
 """
 
-from shoal.agent.handlers.event import HandlerEvent, Origin
-from shoal.agent.handlers.sink import Trial
+from shoal.agent.handlers.event import HandlerEvent, Origin, Trial
 from shoal.agent.handlers.webhook_alerts import AlertCourier, encode_test_alert
 from shoal.agent.handlers.webhook_body import delivery_id, encode_event
 from shoal.agent.handlers.webhook_courier import Courier

@@ -5,6 +5,7 @@ import re
 
 import trio
 
+from shoal.api.facade.log import attach_to_log
 from shoal.api.facade.messaging import UserEvent
 from shoal.api.serf.session import Shared
 from shoal.protocol.status import Status
@@ -122,7 +123,7 @@ async def test_a_disconnect_cancels_the_query(autojump_clock, node):
 async def test_a_monitor_begins_with_earlier_lines(autojump_clock, node, caplog):
     caplog.set_level(logging.INFO, "shoal")
     shared, log = Shared(node), logging.getLogger("shoal.test")
-    with shared.log_history.attached():
+    with attach_to_log(shared.log_history):
         log.info("below the level")
         log.warning("earlier")
         async with connect(shared) as client:

@@ -23,7 +23,7 @@ def manager(tmp_path: Path) -> Iterator[socket.socket]:
 def _notifier(manager: socket.socket, **environ: str) -> Notifier:
     name = manager.getsockname()
     shown = "@" + name[1:].decode() if isinstance(name, bytes) else name
-    return Notifier.from_environ({"NOTIFY_SOCKET": shown, **environ})
+    return Notifier({"NOTIFY_SOCKET": shown, **environ})
 
 
 def test_notifier_sends_what_systemd_expects(manager: socket.socket) -> None:
@@ -40,7 +40,7 @@ def test_notifier_sends_what_systemd_expects(manager: socket.socket) -> None:
 
 def test_failed_notification_is_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """The manager restarts a node whose watchdog messages do not arrive, so the log must say why."""
-    assert not Notifier(str(tmp_path / "gone")).watchdog()
+    assert not Notifier({"NOTIFY_SOCKET": str(tmp_path / "gone")}).watchdog()
     assert str(tmp_path / "gone") in caplog.text
 
 
@@ -64,7 +64,7 @@ def test_notifier_reaches_an_abstract_socket() -> None:
 @pytest.mark.parametrize("name", ["", "relative", "/nowhere/at/all", "/" + "x" * 300, "vsock:2:1"])
 def test_notifier_without_a_manager_sends_nothing(name: str) -> None:
     """Without the variable, with an invalid one, or after the socket is gone, nothing is sent and nothing raised."""
-    assert not Notifier.from_environ({"NOTIFY_SOCKET": name} if name else {}).ready()
+    assert not Notifier({"NOTIFY_SOCKET": name} if name else {}).ready()
 
 
 @pytest.mark.parametrize(

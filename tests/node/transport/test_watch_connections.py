@@ -13,8 +13,9 @@ import trio
 
 from shoal import Config, Status, blocking, open_node
 from shoal.agent.reload import Reloader
+from shoal.node.process.program import run_program
 from shoal.node.process.systemd import Notifier
-from shoal.node.services.checks.script import Tail, run_program
+from shoal.node.services.checks.script import Tail, read_tail
 from shoal.node.storage.key_file import write_key_file
 from shoal.node.transport import stream_slots, tcp
 from shoal.protocol.swim.effects import StreamClose
@@ -125,9 +126,7 @@ async def test_lost_watch_accuses_nobody_and_is_reopened(config, end):
 async def test_reload_keeps_the_watches(config):
     async with open_node(config("a")) as a, open_peer(config, "b", a) as b:
         before = watches(a), watches(b)
-        await Reloader(
-            a, config("a"), lambda: config("a").replace(tags={"rack": "2"}), Notifier.from_environ()
-        ).reload()
+        await Reloader(a, config("a"), lambda: config("a").replace(tags={"rack": "2"}), Notifier()).reload()
         await until(lambda: ("rack", "2") in b.membership.get(a.local.id).record.tags, SOON_S)
         assert (watches(a), watches(b)) == before
 
@@ -161,7 +160,7 @@ def fork(pid_file):
 def run_script(pid_file):
     """Run a program as script checks and event handlers do."""
     script = f'echo $$ > "$0"; exec sleep {2 * SOON_S:.0f}'
-    trio.run(run_program, ["sh", "-c", script, str(pid_file)], 2 * SOON_S, Tail())
+    trio.run(run_program, ["sh", "-c", script, str(pid_file)], 2 * SOON_S, lambda output: read_tail(Tail(), output))
 
 
 @pytest.mark.end_to_end

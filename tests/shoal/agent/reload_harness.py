@@ -18,7 +18,7 @@ class Reloading:
     def __init__(self, node: Node, config: Config, file: Path) -> None:
         self.node = node
         self.file = file
-        self.reloader = Reloader(node, config, lambda: read(file), Notifier.from_environ())
+        self.reloader = Reloader(node, config, lambda: read(file), Notifier())
 
     async def write(self, text: str) -> tuple[str, ...]:
         """Change the file and reload it; return the changes."""

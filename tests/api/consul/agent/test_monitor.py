@@ -77,7 +77,7 @@ async def test_monitor_streams_over_the_limit_get_429() -> None:
 
 
 async def test_monitor_reports_dropped_lines_to_a_slow_client() -> None:
-    lines = LogFollower(logging.INFO)
+    lines = LogFollower(logging.INFO, TextLine())
     for number in range(LINES_MAX + 3):
         lines.emit(logging.LogRecord("shoal", logging.INFO, "", 0, "line %d", (number,), None))
     await trio.testing.wait_all_tasks_blocked()

@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 import trio
 
+from shoal.node.process.program import NICENESS
 from shoal.node.services.checks.result import CheckResult
-from shoal.node.services.checks.script import NICENESS, check_script
+from shoal.node.services.checks.script import check_script
 from shoal.protocol.catalog.check import CheckStatus
 from tests.node.services.checks.sample import definition
 from tests.support.polling import until

@@ -1,0 +1,109 @@
+"""Runs the program of a check, a handler or a seed in its own process group, which is killed on timeout."""
+
+import os
+import select
+import signal
+import subprocess
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple, cast
+
+import trio
+
+NICENESS = 10
+"""A machine that is busy with checks or a cloud's CLI must not look failed to other members."""
+GRACE_S = 1.0
+"""How long to keep reading after the program exits, if one of its children holds a pipe open."""
+REAP_MAX_S = 5.0
+"""How long a killed program may take to exit."""
+
+Reader = Callable[[trio.abc.ReceiveStream], Awaitable[None]]
+
+
+class Policy(NamedTuple):
+    """How a program and its children are treated."""
+
+    is_nice: bool = True
+    keeps_output_open: bool = False
+    """Whether output after the run is discarded. Otherwise it raises SIGPIPE in the writer."""
+    survives_cancel: bool = False
+    """Whether only a timeout kills the program."""
+
+
+BACKGROUND = Policy()
+
+
+async def run_program(
+    args: Sequence[str],
+    timeout_s: float,
+    read_output: Reader,
+    stdin: bytes = b"",
+    environ: Mapping[str, str] | None = None,
+    policy: Policy = BACKGROUND,
+    read_errors: Reader | None = None,
+) -> int | None:
+    """Return a program's exit code, or None if it timed out. Without `read_errors`, stderr is part of the output.
+
+    Raises:
+        OSError: it could not be started.
+        ValueError: an argument or a variable contains a NUL.
+    """
+    process = await trio.lowlevel.open_process(
+        list(args),
+        stdin=subprocess.PIPE if stdin else subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE if read_errors else subprocess.STDOUT,
+        env=environ,
+        start_new_session=True,
+    )
+    timeout = trio.move_on_after(timeout_s)
+    try:
+        if policy.is_nice:
+            with suppress(OSError):  # it has already exited, or the system forbids it
+                os.setpriority(os.PRIO_PGRP, process.pid, os.nice(0) + NICENESS)
+        with timeout:
+            async with trio.open_nursery() as nursery:
+                for read, stream in ((read_output, process.stdout), (read_errors, process.stderr)):
+                    if read and stream:
+                        nursery.start_soon(read, stream)
+                if process.stdin is not None:
+                    nursery.start_soon(_write, process.stdin, stdin)
+                await process.wait()
+                nursery.cancel_scope.deadline = trio.current_time() + GRACE_S
+        return process.returncode
+    finally:
+        if process.returncode is None:  # its process and group IDs cannot have been reused yet
+            if policy.survives_cancel and not timeout.cancelled_caught:
+                trio.lowlevel.spawn_system_task(process.wait)
+            else:
+                await _kill(process)
+        with trio.CancelScope(shield=True):
+            if policy.keeps_output_open:
+                await _discard_output(cast(trio.lowlevel.FdStream, process.stdout).fileno())
+            for pipe in filter(None, (process.stdin, process.stdout, process.stderr)):
+                await pipe.aclose()
+
+
+async def _discard_output(pipe: int) -> None:
+    """If a pipe still has a writer, pass it to a `cat` that lives as long as the writer, even if this process exits."""
+    poll = select.poll()
+    poll.register(pipe, select.POLLIN)
+    if any(flags & select.POLLHUP for _, flags in poll.poll(0)):
+        return
+    os.set_blocking(pipe, True)
+    with suppress(OSError):  # out of processes or descriptors
+        command = ["/bin/sh", "-c", "exec 3<&0 >/dev/null 2>&1; command -p cat <&3 &"]
+        await trio.run_process(command, stdin=pipe, check=False, cwd="/", env={}, start_new_session=True)
+
+
+async def _write(pipe: trio.abc.SendStream, data: bytes) -> None:
+    with suppress(trio.BrokenResourceError):  # the program need not read its input
+        await pipe.send_all(data)
+    await pipe.aclose()
+
+
+async def _kill(process: trio.Process) -> None:
+    with suppress(ProcessLookupError, PermissionError):
+        os.killpg(process.pid, signal.SIGKILL)
+    with trio.CancelScope(shield=True), trio.move_on_after(REAP_MAX_S):
+        await process.wait()
