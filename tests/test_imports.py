@@ -106,7 +106,7 @@ def test_agent_and_client_import_only_what_they_use(tmp_path):
             )
             assert "click" in _loaded(members.stderr)
             assert not {"trio", "quart", "rich"} & _loaded(members.stderr)
-            beyond_types = re.compile(r"shoal\.api\.(?!event_types$|native$|native\.answers)")
+            beyond_types = re.compile(r"shoal\.api\.(?!answers|event_types$|native$|native\.answers)")
             assert not [*filter(beyond_types.match, _loaded(members.stderr))]
 
             assert _status(address, "/v1/agent/health") == 200

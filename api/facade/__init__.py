@@ -1,9 +1,9 @@
 """The facade: everything that a front end may ask of a node, independent of any protocol.
 
 The HTTP dialects and embedding are built on it, and it is the only part of `api` that imports `node`. Queries are
-synchronous, are served from memory and return frozen values. Commands are async, are durable when they return, and
+synchronous, are served from memory and return snapshots. Commands are async, are durable when they return, and
 raise the exceptions in `errors`. Where a component of the node needs no translation, the facade exposes it as it is.
-Times are Unix seconds and IDs are ULID strings unless stated otherwise.
+Times are Unix seconds and IDs are ULID strings unless stated otherwise. Reports use the types in `api.answers`.
 
 Reading order: `facade`, then one module per subject: `members` (with `explain`), `cluster`, `keys`, `peers`, `catalog`
 (with `service_health` and `targets`), `external`, `tokens`, `license`, `events`, `messaging`,

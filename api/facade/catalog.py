@@ -166,7 +166,7 @@ class CatalogView:
 
     def services_of(self, node: CatalogNode) -> Sequence[Indexed[Service]]:
         """Return a node's services in ID order."""
-        held = self._facts(node).services
+        held = self._catalog.of(MemberId(parse_ulid(node.member_id))).services
         return [held[id] for id in sorted(held)]
 
     def instances(self, service: str) -> Iterator[Offer]:
@@ -222,9 +222,6 @@ class CatalogView:
         return ListedCheck(
             check, node.name, None if service is None else service.value, held.create_index, held.modify_index
         )
-
-    def _facts(self, node: CatalogNode) -> NodeFacts:
-        return self._catalog.of(MemberId(parse_ulid(node.member_id)))
 
     # --- waiting --------------------------------------------------------------------------------
 

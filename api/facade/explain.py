@@ -1,13 +1,10 @@
 """Explain a member's status by turning the failure detector's evidence into messages for an operator."""
 
-from dataclasses import dataclass
-
+from shoal.api.answers.members import EvidenceAnswer, ExplanationAnswer
+from shoal.api.facade.moments import format_moment
 from shoal.node.config.schema import Kind, show_value
 from shoal.node.node import Node
 from shoal.node.view.entry import MISSING, REPORTED, ListEntry
-from shoal.protocol.address import Address
-from shoal.protocol.path_condition import PathCondition
-from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.suspicion import host_timeout_s, restart_grace_s
 from shoal.protocol.swim.values.evidence import (
     Cause,
@@ -43,76 +40,30 @@ _TEXTS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class ExplainedChange:
-    """One piece of evidence about a member."""
-
-    at: float
-    change: str
-    """An event such as `member-suspect`, or a step toward one such as `probe-failed`."""
-    status: Status
-    """The member's status afterward."""
-    incarnation: int
-    by: tuple[str, ...] = ()
-    """The names of the members that accused or evicted it."""
-    paths: tuple[str, ...] = ()
-    """One message for each path that the probe tried."""
-    rtt_s: float | None = None
-    """The last round-trip time before the change."""
-    awareness: int = 0
-    """This node's local health score at the time."""
-    stall_s: float = 0.0
-    """How long this node itself had been paused at the time."""
-    text: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class Explanation:
-    """The retained evidence about one member, oldest first."""
-
-    member_id: str
-    name: str
-    address: Address
-    """The gossip address that this node probes."""
-    status: Status
-    entries: tuple[ExplainedChange, ...]
-    forgotten: int = 0
-    """How many older entries have been dropped."""
-    is_watched: bool = False
-    """Whether this node has an open watch connection to the member."""
-    fails_in_s: float | None = None
-    """For a suspect, the time that is left of the suspicion timeout; for a restarting member, of its grace period."""
-    path: PathCondition = PathCondition.OK
-    """What the network between this node and the member does to datagrams."""
-
-
-def explain(node: Node, entry: ListEntry) -> Explanation:
+def explain(node: Node, entry: ListEntry) -> ExplanationAnswer:
     """Return the evidence about a member, oldest first."""
     member = entry.member
     suspicion = node.engine.suspicions.suspicion(member.id)
     deadline = node.engine.restarts.deadline(member.id) if suspicion is None else suspicion.deadline
-    return Explanation(
-        member_id=format_ulid(member.id),
+    return ExplanationAnswer(
+        id=format_ulid(member.id),
         name=node.member_list.shown_name(member),
+        address=str(member.address),
         status=entry.status,
-        entries=tuple(_entry(node, entry, evidence) for evidence in entry.evidence),
         forgotten=entry.dropped,
-        is_watched=member.id in node.engine.watches.watched,
-        fails_in_s=None if deadline is None or entry.is_gone else max(0.0, deadline - node.driver.now),
+        entries=[_entry(node, entry, evidence) for evidence in entry.evidence],
+        watched=member.id in node.engine.watches.watched,
         path=node.engine.path_condition(member.id),
-        address=member.address,
+        fails_in_s=None if deadline is None or entry.is_gone else max(0.0, deadline - node.driver.now),
     )
 
 
-def faulty_paths(node: Node) -> dict[str, PathCondition]:
-    """Return the members whose path drops large datagrams or all of them, by name."""
-    return {_name_of(node, id): condition for id, condition in node.engine.faulty_paths.items()}
-
-
-def _entry(node: Node, entry: ListEntry, evidence: Evidence) -> ExplainedChange:
+def _entry(node: Node, entry: ListEntry, evidence: Evidence) -> EvidenceAnswer:
     by = None if evidence.event == "watch-closed" else evidence.by  # this node saw it close, but did not close it
-    return ExplainedChange(
-        at=node.unix_time(evidence.at),
+    at = node.unix_time(evidence.at)
+    return EvidenceAnswer(
+        time=format_moment(at),
+        at=at,
         change=evidence.event,
         status=evidence.status,
         incarnation=evidence.incarnation,

@@ -1,9 +1,8 @@
 """The cluster's encryption keys, identified by 8 hex digits. Key material is never returned."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Literal
 
+from shoal.api.answers.security import KeyAnswer, RotationAnswer
 from shoal.node.cluster.keyring import parse_key_id
 from shoal.node.node import Node
 from shoal.protocol.error import InvalidRequest
@@ -18,34 +17,6 @@ def key_id_of(key: bytes) -> str:
     return derive_key_id(key).hex()
 
 
-@dataclass(frozen=True, slots=True)
-class KeyView:
-    """One key in the keyring. The native API returns it field for field."""
-
-    id: str
-    state: Literal["held", "primary"]
-    shown_count: int
-    """How many live members, including this node, have confirmed that they have the key."""
-    member_count: int
-
-
-@dataclass(frozen=True, slots=True)
-class Rotation:
-    """The result of a key rotation. Members are listed by name."""
-
-    key_id: str
-    """The new primary key."""
-    retired: tuple[str, ...]
-    added: tuple[str, ...]
-    """Keys that other members added during the rotation."""
-    missing: tuple[str, ...]
-    """Live members that have not confirmed the new key yet; they get it as soon as they respond."""
-    away: tuple[str, ...]
-    """Failed members, which get it when they return."""
-    left_out: tuple[str, ...]
-    """Members that joined after a node was revoked, which do not get it."""
-
-
 class Keys:
     """The keyring. Changes apply to the whole cluster, and may raise `OperatorKeyRequired`.
 
@@ -57,17 +28,17 @@ class Keys:
         self._keys = node.keyring
         self._record = node.history.record_action
 
-    def list(self) -> tuple[KeyView, ...]:
+    def list(self) -> tuple[KeyAnswer, ...]:
         """Return the keys, oldest first."""
         return tuple(self._view(key.key_id) for key in sorted(self._keys.keyring.listing(), key=lambda key: key.stamp))
 
-    async def add(self, key: bytes | None) -> KeyView:
+    async def add(self, key: bytes | None) -> KeyAnswer:
         """Add a key of 32 bytes, or a random one."""
         added = self._view(await self._keys.add(key))
-        self._record("key-add", added.id, "was added as a cluster key")
+        self._record("key-add", added["id"], "was added as a cluster key")
         return added
 
-    async def use(self, key_id: str, force: bool) -> KeyView | None:
+    async def use(self, key_id: str, force: bool) -> KeyAnswer | None:
         """Make a key primary; None if this node does not have it."""
         found = self._find(key_id)
         if found is None:
@@ -88,14 +59,14 @@ class Keys:
         """Wait until all live members have the changes made so far; return how many have not confirmed them."""
         return await self._keys.confirm(timeout_s)
 
-    async def apply_statement(self, statement: bytes, force: bool) -> KeyView | str:
+    async def apply_statement(self, statement: bytes, force: bool) -> KeyAnswer | str:
         """Apply a change signed with the operator key; return the key, or its ID if the change retired it."""
         change = await self._keys.apply_statement(statement, force=force)
         key_id, verb = change.key_id, change.step.name.lower()
         self._record(f"key-{verb}", key_id.hex(), f"had a key change applied that the operator signed: {verb}")
         return self._view(key_id) if key_id in self._keys.keyring.key_ids else key_id.hex()
 
-    async def rotate(self, statements: Sequence[bytes]) -> Rotation:
+    async def rotate(self, statements: Sequence[bytes]) -> RotationAnswer:
         """Replace the cluster key with one that revoked nodes do not get.
 
         A cluster with an operator key needs the signed key changes as `statements`.
@@ -107,8 +78,14 @@ class Keys:
         self._node.revoker.check_active()
         done = await self._keys.rotate([self._keys.open_change(raw) for raw in statements])
         self._record("key-rotate", done.key_id.hex(), "became the cluster key in a rotation")
-        retired, added = (tuple(key_id.hex() for key_id in ids) for ids in (done.retired, done.added))
-        return Rotation(done.key_id.hex(), retired, added, *map(self._names, (done.missing, done.away, done.left_out)))
+        return RotationAnswer(
+            key=done.key_id.hex(),
+            retired=[key_id.hex() for key_id in done.retired],
+            added=[key_id.hex() for key_id in done.added],
+            missing=self._names(done.missing),
+            away=self._names(done.away),
+            left_out=self._names(done.left_out),
+        )
 
     def _find(self, text: str) -> bytes | None:
         try:
@@ -117,12 +94,12 @@ class Keys:
             return None
         return key_id if key_id in self._keys.keyring.key_ids else None
 
-    def _view(self, key_id: bytes) -> KeyView:
-        return KeyView(
-            key_id.hex(),
-            "primary" if key_id == self._keys.keyring.primary else "held",
-            len(self._keys.shown_by(key_id)),
-            self._node.membership.live_count,
+    def _view(self, key_id: bytes) -> KeyAnswer:
+        return KeyAnswer(
+            id=key_id.hex(),
+            state="primary" if key_id == self._keys.keyring.primary else "held",
+            shown_count=len(self._keys.shown_by(key_id)),
+            member_count=self._node.membership.live_count,
         )
 
     def _names(self, ids: Sequence[MemberId]) -> tuple[str, ...]:

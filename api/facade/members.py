@@ -4,7 +4,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
-from shoal.api.facade.explain import Explanation, explain
+from shoal.api.answers.members import ExplanationAnswer
+from shoal.api.facade.explain import explain
 from shoal.node.cluster.tags import RESERVED_TAGS
 from shoal.node.node import Node
 from shoal.node.services.node_list import datacenter_of
@@ -128,7 +129,7 @@ class Members:
             return id
         return f"{member.name} ({id} at {member.address})" if self.namesakes(id) else member.name
 
-    def explain(self, name: str) -> Explanation | None:
+    def explain(self, name: str) -> ExplanationAnswer | None:
         """Return the evidence for the status of a member, given by name, name.region or ID."""
         member = self._list.find(name)
         entry = None if member is None else self._list.get(member.id)

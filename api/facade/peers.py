@@ -1,32 +1,29 @@
 """Peers and revocations. A peer is this node or any member that has not left."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from typing import TypedDict
 
+from shoal.api.answers.times import Moment
 from shoal.api.facade.errors import AlreadyMember, CannotDeleteLocal, InvitationFailed
+from shoal.api.facade.moments import format_moment
 from shoal.node.cluster.invitation import Invitation
 from shoal.node.node import Node
-from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId, format_ulid, parse_ulid, ulid_time_ms
-from shoal.protocol.wire.statement import Revocation
+from shoal.protocol.wire.statement import Record, Revocation
 
 
-@dataclass(frozen=True, slots=True)
-class PeerView:
-    """One peer."""
+class PeerAnswer(TypedDict):
+    """One peer: a member that has not left, or this node itself."""
 
     id: str
     name: str
-    """The display name set on this node, else the one that the peer publishes, else its member name."""
     public_key: bytes
     is_local: bool
-    address: Address
-    """The gossip address."""
-    created_at_ms: int
-    """The timestamp in the ID."""
+    address: str
+    created_at: Moment
 
 
 class Peers:
@@ -44,12 +41,12 @@ class Peers:
         """A value that changes whenever any peer does."""
         return self._node.generation, self._node.peer_names.version
 
-    def list(self) -> Iterator[PeerView]:
+    def list(self) -> Iterator[PeerAnswer]:
         """Yield the peers in ID order, reading each when it is reached."""
         members = map(self._node.membership.get, [member.id for member in self._node.members()])
         return (self._peer(member) for member in members if member is not None and self._is_peer(member))
 
-    def get(self, id: str) -> PeerView | None:
+    def get(self, id: str) -> PeerAnswer | None:
         """Return the peer with an ID; None if there is none or the ID is malformed."""
         member = self._find(id)
         return None if member is None else self._peer(member)
@@ -62,17 +59,21 @@ class Peers:
     def _is_peer(self, member: Member) -> bool:
         return member.status is not Status.LEFT or member.id == self._node.local.id
 
-    def _peer(self, member: Member) -> PeerView:
-        return PeerView(
-            id=format_ulid(member.id),
-            name=self._node.peer_names.shown(member),
-            public_key=member.record.public_key,
-            is_local=member.id == self._node.local.id,
-            address=member.address,
-            created_at_ms=ulid_time_ms(member.id),
+    def _peer(self, member: Member) -> PeerAnswer:
+        """The name is the display name set on this node, else the one that the peer publishes, else its member name."""
+        return self._answer(member.record, self._node.peer_names.shown(member))
+
+    def _answer(self, record: Record, name: str) -> PeerAnswer:
+        return PeerAnswer(
+            id=format_ulid(record.id),
+            name=name,
+            public_key=record.public_key,
+            is_local=record.id == self._node.local.id,
+            address=str(record.address),
+            created_at=format_moment(ulid_time_ms(record.id) / 1000, "seconds"),
         )
 
-    async def add(self, address: str) -> PeerView:
+    async def add(self, address: str) -> PeerAnswer:
         """Invite the node at a gossip or HTTP address, within 10 s.
 
         A revoked peer is reinstated. If the peer or this node had left, it rejoins.
@@ -92,10 +93,9 @@ class Peers:
         if invitation.record is None:
             raise _failure(address, self._node.inviter.unseated("it joined and then left immediately"))
         record = invitation.record  # another request has revoked the peer in the meantime
-        name = record.display_name or record.name
-        return PeerView(format_ulid(record.id), name, record.public_key, False, record.address, ulid_time_ms(record.id))
+        return self._answer(record, record.display_name or record.name)
 
-    async def rename(self, id: str, name: str) -> PeerView | None:
+    async def rename(self, id: str, name: str) -> PeerAnswer | None:
         """Set or, with an empty name, clear a peer's display name; None if there is no such peer."""
         member = self._find(id)
         if member is None:

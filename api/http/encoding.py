@@ -3,17 +3,14 @@
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from io import BytesIO
-from typing import Annotated, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 import msgspec
-from msgspec import Meta
 
 from shoal.api.facade.moments import format_moment as format_moment  # noqa: PLC0414  # re-exported
 from shoal.node.runtime.scheduler import Steps
 
 PRETTY_INDENT: Final = 4
-
-Moment = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]
 
 
 Keep: TypeAlias = Callable[[Mapping[str, Any]], bool]

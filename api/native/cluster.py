@@ -5,18 +5,17 @@ from typing import Final
 import msgspec
 
 from shoal.api.facade import Facade
-from shoal.api.facade.explain import ExplainedChange, Explanation
+from shoal.api.facade.service_health import NodeChecks
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, describe_caller
 from shoal.api.http.body import json_response, read_body
-from shoal.api.http.encoding import JsonList, JsonObject, format_moment
+from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, quote_input, write_response
 from shoal.api.native.answers import (
     EvictionAnswer,
-    EvidenceAnswer,
     ExplanationAnswer,
     IdentityAnswer,
     LeaveAnswer,
@@ -114,13 +113,12 @@ class ClusterRoutes(Handlers):
     @operation(Scope.NODE_READ, PRETTY, answer=ExplanationAnswer)
     def explain(self, request: Request, node: str) -> Response:
         """Explain the status of a member, given its name, name.region or ID."""
-        found = self._find(node)
-        answer = log_answer(found)
-        if namesakes := self._facade.members.namesakes(found.member_id):
+        answer = self._find(node)
+        if namesakes := self._facade.members.namesakes(answer["id"]):
             answer["namesakes"] = list(map(reference_answer, namesakes))
         return json_response(request, answer)
 
-    def _find(self, node: str) -> Explanation:
+    def _find(self, node: str) -> ExplanationAnswer:
         log = self._facade.members.explain(node) if len(node) <= NODE_TEXT_MAX else None
         if log is None:
             message = f"unknown member {quote_input(node)}: GET /v1/cluster/members lists the members"
@@ -135,16 +133,17 @@ class ClusterRoutes(Handlers):
             await self._facade.cluster.force_leave(body.node, body.prune)
             return json_response(request, {"evicted": body.node})
         found = self._find(body.node)
-        if found.status is Status.ALIVE:
-            message = f"{self._facade.members.describe(found.member_id)} is alive and would rejoin: stop or revoke it"
+        if found["status"] is Status.ALIVE:
+            message = f"{self._facade.members.describe(found['id'])} is alive and would rejoin: stop or revoke it"
             raise Problem(409, "NOT_FAILED", message)
-        await self._facade.cluster.force_leave(found.member_id, body.prune)
-        return json_response(request, {"evicted": found.name})
+        await self._facade.cluster.force_leave(found["id"], body.prune)
+        return json_response(request, {"evicted": found["name"]})
 
     @operation(Scope.NODE_READ, PRETTY, answer=MaintenanceAnswer)
     def maintenance(self, request: Request) -> Response:
         """Show whether this node is in maintenance."""
-        return json_response(request, self._maintenance())
+        found = NodeChecks(self._facade.catalog.local_checks().values()).node_maintenance
+        return json_response(request, {"enabled": found is not None, "reason": "" if found is None else found.notes})
 
     @operation(Scope.ADMIN, PRETTY, body=MaintenanceChange, answer=MaintenanceAnswer)
     async def set_maintenance(self, request: Request) -> Response:
@@ -153,12 +152,7 @@ class ClusterRoutes(Handlers):
         await self._facade.services.set_maintenance(
             None, enabled=change.enabled, reason=change.reason, token_id=request.token_id
         )
-        return json_response(request, self._maintenance())
-
-    def _maintenance(self) -> MaintenanceAnswer:
-        checks = (listed.check for listed in self._facade.catalog.local_checks().values())
-        found = next((check for check in checks if check.is_maintenance and not check.service_id), None)
-        return {"enabled": found is not None, "reason": "" if found is None else found.notes}
+        return self.maintenance(request)
 
     @operation(Scope.ADMIN, STAY, PRETTY, answer=LeaveAnswer)
     async def leave(self, request: Request) -> Response:
@@ -186,34 +180,3 @@ class ClusterRoutes(Handlers):
             raise InvalidRequest(f"cannot both set and delete the tag {quote_input(both[0])}")
         tags = await self._facade.cluster.set_tags(change.set, change.delete)
         return json_response(request, {"tags": dict(tags)})
-
-
-def log_answer(log: Explanation) -> ExplanationAnswer:
-    """Return the evidence about a member."""
-    return {
-        "id": log.member_id,
-        "name": log.name,
-        "address": str(log.address),
-        "status": log.status,
-        "forgotten": log.forgotten,
-        "entries": [_entry_answer(entry) for entry in log.entries],
-        "watched": log.is_watched,
-        "path": log.path,
-        "fails_in_s": log.fails_in_s,
-    }
-
-
-def _entry_answer(entry: ExplainedChange) -> EvidenceAnswer:
-    return {
-        "time": format_moment(entry.at),
-        "at": entry.at,
-        "change": entry.change,
-        "status": entry.status,
-        "incarnation": entry.incarnation,
-        "by": list(entry.by),
-        "paths": list(entry.paths),
-        "rtt_s": entry.rtt_s,
-        "awareness": entry.awareness,
-        "stall_s": entry.stall_s,
-        "text": entry.text,
-    }

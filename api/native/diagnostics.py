@@ -20,10 +20,8 @@ from shoal.api.http.pipeline import MustWait
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, quote_input, write_response
 from shoal.api.native.answers import DebugAnswer, LogAnswer, StatusAnswer
-from shoal.api.native.cluster import log_answer
 from shoal.api.native.event import EVENTS_TYPE, HEARTBEAT_S, event_answer
 from shoal.api.native.member import member_answer
-from shoal.api.native.reports import status_answer
 from shoal.api.openapi.parameters import PRETTY
 from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps, gather
@@ -65,7 +63,7 @@ class DiagnosticRoutes(Handlers):
         if facade.status.survey.is_stale and not request.waited_s:
             raise MustWait(facade.status.survey.refresh, inf)  # the survey has its own timeout
         with_services = self._access.allows(request, Scope.SERVICE_READ)
-        answer = yield from status_answer(facade, with_services=with_services, has_acl=self._access.enforces)
+        answer = yield from facade.status.assess(with_services, has_acl=self._access.enforces)
         return (yield from write_response(JsonObject(answer.items()), is_pretty))
 
     @operation(Scope.AGENT_READ, LEVEL, LINES, FOLLOW, answer=LogAnswer, content_type=EVENTS_TYPE)
@@ -104,7 +102,7 @@ class DiagnosticRoutes(Handlers):
             "metrics": self._metrics(),
             "checks": self._checks(),
             "members": JsonList(member_answer(one, facade.catalog.node_maintenance(one.id)) for one in members),
-            "explanations": JsonList(map(log_answer, explanations)),
+            "explanations": JsonList(explanations),
             "history": JsonList(map(event_answer, facade.events.after(0.0))),
             "log": JsonList(describe_record(redact_record(one)) for one in facade.log_history.records()),
         }

@@ -1,7 +1,6 @@
 """Routes that show and renew the license."""
 
 from shoal.api.facade import License
-from shoal.api.facade.license import Licensing
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.body import json_response, read_text_body
 from shoal.api.http.encoding import format_moment
@@ -20,7 +19,7 @@ class LicenseRoutes(Handlers):
     @operation(Scope.NODE_READ, PRETTY, answer=LicenseAnswer)
     def show(self, request: Request) -> Response:
         """Show the current license, or null if the cluster has none."""
-        return self._answer(self._facade.licensing.current(), request)
+        return json_response(request, {"license": self._terms(self._facade.licensing.current())})
 
     @operation(Scope.ADMIN, PRETTY, body=str, answer=LicenseAnswer)
     async def apply(self, request: Request) -> Response:
@@ -29,22 +28,19 @@ class LicenseRoutes(Handlers):
         if not text.strip():
             raise InvalidRequest("the body is empty: send the contents of a license file")
         license = await self._facade.licensing.apply(text)
-        return self._answer(license, request)
+        return json_response(request, {"license": self._terms(license)})
 
-    def _answer(self, license: License | None, request: Request) -> Response:
-        shown = None if license is None else license_answer(license, self._facade.licensing)
-        return json_response(request, {"license": shown})
-
-
-def license_answer(license: License, licensing: Licensing) -> LicenseTermsAnswer:
-    """Return a license with its warnings."""
-    return {
-        "license_id": license.license_id,
-        "identity": license.identity,
-        "issuer": license.issuer,
-        "max_nodes": license.max_nodes,
-        "issued_at": format_moment(license.issued_at_ms / 1000),
-        "expires_at": None if license.expires_at_ms is None else format_moment(license.expires_at_ms / 1000),
-        "seats_taken": licensing.seats_taken,
-        "warnings": licensing.warnings(),
-    }
+    def _terms(self, license: License | None) -> LicenseTermsAnswer | None:
+        """Return a license with its warnings."""
+        if license is None:
+            return None
+        return {
+            "license_id": license.license_id,
+            "identity": license.identity,
+            "issuer": license.issuer,
+            "max_nodes": license.max_nodes,
+            "issued_at": format_moment(license.issued_at_ms / 1000),
+            "expires_at": None if license.expires_at_ms is None else format_moment(license.expires_at_ms / 1000),
+            "seats_taken": self._facade.licensing.seats_taken,
+            "warnings": self._facade.licensing.warnings(),
+        }

@@ -1,23 +1,13 @@
-"""The parts of the status and journal routes that need no HTTP, which embedded nodes use too."""
+"""The parts of the journal route that need no HTTP, which embedded nodes use too."""
 
 from collections.abc import Callable
 from math import inf
-from typing import Any, Final, get_args
+from typing import Any, Final
 
-from shoal.api.facade import Facade
 from shoal.api.facade.journal import Search
 from shoal.api.facade.moments import format_moment, read_moment
-from shoal.api.facade.status.finding import Finding
-from shoal.api.facade.status.services import ServiceState
 from shoal.api.facade.tokens import Scope
-from shoal.api.native.answers import FindingAnswer, StatusAnswer
-from shoal.node.runtime.host import wall_time
-from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.status import Status
-
-SERVICES_HIDDEN: Final = "Services were not checked, because the token lacks the service:read scope."
-
 
 LIMIT: Final = 200
 LIMIT_MAX: Final = 1_000
@@ -28,41 +18,6 @@ SCOPES: Final = {
     "admin": Scope.ADMIN,
     "agent": Scope.NODE_READ,
 }
-
-
-def status_answer(facade: Facade, *, with_services: bool, has_acl: bool) -> Steps[StatusAnswer]:
-    """Assess the cluster from the latest survey."""
-    config = facade.config
-    found = yield from facade.status.assess(with_services=with_services)
-    return StatusAnswer(
-        verdict=found.verdict,
-        time=format_moment(wall_time()),
-        node=facade.members.local().name,
-        members={status.value: found.members[status] for status in Status},
-        services={state: found.services[state] for state in get_args(ServiceState)},
-        findings=list(map(_finding_answer, found.findings)),
-        notes=found.notes if with_services else [*found.notes, SERVICES_HIDDEN],
-        asked=found.responded_count + len(found.unresponsive) + len(found.outdated),
-        responded=found.responded_count,
-        unresponsive=found.unresponsive,
-        outdated=found.outdated,
-        security={
-            "acl": has_acl,
-            "tls": config.http_tls_cert is not None,
-            "operator_key": config.revocation_operator_key is not None,
-        },
-    )
-
-
-def _finding_answer(finding: Finding) -> FindingAnswer:
-    return FindingAnswer(
-        kind=finding.kind,
-        severity="critical" if finding.is_critical else "warning",
-        summary=finding.summary,
-        members=finding.members,
-        services=finding.services,
-        advice=finding.advice,
-    )
 
 
 def read_search(parameter: Callable[[str], str | None], kinds: list[str]) -> Search:

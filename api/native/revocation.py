@@ -74,15 +74,7 @@ class RevocationRoutes(Handlers):
         statements = [_read_statement(text) for text in body.statements]
         with request.waiting_for_nodes():
             done = await self._facade.keys.rotate(statements)
-        answer: RotationAnswer = {
-            "key": done.key_id,
-            "retired": done.retired,
-            "added": done.added,
-            "missing": done.missing,
-            "away": done.away,
-            "left_out": done.left_out,
-        }
-        return json_response(request, answer)
+        return json_response(request, done)
 
 
 def revocation_answer(revocation: Revocation) -> RevocationAnswer:

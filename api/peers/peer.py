@@ -8,13 +8,14 @@ from typing import TypedDict
 import msgspec
 from quart import Blueprint
 
+from shoal.api.answers.times import Moment
 from shoal.api.facade import Facade
-from shoal.api.facade.peers import PeerView
+from shoal.api.facade.peers import PeerAnswer
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, describe_caller
 from shoal.api.http.body import json_response, read_body
 from shoal.api.http.cache import CachedListing
-from shoal.api.http.encoding import JsonList, Moment, format_moment
+from shoal.api.http.encoding import JsonList, format_moment
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import DELETE, GET_HEAD, POST, PUT
 from shoal.api.http.quart_app import make_blueprint
@@ -36,17 +37,6 @@ def peers_blueprint(facade: Facade, access: Access) -> Blueprint:
         ("/v1/peers/<path:peer_id>", DELETE, peers.delete),
     )
     return make_blueprint("peers", routes, access)
-
-
-class PeerAnswer(TypedDict):
-    """One peer: a member that has not left, or this node itself."""
-
-    id: str
-    name: str
-    public_key: bytes
-    is_local: bool
-    address: str
-    created_at: Moment
 
 
 class DeletedAnswer(TypedDict):
@@ -90,7 +80,7 @@ class PeerRoutes:
         self._listing = CachedListing(lambda: facade.peers.version, self._select)
 
     def _select(self, is_local: bool | None) -> JsonList:
-        return JsonList(map(peer_answer, self._facade.peers.list()), lambda peer: is_local in (None, peer["is_local"]))
+        return JsonList(self._facade.peers.list(), lambda peer: is_local in (None, peer["is_local"]))
 
     @operation(Scope.PEERS_READ, IS_LOCAL, PRETTY, answer=PeerListAnswer)
     def list(self, request: Request) -> Response | Steps[Response]:
@@ -110,7 +100,7 @@ class PeerRoutes:
         body = read_body(request, PeerRequest)
         with request.waiting_for_nodes():
             peer = await self._facade.peers.add(body.address)
-        return json_response(request, peer_answer(peer), 201)
+        return json_response(request, peer, 201)
 
     @operation(Scope.PEERS_WRITE, PRETTY, body=PeerChange, is_body_optional=True, answer=PeerAnswer)
     async def rename(self, request: Request, peer_id: str) -> Response:
@@ -145,22 +135,10 @@ class PeerRoutes:
         return json_response(request, answer)
 
 
-def peer_answer(peer: PeerView) -> PeerAnswer:
-    """Serialize a peer."""
-    return {
-        "id": peer.id,
-        "name": peer.name,
-        "public_key": peer.public_key,
-        "is_local": peer.is_local,
-        "address": str(peer.address),
-        "created_at": format_moment(peer.created_at_ms / 1000, "seconds"),
-    }
-
-
-def _found(peer: PeerView | None, peer_id: str) -> PeerAnswer:
+def _found(peer: PeerAnswer | None, peer_id: str) -> PeerAnswer:
     if peer is None:
         raise _not_found(peer_id)
-    return peer_answer(peer)
+    return peer
 
 
 def _not_found(peer_id: str) -> Problem:

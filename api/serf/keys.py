@@ -11,9 +11,10 @@ from typing import Final
 
 import trio
 
+from shoal.api.answers.security import KeyAnswer
 from shoal.api.facade import Facade
 from shoal.api.facade.errors import InvalidRequest, OperatorKeyRequired, StoreError
-from shoal.api.facade.keys import KeyView, key_id_of
+from shoal.api.facade.keys import key_id_of
 from shoal.api.serf.cluster import Rejected
 from shoal.api.serf.framing import Fields, Record
 
@@ -26,7 +27,7 @@ KEY_ID_LENGTH: Final = 8
 async def list_keys(facade: Facade, _request: Fields) -> Record:
     """Return each key's ID, with the number of members that have confirmed it."""
     keys = facade.keys.list()
-    return {**_report(keys[0].member_count), "Keys": {key.id: key.shown_count for key in keys}}
+    return {**_report(keys[0]["member_count"]), "Keys": {key["id"]: key["shown_count"] for key in keys}}
 
 
 async def install_key(facade: Facade, request: Fields) -> Record:
@@ -35,10 +36,10 @@ async def install_key(facade: Facade, request: Fields) -> Record:
         secret = _decode(request.text("Key"))
         key = _find(facade, key_id_of(secret)) or await facade.keys.add(secret)
     with trio.move_on_after(CONFIRM_TIMEOUT_S):
-        while key.shown_count < key.member_count:
+        while key["shown_count"] < key["member_count"]:
             await trio.sleep(CONFIRM_POLL_S)
-            key = _find(facade, key.id) or key
-    return _require_all(key.shown_count, key.member_count)
+            key = _find(facade, key["id"]) or key
+    return _require_all(key["shown_count"], key["member_count"])
 
 
 async def use_key(facade: Facade, request: Fields) -> Record:
@@ -54,16 +55,16 @@ async def remove_key(facade: Facade, request: Fields) -> Record:
     """Remove a key other than the primary from all live members. Removing an unknown key is not an error."""
     with _changing_keys(facade):
         key = _find(facade, _read_id(request))
-        if key is not None and key.state == "primary":
+        if key is not None and key["state"] == "primary":
             raise InvalidRequest("Removing the primary key is not allowed")
         if key is not None:
-            await facade.keys.retire(key.id, force=False)
+            await facade.keys.retire(key["id"], force=False)
     return await _confirm(facade)
 
 
 async def _confirm(facade: Facade) -> Record:
     behind_count = await facade.keys.confirm(CONFIRM_TIMEOUT_S)
-    member_count = facade.keys.list()[0].member_count
+    member_count = facade.keys.list()[0]["member_count"]
     return _require_all(member_count - behind_count, member_count)
 
 
@@ -81,7 +82,7 @@ def _changing_keys(facade: Facade) -> Iterator[None]:
         with trio.CancelScope(shield=True):
             yield
     except (InvalidRequest, OperatorKeyRequired, StoreError) as error:
-        count = facade.keys.list()[0].member_count
+        count = facade.keys.list()[0]["member_count"]
         report = {**_report(count), "NumErr": count, "Messages": {facade.members.local().name: str(error)}}
         raise Rejected(f"{count}/{count} nodes reported failure", report) from None
 
@@ -90,8 +91,8 @@ def _report(member_count: int) -> Record:
     return {"Keys": None, "Messages": {}, "NumNodes": member_count, "NumResp": member_count, "NumErr": 0}
 
 
-def _find(facade: Facade, key_id: str) -> KeyView | None:
-    return next((key for key in facade.keys.list() if key.id == key_id), None)
+def _find(facade: Facade, key_id: str) -> KeyAnswer | None:
+    return next((key for key in facade.keys.list() if key["id"] == key_id), None)
 
 
 def _read_id(request: Fields) -> str:

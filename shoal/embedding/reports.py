@@ -7,7 +7,7 @@ from typing import cast
 from shoal.api.facade import Facade
 from shoal.api.facade.moments import format_moment
 from shoal.api.native.answers import JournalAnswer, JournalEntryAnswer, StatusAnswer
-from shoal.api.native.reports import SCOPES, entry_answer, read_search, status_answer
+from shoal.api.native.reports import SCOPES, entry_answer, read_search
 from shoal.node.arguments import as_texts, invalid
 from shoal.node.runtime.scheduler import run_job
 
@@ -15,7 +15,7 @@ from shoal.node.runtime.scheduler import run_job
 async def status(facade: Facade) -> StatusAnswer:
     """Survey the members, and assess the cluster."""
     await facade.status.survey.refresh()
-    return await run_job(partial(status_answer, with_services=True, has_acl=facade.config.acl), facade)
+    return await run_job(partial(facade.status.assess, has_acl=facade.config.acl), True)
 
 
 async def search_journal(facade: Facade, kinds: object, parameters: Mapping[str, object]) -> JournalAnswer:

@@ -2,12 +2,13 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
-from typing import Literal
+from typing import Literal, get_args
 
+from shoal.api.answers.status import FindingAnswer, StatusAnswer
 from shoal.api.facade.members import MemberView
 from shoal.api.facade.metric_types import Metric, Sample
+from shoal.api.facade.moments import format_moment
 from shoal.api.facade.status.differences import (
     compare,
     compare_clocks,
@@ -23,6 +24,7 @@ from shoal.api.facade.status.self_check import OWN_KINDS, Subjects, check_self
 from shoal.api.facade.status.services import ServiceHealth, ServiceState
 from shoal.api.facade.status.survey import Surveyor
 from shoal.node.node import Node
+from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.node.transport.path_check import PathCheck
 from shoal.protocol.status import Status
@@ -32,27 +34,7 @@ SYNC_OBSTACLES = (Kind.ISOLATED, Kind.TCP_BLOCKED)
 """The findings that explain why their members have an incomplete view."""
 PEERS_MIN = 2
 """Silent peers that suggest a fault at this node."""
-
-
-@dataclass(frozen=True, slots=True)
-class Assessment:
-    """The cluster's health at one moment. Members are given by name."""
-
-    members: Counter[Status]
-    services: Counter[ServiceState]
-    findings: Sequence[Finding]
-    notes: Sequence[str]
-    """Conditions that are worth knowing, but are not problems."""
-    responded_count: int
-    unresponsive: Sequence[str]
-    outdated: Sequence[str]
-
-    @property
-    def verdict(self) -> Literal["healthy", "degraded", "critical"]:
-        """The summary in one word."""
-        if not self.findings:
-            return "healthy"
-        return "critical" if any(finding.is_critical for finding in self.findings) else "degraded"
+SERVICES_HIDDEN = "Services were not checked, because the token lacks the service:read scope."
 
 
 class ClusterStatus:
@@ -66,7 +48,7 @@ class ClusterStatus:
         self._outages = Outages(node)
         self.survey = Surveyor(node, paths, self._check_self)
 
-    def assess(self, *, with_services: bool = True) -> Steps[Assessment]:
+    def assess(self, with_services: bool, *, has_acl: bool) -> Steps[StatusAnswer]:
         """Find the problems. Only the other members' reports come from the cache."""
         facade, survey, own = self._facade, self.survey.latest, self._check_self()
         members = yield from gather(facade.members.all())
@@ -104,14 +86,26 @@ class ClusterStatus:
         findings += compare_versions(live, outdated)
         findings += compare_settings(by_name)
         findings += compare_names(live, self._disputed_names())
-        return Assessment(
-            members=Counter(member.status for member in members),
-            services=services.counts(),
-            findings=condense((yield from gather(map(services.add_consequences, findings)))),
-            notes=list(self._notes(live, by_name, services)),
-            responded_count=len(reports),
+        statuses, states = Counter(member.status for member in members), services.counts()
+        findings = condense((yield from gather(map(services.add_consequences, findings))))
+        notes = list(self._notes(live, by_name, services))
+        return StatusAnswer(
+            verdict=_verdict(findings),
+            time=format_moment(wall_time()),
+            node=names[own_id],
+            members={status.value: statuses[status] for status in Status},
+            services={state: states[state] for state in get_args(ServiceState)},
+            findings=list(map(_finding_answer, findings)),
+            notes=notes if with_services else [*notes, SERVICES_HIDDEN],
+            asked=len(reports) + len(silent) + len(outdated),
+            responded=len(reports),
             unresponsive=sorted(names[id] for id in silent),
             outdated=sorted(names[id] for id in outdated),
+            security={
+                "acl": has_acl,
+                "tls": self._node.config.http_tls_cert is not None,
+                "operator_key": self._node.config.revocation_operator_key is not None,
+            },
         )
 
     def _disputed_names(self) -> dict[str, str]:
@@ -138,6 +132,23 @@ class ClusterStatus:
         found[Kind.MEMBER_FLAPPING] = bool(self._outages.flapping().difference(self._outages.unreachable()))
         samples = tuple(Sample(float(is_found), {"kind": kind.value}) for kind, is_found in found.items())
         return Metric("shoal_finding", "1 for each problem that this node has found, by kind.", "gauge", samples)
+
+
+def _verdict(findings: Sequence[Finding]) -> Literal["healthy", "degraded", "critical"]:
+    if not findings:
+        return "healthy"
+    return "critical" if any(finding.is_critical for finding in findings) else "degraded"
+
+
+def _finding_answer(finding: Finding) -> FindingAnswer:
+    return FindingAnswer(
+        kind=finding.kind,
+        severity="critical" if finding.is_critical else "warning",
+        summary=finding.summary,
+        members=finding.members,
+        services=finding.services,
+        advice=finding.advice,
+    )
 
 
 def _merge_problems(reports: Mapping[str, Report], unable_to_sync: set[str]) -> Iterator[Finding]:

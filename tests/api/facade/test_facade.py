@@ -141,13 +141,13 @@ async def test_revoking_the_last_admin_token_is_a_conflict(node: Node, monkeypat
 async def test_keys_are_listed_by_age_with_confirmation_counts(node: Node) -> None:
     view = Facade(node)
     added = await view.keys.add(None)
-    assert [(key.state, key.shown_count) for key in view.keys.list()] == [("primary", 1), ("held", 1)]
-    assert (await view.keys.use(added.id, force=False)) is not None
+    assert [(key["state"], key["shown_count"]) for key in view.keys.list()] == [("primary", 1), ("held", 1)]
+    assert (await view.keys.use(added["id"], force=False)) is not None
     for unknown in ("", "deadbeef", "zzzzzzzz", "0" * 100):
         assert await view.keys.use(unknown, force=True) is None
         assert await view.keys.retire(unknown, force=False) is False
     with pytest.raises(InvalidRequest):
-        await view.keys.retire(added.id, force=False)
+        await view.keys.retire(added["id"], force=False)
 
 
 async def test_failed_disk_write_leaves_tags_and_keys_unchanged(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -195,8 +195,8 @@ async def test_explain_finds_a_member_by_name_or_id(node: Node) -> None:
     view = Facade(node)
     log = view.members.explain("n1")
     assert log is not None
-    assert log.member_id == format_ulid(node.local.id)
-    assert view.members.explain(log.member_id.lower()) is not None
+    assert log["id"] == format_ulid(node.local.id)
+    assert view.members.explain(log["id"].lower()) is not None
     assert view.members.explain("n1.north") is not None
     assert view.members.explain("nobody") is None
 

@@ -123,7 +123,7 @@ async def ask(name: str, path: str, method: str, body: object = None, recorder: 
     view._reload = AsyncMock(return_value=ReloadReport())
     if path.startswith("/v1/cluster/keys/"):
         view = MemoryNode(1)  # alone, so that no other member has to confirm a key
-        target = target.replace("web", (await view.keys.add(None)).id)
+        target = target.replace("web", (await view.keys.add(None))["id"])
     if path == "/v1/cluster/token-grants":
         key, times = SigningKey.generate(os.urandom), {"created_ms": unix_ms(), "expires_ms": unix_ms() + 3_600_000}
         view = MemoryNode(cluster_tokens=True, revocation_operator_key=format_public_key(key.public_key))

@@ -184,7 +184,7 @@ async def test_peer_is_renamed(name: str, shown: str) -> None:
     body = _body(name=name, id="x", is_local=True, address=5)
     answer = await fetch(view, "PUT", f"{PEERS}/{member_id(2)}", ADMIN, body)
     assert (answer.status, answer.json) == (200, SECOND | {"name": shown})
-    assert view.peers.get(member_id(2)).name == shown
+    assert view.peers.get(member_id(2))["name"] == shown
 
 
 @pytest.mark.parametrize("body", [b"", b"{}", b'{"address": "x"}', b'{"name": null}'])

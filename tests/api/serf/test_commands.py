@@ -107,12 +107,12 @@ async def test_a_key_is_rotated_and_listed_only_by_its_id():
 
 
 async def test_a_key_that_members_have_not_confirmed_is_reported_and_not_used(autojump_clock, node):
-    primary = node.keys.list()[0].id
+    primary = node.keys.list()[0]["id"]
     async with connect(node) as client:
         assert await client.call("install-key", KEY_BODY) == "1/3 nodes reported success"
         assert (await client.read())["NumResp"] == 1
         assert await client.call("use-key", KEY_BODY) != ""
-    assert [key.id for key in node.keys.list() if key.state == "primary"] == [primary]
+    assert [key["id"] for key in node.keys.list() if key["state"] == "primary"] == [primary]
 
 
 @pytest.mark.usefixtures("node")

@@ -42,7 +42,7 @@ def age_h(view, name):
 
 
 def evidence(view, name):
-    return [(one.change, one.by, one.paths, one.text) for one in view.members.explain(name).entries]
+    return [(one["change"], one["by"], one["paths"], one["text"]) for one in view.members.explain(name)["entries"]]
 
 
 def events(view, number):

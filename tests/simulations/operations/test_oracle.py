@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 from click.testing import CliRunner
 
-from shoal.api.facade.status.status import Assessment
 from shoal.embedding.ring import Ring
 from shoal.simulations.cli.root import simulations
 from shoal.simulations.operations.front_ends import HttpReply
@@ -70,7 +69,7 @@ def test_command_prints_a_shrunk_history_that_replays(monkeypatch):
     arguments = ["operations", "--history", "lan 2; wait 1; crash n2; heal", "--attempts", "10"]
     assert CliRunner().invoke(simulations, arguments).exit_code == 0
 
-    monkeypatch.setattr(Assessment, "verdict", "healthy")
+    monkeypatch.setattr("shoal.api.facade.status.status._verdict", lambda _: "healthy")
     found = CliRunner().invoke(simulations, arguments)
     violation, command, _ = found.output.splitlines()[-3:]
     assert (found.exit_code, shlex.split(command)[-1]) == (1, "lan 2; crash n2")

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Literal, NotRequired, TypedDict
 
-from shoal.api.native.answers.times import Moment
+from shoal.api.answers.times import Moment
 
 
 class KeyAnswer(TypedDict):

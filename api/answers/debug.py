@@ -3,9 +3,9 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, TypedDict
 
-from shoal.api.native.answers.events import EventAnswer
-from shoal.api.native.answers.members import ExplanationAnswer, LogAnswer, MemberAnswer
-from shoal.api.native.answers.times import Moment
+from shoal.api.answers.events import EventAnswer
+from shoal.api.answers.members import ExplanationAnswer, LogAnswer, MemberAnswer
+from shoal.api.answers.times import Moment
 
 
 class DebugAnswer(TypedDict):

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, NotRequired, TypedDict
 
-from shoal.api.native.answers.times import Moment, UnixMilliseconds, UnixTime
+from shoal.api.answers.times import Moment, UnixMilliseconds, UnixTime
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import NotRequired, TypedDict
 
-from shoal.api.native.answers.members import InMaintenanceAnswer
+from shoal.api.answers.members import InMaintenanceAnswer
 from shoal.protocol.catalog.check import CheckStatus
 
 

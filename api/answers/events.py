@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from typing import Literal, NotRequired, TypedDict
 
+from shoal.api.answers.members import InMaintenanceAnswer
+from shoal.api.answers.times import Moment, UnixTime
 from shoal.api.event_types import CheckFields, ServiceFields
-from shoal.api.native.answers.members import InMaintenanceAnswer
-from shoal.api.native.answers.times import Moment, UnixTime
 from shoal.protocol.status import Status
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Literal, TypedDict
 
-from shoal.api.native.answers.times import Moment
+from shoal.api.answers.times import Moment
 
 
 class FindingAnswer(TypedDict):

@@ -10,7 +10,7 @@
 from collections.abc import Sequence
 from typing import Literal, NotRequired, TypedDict
 
-from shoal.api.native.answers.times import Moment
+from shoal.api.answers.times import Moment
 
 
 class JournalEntryAnswer(TypedDict):

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Literal, NotRequired, TypedDict
 
-from shoal.api.native.answers.events import UserEventAnswer
+from shoal.api.answers.events import UserEventAnswer
 
 
 class UserEventsAnswer(TypedDict):
