@@ -58,7 +58,7 @@ class LogFollower(logging.Handler):
     def __init__(self, level: int, formatter: logging.Formatter) -> None:
         super().__init__(level)
         self.setFormatter(formatter)
-        self._lines: deque[str] = deque()
+        self._lines: list[str] = []
         self._lost_count = 0
         self._has_lines = trio.Event()
         self._loop = trio.lowlevel.current_trio_token()
@@ -86,8 +86,7 @@ class LogFollower(logging.Handler):
     def pop(self) -> str:
         """Remove and return all buffered lines, each ending in a newline."""
         self._has_lines = trio.Event()
-        lines = [*self._lines]
-        self._lines.clear()
+        lines, self._lines = self._lines, []
         if self._lost_count:
             lines.append(self.format(stream_record(logging.WARNING, LOST, count=self._lost_count)))
             self._lost_count = 0

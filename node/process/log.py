@@ -106,12 +106,11 @@ def is_tracing() -> bool:
 def log_trace(traced: Traced, find_name: FindName) -> None:
     """Log a routine step of the engine, with the name of the member that it concerns."""
     about = {"name": name} if traced.about is not None and (name := find_name(traced.about)) else {}
-    fields = {key: _shown(key, value) for key, value in traced.fields}
+    fields = {
+        key: round(value, 6) if key.endswith("_s") and isinstance(value, float) else value
+        for key, value in traced.fields
+    }
     log_event(_trace_log, logging.DEBUG, traced.step, **about, **fields)
-
-
-def _shown(key: str, value: object) -> object:
-    return round(value, 6) if key.endswith("_s") and isinstance(value, float) else value
 
 
 def log_revocation(revocation: Revocation, find_name: FindName) -> None:

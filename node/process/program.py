@@ -76,7 +76,10 @@ async def run_program(
             if policy.survives_cancel and not timeout.cancelled_caught:
                 trio.lowlevel.spawn_system_task(process.wait)
             else:
-                await _kill(process)
+                with suppress(ProcessLookupError, PermissionError):
+                    os.killpg(process.pid, signal.SIGKILL)
+                with trio.CancelScope(shield=True), trio.move_on_after(REAP_MAX_S):
+                    await process.wait()
         with trio.CancelScope(shield=True):
             if policy.keeps_output_open:
                 await _discard_output(cast(trio.lowlevel.FdStream, process.stdout).fileno())
@@ -100,10 +103,3 @@ async def _write(pipe: trio.abc.SendStream, data: bytes) -> None:
     with suppress(trio.BrokenResourceError):  # the program need not read its input
         await pipe.send_all(data)
     await pipe.aclose()
-
-
-async def _kill(process: trio.Process) -> None:
-    with suppress(ProcessLookupError, PermissionError):
-        os.killpg(process.pid, signal.SIGKILL)
-    with trio.CancelScope(shield=True), trio.move_on_after(REAP_MAX_S):
-        await process.wait()

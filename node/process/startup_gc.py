@@ -1,15 +1,10 @@
-"""Pauses the garbage collector while the `shoal` command imports its modules.
+"""Resumes the garbage collector, which the `shoal` command pauses while it imports its modules.
 
 Imports create objects that live as long as the process, so collecting in between costs time and frees almost nothing.
 An embedded node never pauses it, because the collector belongs to the program.
 """
 
 import gc
-
-
-def pause_gc() -> None:
-    """Stop collecting until `resume_gc` is called."""
-    gc.disable()
 
 
 def resume_gc() -> None:

@@ -5,6 +5,7 @@ Reading order: `root` (the command table), `session` (the options and client of 
 it runs, so `shoal agent` loads no HTTP client and `shoal version` loads no table library.
 """
 
+import gc
 import sys
 from typing import NoReturn
 
@@ -16,9 +17,7 @@ def main() -> NoReturn:
             from shoal.node.process.early_hangup import defer_hangup
 
             defer_hangup()
-        from shoal.node.process.startup_gc import pause_gc
-
-        pause_gc()
+        gc.disable()  # until `resume_gc`
         from shoal.cli.root import run
     except KeyboardInterrupt:  # the imports take long enough for a Ctrl-C
         sys.exit(130)

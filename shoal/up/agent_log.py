@@ -1,7 +1,6 @@
 """Reads an agent's JSON log while the agent is writing it."""
 
 import json
-import os
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +19,7 @@ def find_event(path: Path, offset: int, event: str) -> LogEntry:
 def read_last_line(path: Path) -> str:
     """Return the last line of a log as text, which usually explains why the agent exited."""
     with path.open("rb") as file:
-        file.seek(max(0, os.fstat(file.fileno()).st_size - TAIL_SIZE))
+        file.seek(max(0, path.stat().st_size - TAIL_SIZE))
         line = file.read().strip().rpartition(b"\n")[2].strip()
     entry = parse_entry(line)
     words = [str(entry.pop(key)) for key in ("event", "message") if key in entry]

@@ -125,14 +125,13 @@ def _enter_network(descriptor: int) -> None:
 
 
 def _report_exits(reports: dict[int, int]) -> None:
-    with suppress(ChildProcessError):  # there is no child any more
-        while True:
-            child, status = os.waitpid(-1, os.WNOHANG)
-            if not child:
-                return
-            report = reports.pop(child)
-            _report(report, os.waitstatus_to_exitcode(status))
-            os.close(report)
+    while reports:
+        child, status = os.waitpid(-1, os.WNOHANG)
+        if not child:
+            return
+        report = reports.pop(child)
+        _report(report, os.waitstatus_to_exitcode(status))
+        os.close(report)
 
 
 def _report(descriptor: int, number: int) -> None:

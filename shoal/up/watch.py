@@ -11,7 +11,7 @@ import msgspec
 
 from shoal.client.error import ClientError
 from shoal.client.http import Client
-from shoal.node.storage.lock import LOCK_FILE_NAME, PID_LENGTH_MAX
+from shoal.node.storage.file_access import LOCK_FILE_NAME, PID_LENGTH_MAX
 from shoal.protocol.status import Status
 from shoal.up.child import ChildAgent
 

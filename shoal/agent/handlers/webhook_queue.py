@@ -43,7 +43,7 @@ class DiskQueue:
         """The IDs in the file, once it has been loaded."""
         self._change_count = self._written_count = 0
         self._changed = trio.Event()
-        self._written = trio.Event()
+        self._written = trio.lowlevel.ParkingLot()
         self._limiter = trio.CapacityLimiter(1)
         self._failure = ""
 
@@ -72,7 +72,7 @@ class DiskQueue:
         while self._written_count < wanted:
             if self._failure:
                 raise StoreError(self._failure)
-            await self._written.wait()
+            await self._written.park()
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Load the file, then write changes until canceled, and once more then."""
@@ -103,8 +103,7 @@ class DiskQueue:
             self._failure = ""
         stored = self._stored or ()
         self._changes = {id: body for id, body in self._changes.items() if body is not None or id in stored}
-        self._written.set()
-        self._written = trio.Event()
+        self._written.unpark_all()
 
     async def _load(self) -> set[str]:
         stored = await trio.to_thread.run_sync(self._read, limiter=self._limiter)

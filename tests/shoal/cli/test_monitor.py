@@ -124,7 +124,7 @@ def test_interrupt_during_imports_exits_130_without_a_traceback(monkeypatch: pyt
     def interrupt() -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("shoal.node.process.startup_gc.pause_gc", interrupt)
+    monkeypatch.setattr("gc.disable", interrupt)
     with pytest.raises(SystemExit) as ended:
         main()
     assert ended.value.code == 130
