@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing
 from functools import partial
 from typing import TypeVar, cast
 
@@ -104,7 +104,7 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
         if state.inheritance is not None:
             config = inherit_settings(config, state.inheritance.settings)
         datagrams, listener = bind_pair(config.bind)
-        try:
+        with listener, closing(datagrams):
             advertised = advertise_address(datagrams.address, config.advertise)
             node = await _make_node(config, state, datagrams, advertised, node_type)
             stream_listener = trio.SocketListener(current_host().to_trio_socket(listener))
@@ -120,9 +120,6 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
                 finally:
                     node.messaging.events.send_queued()
                     nursery.cancel_scope.cancel()
-        finally:
-            datagrams.close()
-            listener.close()
     finally:
         await state.aclose()
         REPEATS.report(is_last=True)

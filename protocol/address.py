@@ -73,10 +73,9 @@ def split_host_port(text: str, default_port: int | None = None) -> tuple[str, in
         if default_port is None:
             raise ValueError(f"{text!r} has no port: use host:port")
         return host, default_port
-    if not (port_text.isascii() and port_text.isdigit() and len(port_text) <= PORT_LENGTH_MAX):
+    is_number = port_text.isascii() and port_text.isdigit() and len(port_text) <= PORT_LENGTH_MAX
+    if not is_number or int(port_text) > PORT_MAX:
         raise ValueError(f"invalid port {port_text[:16]!r}: must be 0 to {PORT_MAX}")
-    if int(port_text) > PORT_MAX:
-        raise ValueError(f"invalid port {port_text!r}: must be 0 to {PORT_MAX}")
     return host, int(port_text)
 
 

@@ -5,7 +5,6 @@ a flood, and the kernel drops what does not fit in the socket's buffer. A cache 
 cached names do not wait for it.
 """
 
-import errno
 import logging
 import socket
 import sys
@@ -22,7 +21,7 @@ from shoal.api.dns.query import QUERY_SIZE_MAX, Query, parse_query, receive_mess
 from shoal.api.dns.recursors import ATTEMPT_S, WAITING_MAX
 from shoal.api.dns.responder import Responder
 from shoal.node.runtime.scheduler import yield_if_busy, yield_now
-from shoal.node.runtime.sockets import bind_dual_stack, bound_address, listen_tcp, socket_address
+from shoal.node.runtime.sockets import bind_both, bind_dual_stack, bind_socket, listen_tcp
 from shoal.protocol.address import Address
 
 BATCH_S: Final = 0.002
@@ -38,8 +37,6 @@ LAST_QUERY_S: Final = 0.25
 """At shutdown, how long open connections are still read."""
 DRAIN_S: Final = ATTEMPT_S + 0.5
 """At shutdown, the time to finish accepted queries. It allows only one failover, because new queries wait meanwhile."""
-BIND_ATTEMPTS: Final = 16
-"""For port 0: the port that the kernel picks for TCP may be in use for UDP."""
 IP_PKTINFO: Final = {"linux": 8, "darwin": 26}.get(sys.platform)
 """The socket module has this constant only since Python 3.12."""
 CONTROL_SIZE: Final = socket.CMSG_SPACE(20)
@@ -59,25 +56,12 @@ def open_sockets(
 
     After an OSError, no new socket is left open.
     """
-    if udp is not None:
-        _request_destinations(udp, address)
-        return udp, listening or listen_tcp(address)
-    if listening is not None:
-        return bind_dual_stack(address, partial(_open_udp, address, listening.family)), listening
-    return bind_dual_stack(address, partial(_open_pair, address))
-
-
-def _open_pair(address: Address, ipv6_only: bool) -> tuple[socket.socket, socket.socket]:
-    attempts = 1 if address.port else BIND_ATTEMPTS
-    while True:
-        listening = listen_tcp(address, ipv6_only=ipv6_only)
-        try:
-            return _open_udp(bound_address(listening, address), listening.family, ipv6_only), listening
-        except OSError as error:
-            listening.close()
-            attempts -= 1
-            if error.errno != errno.EADDRINUSE or not attempts:
-                raise
+    if udp is None and listening is None:
+        udp, listening = bind_dual_stack(address, lambda only: bind_both(address, partial(bind_socket, ipv6_only=only)))
+    elif udp is None:
+        udp = bind_dual_stack(address, partial(bind_socket, address, socket.SOCK_DGRAM))
+    _request_destinations(udp, address)
+    return udp, listening or listen_tcp(address)
 
 
 def _request_destinations(udp: socket.socket, address: Address) -> None:
@@ -87,20 +71,6 @@ def _request_destinations(udp: socket.socket, address: Address) -> None:
         udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, is_wildcard)
     elif is_wildcard and IP_PKTINFO is not None:
         udp.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, 1)
-
-
-def _open_udp(address: Address, family: int, ipv6_only: bool) -> socket.socket:
-    udp = socket.socket(family, socket.SOCK_DGRAM)
-    try:
-        udp.setblocking(False)
-        if family == socket.AF_INET6:
-            udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, ipv6_only)
-        _request_destinations(udp, address)
-        udp.bind(socket_address(address))
-    except OSError:
-        udp.close()
-        raise
-    return udp
 
 
 class Server:

@@ -9,7 +9,7 @@ import trio
 from shoal.api.dns.query import HEADER, QR, Query, receive_message
 from shoal.api.dns.response import TCP_SIZE_MAX, is_answer
 from shoal.node.runtime.scheduler import yield_if_busy
-from shoal.node.runtime.sockets import socket_address
+from shoal.node.runtime.sockets import family_of, socket_address
 from shoal.protocol.address import Address
 
 
@@ -40,7 +40,7 @@ class Port:
         self.server = server
         self.attempts: dict[bytes, Attempt] = {}
         self.use_count = 0
-        self.socket = socket.socket(_family(server), socket.SOCK_DGRAM)
+        self.socket = socket.socket(family_of(server.host), socket.SOCK_DGRAM)
         self.socket.setblocking(False)
         self._reading = trio.Lock()
 
@@ -87,13 +87,9 @@ class Port:
 
 async def exchange_over_tcp(server: Address, attempt: Attempt) -> None:
     """Send the query on a connection of its own, and read the reply."""
-    with trio.socket.socket(_family(server)) as connection:
+    with trio.socket.socket(family_of(server.host)) as connection:
         await connection.connect(socket_address(server))
         stream, packet = trio.SocketStream(connection), attempt.query.packet
         await stream.send_all(len(packet).to_bytes(2) + packet)
         if (reply := await receive_message(stream))[:2] == packet[:2]:
             attempt.accept(reply)
-
-
-def _family(server: Address) -> int:
-    return socket.AF_INET6 if ":" in server.host else socket.AF_INET

@@ -3,6 +3,8 @@
 Certificates are not verified. Only the address is used, and the gossip handshake there authenticates the peer.
 """
 
+from contextlib import suppress
+
 import msgspec
 import trio
 
@@ -11,7 +13,7 @@ from shoal.node.transport.http.response_head import HttpError
 from shoal.node.transport.http.tls import wrap_tls
 from shoal.node.transport.tcp import connect
 from shoal.node.version import VERSION
-from shoal.protocol.address import PORT_MAX, Address, parse_address
+from shoal.protocol.address import Address, parse_address
 
 PATH = "/v1/cluster/identity"
 LOOKUP_TIMEOUT_S = 4.0
@@ -20,41 +22,19 @@ HEAD_SIZE_MAX = 16_384
 BODY_SIZE_MAX = 16_384
 """A real response has about 300 bytes."""
 
-
-class LookupFailed(Exception):
-    """No Shoal node responded at the address."""
-
-
-class _MaybeTls(LookupFailed):
-    """The server responded with 400, as some HTTPS servers do for plain HTTP."""
+_UNUSABLE = (OSError, trio.BrokenResourceError, HttpError, msgspec.DecodeError, ValueError, RecursionError)
 
 
 class _Identity(msgspec.Struct, frozen=True):
     address: str
 
 
-async def look_up_gossip_address(address: Address) -> Address:
-    """Return the gossip address of the node behind an HTTP address.
-
-    Raises:
-        LookupFailed: no answer in time, not HTTP, not 200, over 16 KiB, or not an identity.
-    """
-    try:
-        with trio.fail_after(LOOKUP_TIMEOUT_S):
-            body = await _fetch(address)
-    except trio.TooSlowError:
-        raise LookupFailed(f"{address} did not send an HTTP response within {LOOKUP_TIMEOUT_S:g} s") from None
-    except (OSError, trio.BrokenResourceError, trio.ClosedResourceError):
-        raise LookupFailed(f"{address} dropped the connection") from None
-    except HttpError:
-        raise LookupFailed(f"{address} does not speak HTTP") from None
-    try:
-        found = parse_address(msgspec.json.decode(body, type=_Identity).address)
-    except (msgspec.DecodeError, ValueError, RecursionError):  # a ValidationError is a DecodeError
-        found = Address("", 0)
-    if not 0 < found.port <= PORT_MAX:
-        raise LookupFailed(f"{address} speaks HTTP but is not a Shoal node")
-    return found
+async def look_up_gossip_address(address: Address) -> Address | None:
+    """Return the gossip address of the node behind an HTTP address, or None if no Shoal node responds in time."""
+    with trio.move_on_after(LOOKUP_TIMEOUT_S), suppress(*_UNUSABLE, trio.ClosedResourceError):
+        found = parse_address(msgspec.json.decode(await _fetch(address), type=_Identity).address)
+        return found if found.port else None
+    return None
 
 
 async def _fetch(address: Address) -> bytes:
@@ -62,12 +42,9 @@ async def _fetch(address: Address) -> bytes:
     try:
         async with await connect(address, LOOKUP_TIMEOUT_S) as stream:
             return await _get(stream, address)
-    except (_MaybeTls, HttpError, trio.BrokenResourceError) as without_tls:
-        try:
-            async with await wrap_tls(await connect(address, LOOKUP_TIMEOUT_S), address.host, skip_verify=True) as tls:
-                return await _get(tls, address)
-        except (OSError, trio.BrokenResourceError, HttpError):
-            raise without_tls from None
+    except (HttpError, trio.BrokenResourceError):
+        async with await wrap_tls(await connect(address, LOOKUP_TIMEOUT_S), address.host, skip_verify=True) as tls:
+            return await _get(tls, address)
 
 
 async def _get(stream: trio.abc.Stream, address: Address) -> bytes:
@@ -75,11 +52,11 @@ async def _get(stream: trio.abc.Stream, address: Address) -> bytes:
     headers = [("Host", str(address)), ("User-Agent", f"shoal/{VERSION}"), ("Connection", "close")]
     head = await client.request(encode_request("GET", PATH, headers), HEAD_SIZE_MAX)
     if head.status != 200:
-        failure = _MaybeTls if head.status == 400 else LookupFailed
-        raise failure(f"{address} responded with HTTP {head.status} and is not a Shoal node")
+        failure = HttpError if head.status == 400 else ValueError  # some HTTPS servers respond to plain HTTP with 400
+        raise failure(head.status_text)
     is_complete = await client.read_body(body.extend)
     if len(body) > BODY_SIZE_MAX:
-        raise LookupFailed(f"{address} sent an HTTP response larger than {BODY_SIZE_MAX} bytes")
+        raise ValueError("the response is too large")
     if not is_complete:
         raise HttpError("unexpected EOF")
     return bytes(body)

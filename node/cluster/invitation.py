@@ -279,16 +279,11 @@ class Inviter:
 
 async def _look_up_over_http(addresses: Sequence[Address]) -> Address | None:
     """Return the gossip address that a node reports by HTTP; None if no node answers HTTP there."""
-    from shoal.node.cluster.identity_lookup import (  # not imported by a node without HTTP
-        LookupFailed,
-        look_up_gossip_address,
-    )
+    from shoal.node.cluster.identity_lookup import look_up_gossip_address  # not imported by a node without HTTP
 
     for address in addresses:
-        try:
-            return await look_up_gossip_address(address)
-        except LookupFailed:
-            continue
+        if found := await look_up_gossip_address(address):
+            return found
     return None
 
 
@@ -309,10 +304,8 @@ def _check_address(text: str) -> None:
     if text != text.strip():  # a person may type them elsewhere; here a program must be exact
         raise InvalidRequest(f"{text!r} is not host:port: it has leading or trailing whitespace")
     try:
-        host, port = split_host_port(text)
+        _, port = split_host_port(text)
     except ValueError as error:
         raise InvalidRequest(str(error)) from None
-    if not host.isprintable():
-        raise InvalidRequest(f"{text!r} is not host:port")
-    if not 0 < port <= PORT_MAX:
+    if not port:
         raise InvalidRequest(f"{text!r} needs a port from 1 to {PORT_MAX}")

@@ -19,10 +19,10 @@ _OPTIONS = {
 }
 
 
-def enable_keepalive(stream: trio.SocketStream) -> None:
-    """Make a stream fail about a minute after its peer has stopped acknowledging, whether or not it is idle."""
+def enable_keepalive(stream: trio.SocketStream, options: dict[str, int] = _OPTIONS) -> None:
+    """By default, make a stream fail about a minute after its peer has stopped acknowledging, idle or not."""
     with suppress(OSError):  # the connection may already have been reset
         stream.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for name, value in _OPTIONS.items():
+        for name, value in options.items():
             if hasattr(socket, name):
                 stream.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)

@@ -1,12 +1,11 @@
-"""Socket addresses and TLS contexts, shared by the node and its listeners."""
+"""Binds sockets and creates TLS contexts, for the node and its listeners."""
 
 import errno
 import logging
-import os
 import socket
 import ssl
 from collections.abc import Callable
-from ipaddress import ip_address
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import TypeVar
 
 from shoal.protocol.address import Address
@@ -15,9 +14,15 @@ T = TypeVar("T")
 
 BACKLOG = 256
 """Connections that the kernel queues until they are accepted."""
-ZONE_NEEDED = "a link-local address needs its zone, as in fe80::1%eth0"
+BIND_ATTEMPTS = 16
+"""For port 0: the port that the kernel picks for UDP may be in use for TCP."""
 
 _log = logging.getLogger("shoal.agent")
+
+
+def family_of(host: str) -> socket.AddressFamily:
+    """Return the socket family for an IP address."""
+    return socket.AF_INET6 if ":" in host else socket.AF_INET
 
 
 def socket_address(address: Address) -> tuple[str, int] | tuple[str, int, int, int]:
@@ -39,6 +44,11 @@ def bound_address(bound: socket.socket, requested: Address) -> Address:
     """Return the address of a socket that was bound to `requested`, with its zone and its actual port."""
     host, port = bound.getsockname()[:2]
     return Address(requested.host if "%" in requested.host else host, port)
+
+
+def needs_zone(ip: IPv4Address | IPv6Address) -> bool:
+    """Return whether an address is only meaningful together with an interface."""
+    return ip.version == 6 and ip.is_link_local
 
 
 def is_dual_stack(address: Address) -> bool:
@@ -64,40 +74,66 @@ def bind_dual_stack(address: Address, bind: Callable[[bool], T]) -> T:
     return bound
 
 
-def listen_tcp(address: Address, *, ipv6_only: bool | None = None) -> socket.socket:
-    """Return a non-blocking listening socket. After an OSError, nothing is left open.
-
-    Args:
-        ipv6_only: Whether `::` excludes IPv4. By default, `bind_dual_stack` decides.
-    """
-    if ipv6_only is None:
-        return bind_dual_stack(address, lambda only: listen_tcp(address, ipv6_only=only))
-    is_v6 = ip_address(address.host).version == 6
-    listener = socket.socket(socket.AF_INET6 if is_v6 else socket.AF_INET, socket.SOCK_STREAM)
+def bind_socket(
+    address: Address,
+    kind: socket.SocketKind,
+    ipv6_only: bool,
+    backlog: int = BACKLOG,
+    create: Callable[[socket.AddressFamily, socket.SocketKind], socket.socket] = socket.socket,
+) -> socket.socket:
+    """Return a bound, non-blocking socket, which listens if it is for TCP. After an OSError, nothing is left open."""
+    opened = create(family_of(address.host), kind)
     try:
-        listener.setblocking(False)
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        if is_v6:
-            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, ipv6_only)
-        listener.bind(socket_address(address))
-        listener.listen(BACKLOG)  # with SO_REUSEADDR some systems report only here that the port is in use
+        opened.setblocking(False)
+        opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
+        if ":" in address.host:
+            opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, ipv6_only)
+        opened.bind(socket_address(address))
+        if kind == socket.SOCK_STREAM:
+            opened.listen(backlog)  # with SO_REUSEADDR some systems report only here that the port is in use
     except OSError:
-        listener.close()
+        opened.close()
         raise
-    return listener
+    return opened
 
 
-def explain_listen_error(address: Address, error: OSError) -> str:
-    """Explain an error of `listen_tcp` to the operator."""
-    reasons = {
-        errno.EADDRINUSE: "the port is in use: another agent may be running; choose another port, or 0 for a free one",
-        errno.EACCES: "this user is not permitted to bind that port",
-        errno.EADDRNOTAVAIL: "no interface on this machine has that address",
-        errno.ENODEV: error.strerror,
-    }
-    if ip_address(address.host).is_link_local and ":" in address.host and "%" not in address.host:
-        reasons[errno.EINVAL] = ZONE_NEEDED
-    return reasons.get(error.errno or 0) or os.strerror(error.errno or 0).lower()
+def bind_both(
+    address: Address, bind: Callable[[Address, socket.SocketKind], socket.socket], attempts_max: int = BIND_ATTEMPTS
+) -> tuple[socket.socket, socket.socket]:
+    """Bind UDP and TCP to one port; with port 0, to one that is free for both."""
+    udp = bind(address, socket.SOCK_DGRAM)
+    try:
+        return udp, bind(bound_address(udp, address), socket.SOCK_STREAM)
+    except OSError:
+        udp.close()
+        if address.port or attempts_max <= 1:
+            raise
+    return bind_both(address, bind, attempts_max - 1)
+
+
+def listen_tcp(address: Address, *, ipv6_only: bool = False) -> socket.socket:
+    """Return a listening socket. Without `ipv6_only`, `bind_dual_stack` decides whether `::` includes IPv4."""
+    return bind_dual_stack(address, lambda only: bind_socket(address, socket.SOCK_STREAM, only or ipv6_only))
+
+
+def describe_bind_error(error: OSError, address: Address, what: str) -> str:
+    """Explain why a listener (`what`, such as "gossip" or "HTTP") cannot bind an address."""
+    match error.errno:
+        case errno.EADDRINUSE:
+            reason = "the port is in use: another agent may be running; choose another port, or 0 for a free one"
+        case errno.EACCES | errno.EPERM:
+            reason = "this user is not permitted to bind that port: use port 1024 or higher"
+        case errno.EADDRNOTAVAIL:
+            reason = "this machine has no such address"
+        case errno.EAFNOSUPPORT:
+            reason = "this machine does not support that IP version"
+        case errno.EINVAL if needs_zone(ip_address(address.host)):
+            reason = "a link-local address needs its zone, as in fe80::1%eth0"
+        case errno.EINVAL | errno.ENOPROTOOPT if address.host == "::":
+            reason = "this system does not support dual-stack sockets: use one of this machine's addresses"
+        case _:
+            reason = error.strerror or str(error)
+    return f"{what} cannot listen on {address}: {reason}"
 
 
 def tls_context(*, is_server: bool = False, authorities: str | None = None) -> ssl.SSLContext:

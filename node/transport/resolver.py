@@ -1,14 +1,14 @@
 """Name resolution, and the choice of this machine's addresses to bind and advertise."""
 
-import errno
 import socket
+from contextlib import suppress
 from functools import partial
-from ipaddress import IPv4Address, IPv6Address, ip_address
+from ipaddress import ip_address
 
 import trio
 
 from shoal.node.runtime.host import current_host
-from shoal.node.runtime.sockets import ZONE_NEEDED, is_dual_stack, socket_address
+from shoal.node.runtime.sockets import family_of, is_dual_stack, needs_zone, socket_address
 from shoal.protocol.address import Address, canonical_host, split_host_port
 from shoal.protocol.error import InvalidRequest
 
@@ -63,7 +63,7 @@ def advertise_address(bound: Address, advertise: Address | None) -> Address:
             "use one of this machine's addresses"
         )
     ip = ip_address(address.host)
-    if _needs_zone(ip):
+    if needs_zone(ip):
         raise InvalidRequest(
             f"{address.host} is link-local and cannot be advertised, because a zone is only valid on one machine: "
             "set --advertise to an address that other members can reach"
@@ -97,26 +97,20 @@ def source_host(destination: str) -> str | None:
 
     A UDP socket is connected, which asks the kernel for a route and sends nothing.
     """
-    family = socket.AF_INET if ip_address(destination).version == 4 else socket.AF_INET6
     try:
-        with current_host().open_socket(family, socket.SOCK_DGRAM) as probe:
+        with current_host().open_socket(family_of(destination), socket.SOCK_DGRAM) as probe:
             probe.connect((destination, _ROUTE_PROBE_PORT))
             host: str = probe.getsockname()[0]
     except OSError:
         return None
     ip = ip_address(host)
-    return None if ip.is_unspecified or _needs_zone(ip) else host
-
-
-def _needs_zone(ip: IPv4Address | IPv6Address) -> bool:
-    return ip.version == 6 and ip.is_link_local
+    return None if ip.is_unspecified or needs_zone(ip) else host
 
 
 def is_own_host(host: str) -> bool:
     """Return whether an IP address is one of this machine's."""
-    family = socket.AF_INET if ip_address(host).version == 4 else socket.AF_INET6
     try:
-        with current_host().open_socket(family, socket.SOCK_DGRAM) as probe:
+        with current_host().open_socket(family_of(host), socket.SOCK_DGRAM) as probe:
             probe.bind(socket_address(Address(host, 0)))
     except OSError:
         return False
@@ -146,10 +140,8 @@ class Resolver:
             host, port = split_host_port(text, default_port)
         except ValueError as error:
             raise InvalidRequest(str(error)) from None
-        try:
+        with suppress(ValueError):
             return [Address(canonical_host(host), port)]
-        except ValueError:
-            pass
         shown = host if len(host) <= HOST_SHOWN_MAX else host[:HOST_SHOWN_MAX] + "..."
         if len(host) > HOST_LENGTH_MAX:
             raise InvalidRequest(f"the name {shown!r} cannot be resolved: not a host name")
@@ -164,23 +156,3 @@ class Resolver:
             raise InvalidRequest(sentence) from None
         addresses = dict.fromkeys(Address(canonical_host(str(entry[4][0])), port) for entry in found)
         return list(addresses)[:RESOLVED_MAX]
-
-
-def describe_bind_error(error: OSError, address: Address, what: str) -> str:
-    """Explain why a listener (`what` is "gossip" or "HTTP") cannot bind an address."""
-    match error.errno:
-        case errno.EADDRINUSE:
-            reason = "the port is in use: another agent may be running; choose another port, or 0 for a free one"
-        case errno.EACCES | errno.EPERM:
-            reason = "this user is not permitted to bind that port: use port 1024 or higher"
-        case errno.EADDRNOTAVAIL:
-            reason = "this machine has no such address"
-        case errno.EAFNOSUPPORT:
-            reason = "this machine does not support that IP version"
-        case errno.EINVAL if _needs_zone(ip_address(address.host)):
-            reason = ZONE_NEEDED
-        case errno.EINVAL | errno.ENOPROTOOPT if address.host == "::":
-            reason = "this system does not support dual-stack sockets: use one of this machine's addresses"
-        case _:
-            reason = error.strerror or str(error)
-    return f"{what} cannot listen on {address}: {reason}"

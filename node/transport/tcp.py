@@ -10,17 +10,18 @@ import math
 import socket
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
 
 import trio
 
 from shoal.node.process.inherited import close_in_children
 from shoal.node.runtime.host import current_host, random_bytes
+from shoal.node.runtime.keepalive import enable_keepalive
+from shoal.node.runtime.sockets import family_of
 from shoal.node.transport.connection import ConnectionEnded, StreamConnection, name_peer
 from shoal.node.transport.contact_refusals import ContactRefusals
 from shoal.node.transport.driver import Driver
 from shoal.node.transport.stream_slots import StreamSlots
-from shoal.node.transport.udp import describe_error
+from shoal.node.transport.udp import describe_error, open_socket
 from shoal.protocol.address import Address
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.purpose import Purpose
@@ -182,7 +183,7 @@ class StreamServer:
         if self._dials[effect.stream].cancel_called:  # the engine needs no handshake
             await stream.aclose()  # closes the socket, then raises Cancelled
         if effect.purpose is Purpose.WATCH:
-            _enable_keepalive(stream)
+            enable_keepalive(stream, {"TCP_KEEPIDLE": KEEPALIVE_S, "TCP_KEEPALIVE": KEEPALIVE_S})  # Linux, macOS
         hello = self.compose_hello(effect.purpose)
         machine = Initiator(self._identity, self._driver.keyring, hello, random_bytes, effect.to)
         connection = StreamConnection(self._driver, stream, effect.stream, machine, effect.purpose, self._lock)
@@ -281,27 +282,15 @@ async def connect(address: Address, timeout_s: float) -> trio.SocketStream:
     Raises:
         OSError: it could not be opened; TimeoutError after `timeout_s`.
     """
-    family = trio.socket.AF_INET6 if ":" in address.host else trio.socket.AF_INET
-    host = current_host()
-    connection = close_in_children(host.to_trio_socket(host.open_socket(family, socket.SOCK_STREAM)))
+    connection = current_host().to_trio_socket(open_socket(family_of(address.host), socket.SOCK_STREAM))
     try:
-        with trio.fail_after(timeout_s):
+        with trio.move_on_after(timeout_s):
             await connection.connect((address.host, address.port))
-    except trio.TooSlowError:
-        connection.close()
-        raise TimeoutError(errno.ETIMEDOUT, "no response") from None
+            return trio.SocketStream(connection)
+        raise TimeoutError(errno.ETIMEDOUT, "no response")
     except BaseException:
         connection.close()
         raise
-    return trio.SocketStream(connection)
-
-
-def _enable_keepalive(stream: trio.SocketStream) -> None:
-    with suppress(OSError):  # the connection may already have been reset
-        stream.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for name in ("TCP_KEEPIDLE", "TCP_KEEPALIVE"):  # the same option on Linux and macOS
-            if hasattr(socket, name):
-                stream.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), KEEPALIVE_S)
 
 
 def _reason(error: OSError) -> str:

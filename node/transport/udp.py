@@ -11,16 +11,22 @@ import os
 import socket
 import struct
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from dataclasses import dataclass
 
 import trio
 
 from shoal.node.process.inherited import close_in_children
 from shoal.node.runtime.host import current_host
-from shoal.node.runtime.sockets import bound_address, socket_address
-from shoal.node.transport.resolver import describe_bind_error, ip_versions
+from shoal.node.runtime.sockets import (
+    bind_both,
+    bind_socket,
+    bound_address,
+    describe_bind_error,
+    family_of,
+    is_dual_stack,
+)
+from shoal.node.transport.resolver import ip_versions
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.wire.packet import PACKET_SIZE_MAX
@@ -61,16 +67,14 @@ class DatagramSocket:
     through a second, send-only socket.
     """
 
-    def __init__(self, address: Address) -> None:
-        """Bind.
+    def __init__(self, address: Address, bound: socket.socket | None = None) -> None:
+        """Bind, or adopt a socket that is already bound to the address.
 
         Raises:
             OSError: the port is taken, or the address is not this machine's.
         """
-        with _new_socket(address, socket.SOCK_DGRAM) as self._socket:
-            self._socket.setblocking(False)
-            _grow_receive_buffer(self._socket)
-            self._socket.bind(socket_address(address))
+        self._socket = bound or _bind(address, socket.SOCK_DGRAM)
+        _grow_receive_buffer(self._socket)
         self.address = bound_address(self._socket, address)
         self._versions = ip_versions(address)
         self._other_sender: socket.socket | None = None
@@ -112,8 +116,7 @@ class DatagramSocket:
             self._socket.sendto(datagram, ("::ffff:" + to.host, to.port))
             return
         if self._other_sender is None:
-            family = socket.AF_INET if self._versions[0] == 6 else socket.AF_INET6
-            self._other_sender = close_in_children(current_host().open_socket(family, socket.SOCK_DGRAM))
+            self._other_sender = open_socket(family_of(to.host), socket.SOCK_DGRAM)
             self._other_sender.setblocking(False)
         self._other_sender.sendto(datagram, to)
 
@@ -181,45 +184,23 @@ def describe_error(error: OSError) -> str:
     return error.strerror or str(error)
 
 
-def bind_pair(address: Address, attempts_max: int = 16) -> tuple[DatagramSocket, socket.socket]:
-    """Bind UDP and TCP to one port; with port 0, to one that is free for both.
+def bind_pair(address: Address) -> tuple[DatagramSocket, socket.socket]:
+    """Bind the gossip port for UDP and TCP.
 
     Raises:
         InvalidRequest: one sentence: the port is in use, or the address is not this machine's.
     """
-    while True:
-        attempts_max -= 1
-        try:
-            datagrams = DatagramSocket(address)
-        except OSError as error:
-            raise InvalidRequest(describe_bind_error(error, address, "gossip")) from None
-        try:
-            return datagrams, _bind_stream(datagrams.address)
-        except OSError as error:
-            datagrams.close()
-            if address.port != 0 or attempts_max <= 0:
-                raise InvalidRequest(describe_bind_error(error, address, "gossip")) from None
-
-
-def _bind_stream(address: Address) -> socket.socket:
-    with _new_socket(address, socket.SOCK_STREAM) as listener:
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listener.bind(socket_address(address))
-        listener.listen(ACCEPT_QUEUE_MAX)
-    return listener
-
-
-@contextmanager
-def _new_socket(address: Address, kind: socket.SocketKind) -> Iterator[socket.socket]:
-    """Create an unbound socket for the IP versions that an address covers. It is closed if the block fails."""
-    versions = ip_versions(address)
-    opened = close_in_children(
-        current_host().open_socket(socket.AF_INET6 if versions[0] == 6 else socket.AF_INET, kind)
-    )
     try:
-        if versions[0] == 6:
-            opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, len(versions) == 1)
-        yield opened
-    except OSError:
-        opened.close()
-        raise
+        udp, listener = bind_both(address, _bind)
+    except OSError as error:
+        raise InvalidRequest(describe_bind_error(error, address, "gossip")) from None
+    return DatagramSocket(address, udp), listener
+
+
+def _bind(address: Address, kind: socket.SocketKind) -> socket.socket:
+    return bind_socket(address, kind, not is_dual_stack(address), ACCEPT_QUEUE_MAX, open_socket)
+
+
+def open_socket(family: socket.AddressFamily, kind: socket.SocketKind) -> socket.socket:
+    """Create a socket on the current host. Forked children do not keep it."""
+    return close_in_children(current_host().open_socket(family, kind))

@@ -13,23 +13,19 @@ from shoal.api.dns.zone import Options
 from shoal.api.facade import Facade
 from shoal.node.config.config import Config
 from shoal.node.config.parse import split_service_ttl
-from shoal.node.runtime.sockets import bound_address, explain_listen_error
+from shoal.node.runtime.sockets import bound_address, describe_bind_error
 from shoal.node.transport.resolver import ip_versions, is_own_host, is_wildcard
 from shoal.protocol.address import Address, is_loopback, parse_address
 from shoal.protocol.error import InvalidRequest
 
 
-def check_dns_exposure(config: Config, address: Address) -> None:
-    """Raise InvalidRequest if the address is not a loopback address and the settings do not allow that."""
+def check_dns(config: Config, address: Address) -> None:
+    """Raise InvalidRequest if the address is beyond loopback without permission, or is also that of a recursor."""
     if not (is_loopback(address.host) or config.dns_allow_open):
         raise InvalidRequest(
             f"--dns {address} would let anyone on the network look up nodes and services without a token: "
             "use a loopback address, or allow this with --dns-allow-open"
         )
-
-
-def check_recursors(config: Config, address: Address) -> None:
-    """Raise InvalidRequest if a recursor is the listener itself."""
     for server in map(parse_address, config.dns_recursors):
         is_covered = is_wildcard(address) and ip_address(server.host).version in ip_versions(address)
         if server.port == address.port and (server.host == address.host or (is_covered and is_own_host(server.host))):
@@ -65,17 +61,14 @@ async def start_dns(
     """Open the listener, and return the address that it is bound to.
 
     Raises:
-        InvalidRequest: as `check_dns_exposure` and `check_recursors`, or the address cannot be bound.
+        InvalidRequest: as `check_dns`, or the address cannot be bound.
     """
-    check_dns_exposure(config, address)
-    check_recursors(config, address)
+    check_dns(config, address)
     passed = [inherited.get((address, kind)) for kind in (SOCK_DGRAM, SOCK_STREAM)]
     try:
         udp, listening = open_sockets(address, *passed)
     except OSError as error:
-        raise InvalidRequest(
-            f"the DNS server cannot listen on {address}: {explain_listen_error(address, error)}"
-        ) from None
+        raise InvalidRequest(describe_bind_error(error, address, "the DNS server")) from None
     facade.dns = bound_address(listening, address)
     responder = (HoldingResponder if any(passed) else Responder)(facade, read_options(config))
     await nursery.start(Server(responder, udp, listening).serve, shutdown)

@@ -12,7 +12,7 @@ import trio
 from shoal.agent.handler_loader import check_handlers
 from shoal.agent.rpc import read_rpc_secret
 from shoal.agent.tls import open_tls
-from shoal.api.http.server import ListenFailed, check_exposure
+from shoal.api.http.server import check_exposure
 from shoal.node.cluster.discovery import require_mdns
 from shoal.node.cluster.license import open_licensing, trusted_issuers
 from shoal.node.cluster.license_file import read_license_file
@@ -53,16 +53,12 @@ def check_start(config: Config) -> None:
     if config.rpc is not None:
         read_rpc_secret(config, config.rpc)
     if config.dns is not None:
-        from shoal.agent.dns import check_dns_exposure, check_recursors
+        from shoal.agent.dns import check_dns
 
-        check_dns_exposure(config, config.dns)
-        check_recursors(config, config.dns)
+        check_dns(config, config.dns)
     for address in (config.http, config.consul_http):
         if address is not None:
-            try:
-                check_exposure(address, config.acl or config.http_allow_open)
-            except ListenFailed as error:
-                raise InvalidRequest(str(error)) from None
+            check_exposure(address, config.acl or config.http_allow_open)
 
 
 def check_on_this_machine(config: Config) -> None:

@@ -24,7 +24,7 @@ from shoal.api.facade import Facade
 from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem
-from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, ListenFailed, TlsSlot, serve
+from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, TlsSlot, serve
 from shoal.node.config.config import Config
 from shoal.node.runtime.scheduler import Trigger, cancel_when, yield_if_busy
 from shoal.protocol.address import Address, is_loopback
@@ -139,35 +139,32 @@ async def open_listeners(
     requested = trio.Event()
     http_app, consul_app = _PendingApp(requested), _PendingApp(requested)
     ports = [one.port for one in (config.http, config.consul_http, config.rpc, config.dns) if one and one.port]
-    try:
-        context = open_tls(config)
-        tls = None if context is None else TlsSlot(context)
-        facade.certificate_expires_at = certificate_expiry(config)
-        on_certificate(leaf_certificate(config))
+    context = open_tls(config)
+    tls = None if context is None else TlsSlot(context)
+    facade.certificate_expires_at = certificate_expiry(config)
+    on_certificate(leaf_certificate(config))
 
-        async def listen(address: Address | None, app: App) -> Address | None:
-            if address is None:
-                return None
-            wanted = ListenConfig(
-                address,
-                tls,
-                beyond_loopback=config.acl or config.http_allow_open,
-                connections_max=connections_max,
-                uses_hypercorn=config.http_server == "hypercorn",
-                shares_port=ports.count(address.port) > 1,
-                inherited=inherited.get((address, SOCK_STREAM)),
+    async def listen(address: Address | None, app: App) -> Address | None:
+        if address is None:
+            return None
+        wanted = ListenConfig(
+            address,
+            tls,
+            beyond_loopback=config.acl or config.http_allow_open,
+            connections_max=connections_max,
+            uses_hypercorn=config.http_server == "hypercorn",
+            shares_port=ports.count(address.port) > 1,
+            inherited=inherited.get((address, SOCK_STREAM)),
+        )
+        bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))
+        if tls is None and config.acl and not is_loopback(bound.host):
+            _log.warning(
+                "HTTP is listening on %s without TLS, so tokens are sent in cleartext: set http_tls_cert", bound
             )
-            bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))
-            if tls is None and config.acl and not is_loopback(bound.host):
-                _log.warning(
-                    "HTTP is listening on %s without TLS, so tokens are sent in cleartext: set http_tls_cert", bound
-                )
-            return bound
+        return bound
 
-        facade.http = await listen(config.http, http_app)
-        consul_http = await listen(config.consul_http, consul_app)
-    except ListenFailed as error:
-        raise InvalidRequest(str(error)) from None
+    facade.http = await listen(config.http, http_app)
+    consul_http = await listen(config.consul_http, consul_app)
 
     await offer_metrics(facade, config, facade.http, consul_http)
 

@@ -9,7 +9,7 @@ from shoal.api.serf.server import serve
 from shoal.api.serf.session import Shared
 from shoal.node.config.config import Config
 from shoal.node.runtime.decoding import EncodingError
-from shoal.node.runtime.sockets import bound_address, explain_listen_error, listen_tcp
+from shoal.node.runtime.sockets import bound_address, describe_bind_error, listen_tcp
 from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.file import decode_secret
@@ -61,9 +61,7 @@ async def start_rpc(nursery: trio.Nursery, facade: Facade, config: Config, addre
     try:
         listening = listen_tcp(address)
     except OSError as error:
-        raise InvalidRequest(
-            f"the RPC server cannot listen on {address}: {explain_listen_error(address, error)}"
-        ) from None
+        raise InvalidRequest(describe_bind_error(error, address, "the RPC server")) from None
     bound = bound_address(listening, address)
     await nursery.start(serve, shared, listening)
     if not is_loopback(bound.host):

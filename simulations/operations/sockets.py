@@ -63,6 +63,9 @@ class VirtualSocket:
     def getsockname(self) -> tuple[str, int]:
         return self._address
 
+    def setblocking(self, _: bool) -> None:
+        """Do nothing: the socket never blocks."""
+
     def setsockopt(self, *_: Any, **__: Any) -> None:
         """Ignore the option."""
 
@@ -103,9 +106,6 @@ class UdpSocket(VirtualSocket):
     def close(self) -> None:
         self.release()
         self._descriptor = -1
-
-    def setblocking(self, _: bool) -> None:
-        """Do nothing: the socket never blocks."""
 
     def connect(self, address: tuple[str, int]) -> None:
         """Choose the source address for a destination."""

@@ -232,10 +232,10 @@ class StagedPeer:
         await self._step()
         return refused if is_barred(met) else Attempt(peer=met, met=met, was_live=was_live)
 
-    async def _look_up(self, address: Address) -> Address:
+    async def _look_up(self, address: Address) -> Address | None:
         await self._step()
         if address != HTTP:
-            raise identity_lookup.LookupFailed(f"{address} answers nothing")
+            return None
         return GOSSIP
 
     def _store(self, commit: Callable[..., None]) -> Callable[..., object]:

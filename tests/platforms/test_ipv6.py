@@ -12,7 +12,7 @@ import pytest
 
 import shoal
 from shoal import blocking
-from shoal.api.http.server.listener import ListenConfig, ListenFailed, listen
+from shoal.api.http.server.listener import ListenConfig, listen
 from shoal.cli.services import _join_address
 from shoal.embedding.instance import Instance
 from shoal.node.transport.udp import bind_pair
@@ -97,5 +97,5 @@ def test_link_local_address_with_a_zone_can_be_bound(tmp_path):
 async def test_bad_zone_is_named(host, cause):
     with pytest.raises(InvalidRequest, match=cause):
         bind_pair(Address(host, 0))
-    with pytest.raises(ListenFailed, match=cause):
+    with pytest.raises(InvalidRequest, match=cause):
         listen(ListenConfig(Address(host, 0), beyond_loopback=True))

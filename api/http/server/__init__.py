@@ -8,8 +8,9 @@ plain or TLS `transport`. `wire` converts heads to and from ASGI, and `malformed
 
 from shoal.api.http.server.connection import App
 from shoal.api.http.server.connection_limit import CONNECTIONS_MAX, WAITING_CONNECTIONS_MAX
-from shoal.api.http.server.listener import ListenConfig, ListenFailed, TlsSlot, check_exposure, load_tls
+from shoal.api.http.server.listener import ListenConfig, TlsSlot, check_exposure, load_tls
 from shoal.api.http.server.serve import serve
+from shoal.protocol.error import InvalidRequest as ListenFailed
 
 __all__ = [
     "CONNECTIONS_MAX",

@@ -22,10 +22,10 @@ from hypercorn.config import Sockets
 from shoal.api.http.server.connection import HEAD_SIZE_MAX, LINGER_S, OVERLOADED, SUPERVISED, Listener
 from shoal.api.http.server.connection_limit import allowed_connections
 from shoal.api.http.server.hypercorn_http2 import isolate_streams
-from shoal.api.http.server.listener import ListenFailed
 from shoal.api.http.server.transport import SEND_S, Disconnected, PlainTransport, Transport
 from shoal.node.runtime.http_parser import use_linear_patterns
 from shoal.node.runtime.scheduler import cancel_when, yield_if_busy
+from shoal.protocol.error import InvalidRequest
 
 FILES_PER_CONNECTION: Final = 4
 """The client's socket, both ends of the relay, and Hypercorn's listener."""
@@ -43,12 +43,12 @@ class HypercornConnections:
     """Creates the connections of one listener, and limits the requests in progress on all of them."""
 
     def __init__(self, connections_max: int) -> None:
-        """Raises `ListenFailed` if relay sockets cannot be created."""
+        """Raises `InvalidRequest` if relay sockets cannot be created."""
         try:
             for one in _open_relay():
                 one.close()
         except OSError as error:
-            raise ListenFailed(f"Hypercorn needs a writable temporary directory (TMPDIR): {error}") from None
+            raise InvalidRequest(f"Hypercorn needs a writable temporary directory (TMPDIR): {error}") from None
         use_linear_patterns(h11)  # Hypercorn uses the installed h11, and only `shoal agent` runs it
         isolate_streams()
         self.connections_max = allowed_connections(connections_max * FILES_PER_CONNECTION) // FILES_PER_CONNECTION

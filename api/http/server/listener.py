@@ -5,12 +5,9 @@ from dataclasses import dataclass
 from socket import socket
 
 from shoal.api.http.server.connection_limit import CONNECTIONS_MAX
-from shoal.node.runtime.sockets import explain_listen_error, listen_tcp, tls_context
+from shoal.node.runtime.sockets import describe_bind_error, listen_tcp, tls_context
 from shoal.protocol.address import Address, is_loopback
-
-
-class ListenFailed(Exception):
-    """A listener cannot be opened. The message is for the operator."""
+from shoal.protocol.error import InvalidRequest
 
 
 @dataclass(slots=True)
@@ -53,7 +50,7 @@ def load_tls(
     With `client_ca_file`, clients must present a certificate issued by one of its CAs.
 
     Raises:
-        ListenFailed: a file cannot be read, or is malformed.
+        InvalidRequest: a file cannot be read, or is malformed.
     """
     try:
         context = tls_context(is_server=True)
@@ -65,13 +62,13 @@ def load_tls(
             reason = "the key does not belong to the certificate"
         else:
             reason = error.strerror or str(error) if isinstance(error, OSError) else str(error)
-        raise ListenFailed(f"TLS cannot use {certificate_file} with {key_file}: {reason}") from None
+        raise InvalidRequest(f"TLS cannot use {certificate_file} with {key_file}: {reason}") from None
     if client_ca_file is not None:
         context.verify_mode = ssl.CERT_REQUIRED
         try:
             context.load_verify_locations(client_ca_file)
         except OSError:
-            raise ListenFailed(f"TLS cannot use {client_ca_file}: a certificate in it is damaged") from None
+            raise InvalidRequest(f"TLS cannot use {client_ca_file}: a certificate in it is damaged") from None
     return context
 
 
@@ -79,10 +76,10 @@ def check_exposure(address: Address, beyond_loopback: bool) -> None:
     """Check that an address is on loopback, unless others are allowed.
 
     Raises:
-        ListenFailed: it is not.
+        InvalidRequest: it is not.
     """
     if not is_loopback(address.host) and not beyond_loopback:
-        raise ListenFailed(
+        raise InvalidRequest(
             f"HTTP will not listen on {address}, where anyone who can reach it could control this node: "
             "use a loopback address, require tokens with --acl, or allow it with --http-allow-open"
         )
@@ -92,11 +89,11 @@ def listen(config: ListenConfig) -> socket:
     """Return a non-blocking listening socket.
 
     Raises:
-        ListenFailed: the port is in use or reserved, or the address is not allowed; nothing is left open.
+        InvalidRequest: the port is in use or reserved, or the address is not allowed; nothing is left open.
     """
     address = config.address
     check_exposure(address, config.beyond_loopback)
     try:
-        return config.inherited or listen_tcp(address, ipv6_only=True if config.shares_port else None)
+        return config.inherited or listen_tcp(address, ipv6_only=config.shares_port)
     except OSError as error:
-        raise ListenFailed(f"HTTP cannot listen on {address}: {explain_listen_error(address, error)}") from None
+        raise InvalidRequest(describe_bind_error(error, address, "HTTP")) from None

@@ -11,7 +11,8 @@ from shoal.api.http.request import CLOSING
 from shoal.api.http.server.connection import App, Connection, Listener
 from shoal.api.http.server.connection_limit import ConnectionLimit, allowed_connections
 from shoal.api.http.server.listener import ListenConfig, listen
-from shoal.api.http.server.transport import PlainTransport, TlsTransport, Transport
+from shoal.api.http.server.transport import PlainTransport, TlsTransport
+from shoal.node.runtime.scheduler import cancel_when
 from shoal.node.runtime.sockets import bound_address
 from shoal.protocol.address import Address, canonical_host
 
@@ -39,31 +40,22 @@ async def serve(
     Passes the bound address to `task_status`.
 
     Raises:
-        ListenFailed: the socket cannot be bound.
+        InvalidRequest: the socket cannot be bound.
     """
     shutdown = trio.Event() if shutdown is None else shutdown
     server = _Server(app, config)
-    listener = listen(config)
-    try:
+    with listen(config) as listener:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(server.accept, listener)
             nursery.start_soon(server.limit.close_idle)
             task_status.started(bound_address(listener, config.address))
             try:
-                await shutdown.wait()
-                _close(listener)
+                async with cancel_when(shutdown.wait):
+                    await server.accept(listener, nursery)
+                listener.close()
                 await server.finish()
             finally:
                 server.abort()
             nursery.cancel_scope.cancel()
-    finally:
-        _close(listener)
-
-
-def _close(listener: socket) -> None:
-    if listener.fileno() >= 0:
-        trio.lowlevel.notify_closing(listener)
-        listener.close()
 
 
 class _Server:
@@ -83,37 +75,28 @@ class _Server:
         scheme = "http" if config.tls is None else "https"
         self._listener = Listener(app, scheme, {CLOSING: self._closing}, self.limit)
 
-    async def accept(self, listener: socket) -> None:
-        """Accept connections until the socket is closed."""
-        async with trio.open_nursery() as nursery:
-            while True:
-                try:
-                    await trio.lowlevel.wait_readable(listener)
-                    for _ in range(ACCEPTED_AT_ONCE_MAX):
-                        self._start(nursery, listener.accept()[0])
-                except (BlockingIOError, ConnectionError):
-                    continue
-                except (trio.ClosedResourceError, ValueError):
-                    return
-                except OSError as error:
-                    if listener.fileno() < 0:
-                        return
-                    _log.warning("HTTP cannot accept connections: %s", error.strerror)
-                    self.limit.evict()
-                    await trio.sleep(ACCEPT_PAUSE_S)
+    async def accept(self, listener: socket, nursery: trio.Nursery) -> None:
+        """Accept connections until canceled, and serve them in `nursery`."""
+        while True:
+            await trio.lowlevel.wait_readable(listener)
+            try:
+                for _ in range(ACCEPTED_AT_ONCE_MAX):
+                    self._start(nursery, listener.accept()[0])
+            except (BlockingIOError, ConnectionError):
+                continue
+            except OSError as error:
+                _log.warning("HTTP cannot accept connections: %s", error.strerror)
+                self.limit.evict()
+                await trio.sleep(ACCEPT_PAUSE_S)
 
     def _start(self, nursery: trio.Nursery, accepted: socket) -> None:
         try:
-            nursery.start_soon(self._open(accepted).run)
+            ends = (accepted.getpeername(), accepted.getsockname())
+            client, server = ((canonical_host(end[0]), end[1]) for end in ends)
+            transport = PlainTransport(accepted) if self._tls is None else TlsTransport(accepted, self._tls.context)
+            nursery.start_soon(self._connection_type(transport, self._listener, client, server).run)
         except OSError:  # the client has disconnected already
             accepted.close()
-
-    def _open(self, accepted: socket) -> "Connection | HypercornConnection":
-        client, server = ((canonical_host(end[0]), end[1]) for end in (accepted.getpeername(), accepted.getsockname()))
-        transport: Transport = (
-            PlainTransport(accepted) if self._tls is None else TlsTransport(accepted, self._tls.context)
-        )
-        return self._connection_type(transport, self._listener, client, server)
 
     async def finish(self) -> None:
         """Close idle connections, end blocking queries and streams, and give other requests `GRACE_S` to finish."""

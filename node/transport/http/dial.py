@@ -47,22 +47,17 @@ async def dial(address: str) -> trio.SocketStream:
         hosts = _hosts_to_try(host)
     except ValueError as error:
         raise DialError(f"dial tcp: {error}") from None
-    for tried in hosts[:-1]:
-        with suppress(OSError):
-            return await _connect(tried, port)
-    try:
-        return await _connect(hosts[-1], port)
-    except (socket.gaierror, UnicodeError):
-        raise DialError(f"dial tcp: lookup {host}: no such host") from None
-    except (OSError, ValueError) as error:
-        shown = format_host_port(hosts[-1] if host else "", port)
-        raise DialError(f"dial tcp {shown}: connect: {reason_of(error)}") from None
-
-
-async def _connect(host: str, port: int) -> trio.SocketStream:
-    stream = await trio.open_tcp_stream(host, port)
-    close_in_children(stream.socket)
-    return stream
+    for tried in hosts:
+        try:
+            stream = await trio.open_tcp_stream(tried, port)
+        except (socket.gaierror, UnicodeError):
+            reason = f"dial tcp: lookup {host}: no such host"
+        except (OSError, ValueError) as error:
+            reason = f"dial tcp {format_host_port(tried if host else '', port)}: connect: {reason_of(error)}"
+        else:
+            close_in_children(stream.socket)
+            return stream
+    raise DialError(reason)
 
 
 def reason_of(error: BaseException) -> str:

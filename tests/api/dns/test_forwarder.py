@@ -13,7 +13,7 @@ import trio
 import trio.testing
 from dns.rcode import Rcode
 
-from shoal.agent.dns import check_recursors, read_options, start_dns
+from shoal.agent.dns import check_dns, read_options, start_dns
 from shoal.agent.dry_run import check_start
 from shoal.api.dns import recursors, server
 from shoal.api.dns.query import receive_message
@@ -349,7 +349,7 @@ def test_own_listener_is_not_a_recursor(tmp_path, listener):
     config = Config.lan(data_dir=tmp_path, dns=listener, dns_allow_open=True, dns_recursors=["localhost"])
     with pytest.raises(InvalidRequest, match="loop"):
         check_start(config)
-    check_recursors(config.replace(dns_recursors=["127.0.0.1:54"]), config.dns)
+    check_dns(config.replace(dns_recursors=["127.0.0.1:54"]), config.dns)
 
 
 @pytest.mark.parametrize(

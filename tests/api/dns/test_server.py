@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from shoal.agent.dns import check_dns_exposure, start_dns
+from shoal.agent.dns import check_dns, start_dns
 from shoal.agent.dry_run import check_on_this_machine, check_start
 from shoal.api.dns import server
 from shoal.node.config.config import Config
@@ -80,7 +80,7 @@ async def test_listening_beyond_loopback_needs_the_setting(nursery, tmp_path):
         await start_dns(nursery, MemoryNode(), config, config.dns)
     with pytest.raises(InvalidRequest, match="--dns-allow-open"):
         check_start(config)
-    check_dns_exposure(config.replace(dns_allow_open=True), config.dns)
+    check_dns(config.replace(dns_allow_open=True), config.dns)
 
 
 def test_config_check_finds_a_shared_port(tmp_path):

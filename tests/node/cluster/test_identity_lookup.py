@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from shoal.node.cluster import identity_lookup
-from shoal.node.cluster.identity_lookup import BODY_SIZE_MAX, HEAD_SIZE_MAX, LookupFailed, look_up_gossip_address
+from shoal.node.cluster.identity_lookup import BODY_SIZE_MAX, HEAD_SIZE_MAX, look_up_gossip_address
 from shoal.protocol.address import Address
 from tests.support.certificate import make_certificate
 
@@ -60,13 +60,9 @@ def http(body: bytes, status: str = "200 OK", *headers: str) -> bytes:
     return head.encode() + b"\r\n\r\n" + body
 
 
-async def _failure(serve: Serve) -> str:
+async def _look_up(serve: Serve) -> Address | None:
     async with server(serve) as address:
-        with pytest.raises(LookupFailed) as failed:
-            await look_up_gossip_address(address)
-        assert str(failed.value).startswith(str(address))
-        assert str(failed.value).isprintable()
-        return str(failed.value)
+        return await look_up_gossip_address(address)
 
 
 async def test_lookup_reads_the_gossip_address() -> None:
@@ -95,37 +91,37 @@ async def test_lookup_accepts_every_body_framing(raw: bytes) -> None:
 
 
 @pytest.mark.parametrize(
-    ("raw", "sentence"),
+    "raw",
     [
-        (http(IDENTITY, "404 Not Found"), "responded with HTTP 404"),
-        (http(IDENTITY, "400 Bad Request"), "responded with HTTP 400"),
-        (http(b"", "302 Found", "Location: http://127.0.0.1:1/"), "responded with HTTP 302"),
-        (http(b"", "204 No Content"), "responded with HTTP 204"),
-        (http(b"<html>"), "is not a Shoal node"),
-        (http(b""), "is not a Shoal node"),
-        (http(b"[" * 10_000), "is not a Shoal node"),
-        (http(b'{"address": 5}'), "is not a Shoal node"),
-        (http(b'{"address": "\xff"}'), "is not a Shoal node"),
-        (http(b'{"address": "\\ud800:1"}'), "is not a Shoal node"),
-        (http(b'{"address": "example.org:7946"}'), "is not a Shoal node"),
-        (http(b'{"address": "10.0.0.7"}'), "is not a Shoal node"),
-        (http(b'{"address": "10.0.0.7:65536"}'), "is not a Shoal node"),
-        (http(b'{"address": "10.0.0.7:0"}'), "is not a Shoal node"),
-        (http(b'{"address": "10.0.0.7:00000000099999"}'), "is not a Shoal node"),
-        (http(b" " * (BODY_SIZE_MAX + 1)), f"larger than {BODY_SIZE_MAX} bytes"),
-        (b"HTTP/1.1 200 OK\r\nContent-Length: 9999999\r\n\r\n" + b" " * 100_000, f"larger than {BODY_SIZE_MAX} bytes"),
-        (b"HTTP/1.1 200 OK\r\nx: " + b"y" * (HEAD_SIZE_MAX + 1), "does not speak HTTP"),
-        (b"SSH-2.0-OpenSSH_9.2\r\n", "does not speak HTTP"),
-        (b"\x00" * 64, "does not speak HTTP"),
-        (b"HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\n{", "does not speak HTTP"),
-        (b"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n", "does not speak HTTP"),
-        (b"", "HTTP"),
+        http(IDENTITY, "404 Not Found"),
+        http(IDENTITY, "400 Bad Request"),
+        http(b"", "302 Found", "Location: http://127.0.0.1:1/"),
+        http(b"", "204 No Content"),
+        http(b"<html>"),
+        http(b""),
+        http(b"[" * 10_000),
+        http(b'{"address": 5}'),
+        http(b'{"address": "\xff"}'),
+        http(b'{"address": "\\ud800:1"}'),
+        http(b'{"address": "example.org:7946"}'),
+        http(b'{"address": "10.0.0.7"}'),
+        http(b'{"address": "10.0.0.7:65536"}'),
+        http(b'{"address": "10.0.0.7:0"}'),
+        http(b'{"address": "10.0.0.7:00000000099999"}'),
+        http(IDENTITY.ljust(BODY_SIZE_MAX + 1)),
+        b"HTTP/1.1 200 OK\r\nContent-Length: 9999999\r\n\r\n" + b" " * 100_000,
+        http(IDENTITY, "200 OK", "x: " + "y" * (HEAD_SIZE_MAX + 1)),
+        b"SSH-2.0-OpenSSH_9.2\r\n",
+        b"\x00" * 64,
+        b"HTTP/1.1 200 OK\r\nContent-Length: 500\r\n\r\n" + IDENTITY,
+        b"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n",
+        b"",
     ],
     ids=lambda value: ascii(value[:30]),
 )
-async def test_lookup_rejects_other_responses(raw: bytes, sentence: str) -> None:
+async def test_lookup_rejects_other_responses(raw: bytes) -> None:
     """Redirects are not followed, and large bodies are not read."""
-    assert sentence in await _failure(answering(raw))
+    assert await _look_up(answering(raw)) is None
 
 
 async def test_lookup_falls_back_to_https(tmp_path: Path) -> None:
@@ -153,12 +149,11 @@ async def test_lookup_times_out_on_a_silent_or_slow_server(monkeypatch: pytest.M
 
     for serve in (drip, stay_silent):
         with trio.fail_after(5):
-            assert "did not send an HTTP response within 0.1 s" in await _failure(serve)
+            assert await _look_up(serve) is None
 
 
 async def test_lookup_of_a_closed_port_fails() -> None:
     with trio.socket.socket() as held:
         await held.bind(("127.0.0.1", 0))
         address = Address("127.0.0.1", held.getsockname()[1])
-        with pytest.raises(LookupFailed, match="dropped the connection"):
-            await look_up_gossip_address(address)
+        assert await look_up_gossip_address(address) is None

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from shoal.node.runtime.sockets import describe_bind_error
 from shoal.node.transport import resolver
 from shoal.node.transport.resolver import (
     RESOLVED_MAX,
@@ -13,7 +14,6 @@ from shoal.node.transport.resolver import (
     Resolver,
     advertise_address,
     default_route_host,
-    describe_bind_error,
     is_own_host,
     is_wildcard,
 )

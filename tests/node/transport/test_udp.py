@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 import pytest
 import trio
 
+from shoal.node.runtime.sockets import BIND_ATTEMPTS
 from shoal.node.transport.udp import BATCH_MAX, READ_SIZE, DatagramSocket, bind_pair
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
@@ -167,14 +168,16 @@ async def test_pair_retries_when_the_tcp_port_is_taken(monkeypatch: pytest.Monke
 
     tried: list[Address] = []
 
-    def refuse(address: Address) -> socket.socket:
+    def refuse(address, kind, bind=udp._bind):
+        if kind == socket.SOCK_DGRAM:
+            return bind(address, kind)
         tried.append(address)
         raise OSError(98, "Address already in use")
 
-    monkeypatch.setattr(udp, "_bind_stream", refuse)
+    monkeypatch.setattr(udp, "_bind", refuse)
     with pytest.raises(InvalidRequest):
-        bind_pair(ANY, attempts_max=4)
-    assert len(tried) == 4
+        bind_pair(ANY)
+    assert len(tried) == BIND_ATTEMPTS
 
 
 async def test_pair_rejects_an_address_of_another_machine() -> None:

@@ -68,7 +68,7 @@ async def test_serve_beyond_loopback(host: str) -> None:
 
 async def test_serve_address_of_another_machine() -> None:
     """An address that no interface has is one plain sentence."""
-    with pytest.raises(ListenFailed, match="no interface on this machine has that address"):
+    with pytest.raises(ListenFailed, match="this machine has no such address"):
         await serve(make_app(MemoryNode()), ListenConfig(Address("192.0.2.1", 0), beyond_loopback=True))
 
 
