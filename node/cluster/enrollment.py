@@ -14,13 +14,13 @@ from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.dialer import Join
 from shoal.node.config.config import Config
 from shoal.node.config.inherited import read_shared_settings
+from shoal.node.config.parse import reported_at
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.runtime.decoding import decode_text
 from shoal.node.runtime.host import random_bytes
 from shoal.node.storage.credential import locate_secret
-from shoal.node.storage.error import StoreError
 from shoal.node.storage.file import sync_path
-from shoal.node.storage.secret_file import is_placeholder, read_secret
+from shoal.node.storage.secret_file import is_placeholder, parse_secret
 from shoal.node.storage.state import Enrollment, State, find_cluster, may_switch_cluster
 from shoal.node.storage.store import Inheritance, Store
 from shoal.node.transport.connection import READ_SIZE
@@ -176,21 +176,12 @@ def read_join_token(config: Config) -> JoinToken | None:
     Raises:
         InvalidRequest: the file is missing or unreadable, or the token is malformed.
     """
-    path = config.join_token_file
-    try:
-        if config.join_token is not None:
+    if config.join_token is not None:
+        with reported_at("--join-token"):
             return parse_join_token(config.join_token)
-        if path is None or is_placeholder(path):
-            return None
-        if (raw := read_secret(locate_secret(path), check_owner=True)) is None:
-            raise InvalidRequest(f"the join token file {path} does not exist")
-        return parse_join_token(decode_text(raw))
-    except StoreError as error:
-        raise InvalidRequest(f"the join token file {error}") from None
-    except InvalidRequest:
-        raise
-    except (MalformedMessage, ValueError) as error:
-        raise InvalidRequest(f"{'--join-token' if config.join_token is not None else path}: {error}") from None
+    if (path := config.join_token_file) is None or is_placeholder(path):
+        return None
+    return parse_secret(locate_secret(path), lambda raw: parse_join_token(decode_text(raw)), "the join token file ")
 
 
 async def _redeem(config: Config, token: JoinToken, store: Store, identity: Identity, retry_s: float) -> Enrollment:

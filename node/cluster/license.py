@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterator
 import trio
 
 from shoal.node.clock import HOUR_S
-from shoal.node.cluster.license_file import describe_expiry, read_license_file
+from shoal.node.cluster.license_file import read_license_file
 from shoal.node.config.config import Config
 from shoal.node.runtime.host import wall_time
 from shoal.node.storage.error import StoreError, describe_damage
@@ -128,7 +128,7 @@ class ClusterLicense:
 
     def _activate(self, fresh: License) -> None:
         self.current, self._reported_expired = fresh, False
-        _log.info("license %s was renewed: %d nodes, %s", fresh.license_id, fresh.max_nodes, describe_expiry(fresh))
+        _log.info("license %s was renewed: %d nodes, %s", fresh.license_id, fresh.max_nodes, fresh.describe_expiry())
         self._renewed.set()
         self.on_change(fresh)
 

@@ -13,6 +13,7 @@ import trio
 from shoal.node.cluster.seed_command import run_seed_command
 from shoal.node.config.seed_source import SeedCommand, SeedSource, parse_source
 from shoal.node.config.text import unquote
+from shoal.node.process.regular_file import read_start
 from shoal.node.runtime.decoding import EncodingError, decode_text
 from shoal.node.transport.resolver import RESOLVED_MAX, NoSuchName
 from shoal.protocol.address import Address
@@ -83,10 +84,7 @@ def find_unusable_files(seeds: Iterable[str]) -> Iterator[str]:
 def _read_file(path: Path) -> list[str]:
     """Return the words of a seed file, without comments."""
     try:
-        if path.exists() and not path.is_file():  # opening a FIFO would block
-            raise InvalidRequest(f"{path} is not a regular file")
-        with path.open("rb") as file:
-            content = file.read(FILE_BYTES_MAX + 1)
+        content = read_start(path, FILE_BYTES_MAX + 1)
     except OSError as error:
         kind = NoSuchName if isinstance(error, FileNotFoundError) else InvalidRequest
         raise kind(f"cannot read {path}: {error.strerror}") from None

@@ -19,7 +19,7 @@ from shoal.node.config.schema import MANY, Kind
 from shoal.node.config.secret_text import exposure_warnings
 from shoal.node.config.suggestion import describe_unknown, find_typo
 from shoal.node.config.toml import read_toml
-from shoal.node.process.regular_file import open_file
+from shoal.node.process.regular_file import read_start
 from shoal.node.runtime.decoding import EncodingError, decode_text
 
 if TYPE_CHECKING:
@@ -164,8 +164,7 @@ def _has_definitions(file: Path) -> bool:
     from shoal.node.config.hcl import find_outer_keys
 
     try:
-        with open_file(file) as stream:
-            raw = stream.read(SCAN_SIZE_MAX + 1)
+        raw = read_start(file, SCAN_SIZE_MAX + 1)
     except OSError:
         return False
     if len(raw) > SCAN_SIZE_MAX:
@@ -183,8 +182,7 @@ def _has_labeled_definition(file: Path) -> bool:
 def read_config_text(file: Path) -> str:
     """Return a file's text. Raises UnreadableFile if it cannot be opened, is too large or is not text."""
     try:
-        with open_file(file) as stream:
-            raw = stream.read(FILE_SIZE_MAX + 1)
+        raw = read_start(file, FILE_SIZE_MAX + 1)
     except OSError as error:
         raise UnreadableFile(f"the config file {file} cannot be read: {error.strerror}") from None
     if len(raw) > FILE_SIZE_MAX:

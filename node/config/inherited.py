@@ -5,6 +5,7 @@ issuer cannot set anything that runs a program or names a file.
 """
 
 import json
+from contextlib import suppress
 from dataclasses import fields, replace
 from ipaddress import ip_address
 from typing import Any
@@ -59,10 +60,7 @@ def inherit_settings(config: Config, text: str) -> Config:
 
 
 def _read_object(text: str) -> dict[str, Any]:
-    try:
-        values = json.loads(text)
-    except (ValueError, RecursionError):
-        values = None
-    if not isinstance(values, dict):
-        raise ConfigError("join token: the issuer's settings are not a JSON object")
-    return values
+    with suppress(ValueError, RecursionError):
+        if isinstance(values := json.loads(text), dict):
+            return values
+    raise ConfigError("join token: the issuer's settings are not a JSON object")

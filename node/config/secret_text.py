@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path, PosixPath
 from stat import S_IROTH
 
-from shoal.node.process.regular_file import open_file
+from shoal.node.process.regular_file import read_start
 from shoal.node.process.shell import quote_path
 
 SCAN_SIZE_MAX = 1024 * 1024
@@ -66,7 +66,6 @@ def exposure_warnings(file: Path, *, holds_secret: bool = False) -> list[str]:
 
 
 def _contains_secret(file: Path) -> bool:
-    with open_file(file) as stream:
-        text = stream.read(SCAN_SIZE_MAX).replace(b"\0", b"").decode("ascii", errors="ignore")  # also reads UTF-16
+    text = read_start(file, SCAN_SIZE_MAX).replace(b"\0", b"").decode("ascii", errors="ignore")  # also reads UTF-16
     without_comments = re.sub(r"(?m)^[ \t]*+(?:#|//).*", "", text)  # they often show examples
     return bool(re.search(_LABELED, text) or re.search(_INLINE, without_comments))

@@ -17,3 +17,9 @@ def open_file(path: Path) -> BinaryIO:
     if S_ISDIR(mode):
         raise IsADirectoryError(EISDIR, os.strerror(EISDIR), str(path))
     raise OSError(EINVAL, "it is a pipe or a device, not a file", str(path))
+
+
+def read_start(path: Path, size: int) -> bytes:
+    """Return the first `size` bytes of a regular file. See `open_file` for errors."""
+    with open_file(path) as file:
+        return file.read(size)

@@ -10,16 +10,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from math import inf
-from random import Random
 from typing import Any, TypeVar
 
 from shoal.node.config.config import Config, Definitions
 from shoal.node.config.load import log_warnings
-from shoal.node.runtime.host import new_rng, wall_time
+from shoal.node.runtime.host import wall_time
 from shoal.node.services.checks.states import HEARTBEAT_EVERY_S
 from shoal.node.services.registry import ServiceRegistry
-from shoal.node.storage.services import CONFIGURED, NODE, Edit, ServiceStore, StoredServices, StoredState
-from shoal.node.storage.store import Store
+from shoal.node.storage.services import CONFIGURED, NODE, Edit, StoredServices, StoredState
 from shoal.protocol.catalog.check import CheckKind, CheckStatus, maintenance_check
 from shoal.protocol.catalog.definition import CheckDefinition, check_definition
 from shoal.protocol.catalog.service import Service, name_service
@@ -34,22 +32,6 @@ UPGRADE_WAIT_S = 0.5
 Stored = TypeVar("Stored", Service, CheckDefinition)
 
 _log = logging.getLogger("shoal.service")
-
-
-async def open_services(
-    config: Config,
-    store: Store,
-    rng: Random | None = None,
-    unix_time: Callable[[], float] = wall_time,
-    *,
-    is_dry_run: bool = False,
-) -> ServiceRegistry:
-    """Return a restored registry that belongs to no node, and so publishes nothing."""
-    registry = ServiceRegistry(
-        ServiceStore(store), rng or new_rng(), scripts_enabled=config.enable_script_checks, unix_time=unix_time
-    )
-    await restore_services(registry, config, unix_time, is_dry_run=is_dry_run)
-    return registry
 
 
 async def restore_services(

@@ -14,18 +14,18 @@ import shutil
 import sqlite3
 import tarfile
 import zlib
-from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager
+from collections.abc import Mapping
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import IO, BinaryIO, NamedTuple, cast
 
-from shoal.node.process.regular_file import open_file
+from shoal.node.process.regular_file import open_file, read_start
 from shoal.node.storage.data_files import KEY_FILE_NAME, renew_inheritance_file
 from shoal.node.storage.database import DATABASE_NAME, LOG_SUFFIX
 from shoal.node.storage.error import StoreError, describe_os_error, describe_sqlite_error, store_errors
 from shoal.node.storage.file import create_file, draft_of, publish
-from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, explain_exposure, is_read_only
+from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, ROOT, explain_exposure, is_read_only
 from shoal.node.storage.lock import LOCK_FILE_NAME, DirectoryLock, prepare_directory
 from shoal.node.storage.new_files import NewFiles
 from shoal.node.storage.schema import BUSY_TIMEOUT_S, connect
@@ -87,13 +87,9 @@ def write_backup(data_dir: Path, file: Path) -> Identity:
 
 def _check_replaceable(file: Path) -> None:
     """Check that a file is missing, empty or an earlier backup."""
-    try:
-        with open_file(file) as existing:
-            start = existing.read(len(GZIP_START))
-    except FileNotFoundError:
-        return
-    if start not in (b"", GZIP_START):
-        raise StoreError(f"{file} is not a backup and will not be overwritten: choose a different name")
+    with suppress(FileNotFoundError):
+        if read_start(file, len(GZIP_START)) not in (b"", GZIP_START):
+            raise StoreError(f"{file} is not a backup and will not be overwritten: choose a different name")
 
 
 def _copy_database(path: Path, snapshot: Path, backup: Path) -> None:
@@ -140,12 +136,20 @@ def restore_backup(file: Path, data_dir: Path) -> Restored:
 
     Root writes the files as the directory's owner, so that the agent can read them. On failure nothing is left behind.
     """
-    with _open_backup(file) as packed, _acting_as_owner(data_dir):
+    with ExitStack() as stack:
+        with store_errors(file, "read"):
+            if not file.exists():
+                raise StoreError(f"{file} does not exist")
+            packed = stack.enter_context(open_file(file))
+        if exposure := explain_exposure(file, os.fstat(packed.fileno())):
+            raise StoreError(exposure)
+        _act_as_owner(data_dir, stack)
         new_files = NewFiles(data_dir)
         directory = prepare_directory(data_dir)
         if any(found.name not in EMPTY for found in directory.iterdir()):
             raise StoreError(f"{directory} is not empty: restore into a new or empty directory")
         lock = DirectoryLock.acquire(directory)
+        stack.callback(lock.release)
         database = directory / DATABASE_NAME
         new_files.on_locked(database)
         try:
@@ -155,19 +159,6 @@ def restore_backup(file: Path, data_dir: Path) -> Restored:
         except BaseException:
             new_files.remove()
             raise
-        finally:
-            lock.release()
-
-
-def _open_backup(file: Path) -> BinaryIO:
-    with store_errors(file, "read"):
-        if not file.exists():
-            raise StoreError(f"{file} does not exist")
-        packed = open_file(file)
-    if exposure := explain_exposure(file, os.fstat(packed.fileno())):
-        packed.close()
-        raise StoreError(exposure)
-    return packed
 
 
 class _Decompressor:
@@ -252,21 +243,11 @@ def _install(secrets: Secrets, database: Path, origin: Path, lock: DirectoryLock
     return tokens
 
 
-@contextmanager
-def _acting_as_owner(directory: Path) -> Iterator[None]:
-    """If running as root, act as the owner of an existing directory."""
-    try:
+def _act_as_owner(directory: Path, undo: ExitStack) -> None:
+    """If running as root, act as the owner of an existing directory until `undo` closes."""
+    if os.geteuid() == ROOT and os.access(directory, os.F_OK):
         status = directory.stat()
-    except OSError:
-        status = None
-    former = os.geteuid(), os.getegid()
-    if status is None or former[0] != 0:
-        yield
-        return
-    os.setegid(status.st_gid)
-    os.seteuid(status.st_uid)
-    try:
-        yield
-    finally:
-        os.seteuid(former[0])
-        os.setegid(former[1])
+        undo.callback(os.setegid, os.getegid())
+        os.setegid(status.st_gid)
+        os.seteuid(status.st_uid)
+        undo.callback(os.seteuid, ROOT)

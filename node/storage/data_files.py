@@ -15,7 +15,7 @@ import msgspec
 import trio
 
 from shoal.node.process.periodic import sleep_until_due
-from shoal.node.process.regular_file import open_file
+from shoal.node.process.regular_file import read_start
 from shoal.node.process.shell import quote_path
 from shoal.node.runtime.host import run_in_thread
 from shoal.node.storage.database import Database, file_number
@@ -171,8 +171,7 @@ def read_inheritance_file(directory: Path) -> tuple[bytes, Inheritance] | None:
 def _read_text(path: Path) -> str | None:
     """Return a file's text, an empty string if it is missing or forbidden, or None after a transient error."""
     try:
-        with open_file(path) as file:
-            return file.read(KEY_FILE_SIZE_MAX + 1).decode("utf-8-sig", errors="replace")
+        return read_start(path, KEY_FILE_SIZE_MAX + 1).decode("utf-8-sig", errors="replace")
     except (FileNotFoundError, PermissionError):
         return ""
     except OSError:

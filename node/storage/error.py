@@ -50,8 +50,7 @@ def describe_os_error(error: OSError, path: Path, verb: str) -> str:
 
 def describe_sqlite_error(error: sqlite3.Error, path: Path) -> str:
     """Explain a database error, based on SQLite's primary result code."""
-    code = getattr(error, "sqlite_errorcode", None)
-    primary = code & 0xFF if isinstance(code, int) else None
+    primary = getattr(error, "sqlite_errorcode", sqlite3.SQLITE_OK) & 0xFF
     return _MESSAGES.get(primary, "{path} cannot be used: {error}").format(path=path, error=_one_line(str(error)))
 
 
@@ -66,7 +65,7 @@ def _one_line(text: str) -> str:
 
 
 _DAMAGE_MESSAGE = "{path} is damaged ({error}): restore it from a backup, or move it aside and restart with --join"
-_MESSAGES: dict[int | None, str] = {
+_MESSAGES = {
     sqlite3.SQLITE_CORRUPT: _DAMAGE_MESSAGE,
     sqlite3.SQLITE_NOTADB: _DAMAGE_MESSAGE,
     sqlite3.SQLITE_FULL: "{path} cannot be written: the disk is full",

@@ -1,6 +1,7 @@
 """Storage for the external nodes, services and checks that were registered with this node."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 
 from shoal.node.storage.database import write_row
 from shoal.node.storage.store import Store
@@ -18,12 +19,9 @@ class ExternalStore:
         """Read all entries in key order, skipping invalid ones."""
         found = {}
         for key, value in self._store._read("SELECT key, value FROM external_entries ORDER BY key"):
-            try:
-                read = ExternalKey.decode(key)
-                if read is not None:
+            with suppress(MalformedMessage, InvalidRequest):
+                if (read := ExternalKey.decode(key)) is not None:
                     found[read] = ExternalEntry.decode(value)
-            except (MalformedMessage, InvalidRequest):
-                continue
         return found
 
     async def save(self, edit: Mapping[ExternalKey, ExternalEntry | None]) -> None:

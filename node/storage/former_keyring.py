@@ -18,12 +18,8 @@ def read_keyring(blob: bytes) -> tuple[Keyring, bool]:
         MalformedMessage: it is damaged, or of a later version.
     """
     fields = unpack(blob)
-    if type(fields) is tuple and fields[:1] == (VERSION,):
-        return _convert(fields), True
-    return Keyring.decode(blob), False
-
-
-def _convert(fields: object) -> Keyring:
+    if type(fields) is not tuple or fields[:1] != (VERSION,):
+        return Keyring.decode(blob), False
     _, cluster_id, in_use, rows = expect_tuple(fields, "keyring", 4)
     used, key_in_use = expect_tuple(in_use, "key in use", 2)
     expect_bytes(key_in_use, "key in use", CLUSTER_KEY_SIZE)
@@ -35,10 +31,11 @@ def _convert(fields: object) -> Keyring:
             added[key] = stamp
         else:
             retired.append((stamp, expect_bytes(key, "key id", KEY_ID_SIZE)))
-    return Keyring.from_keys(
+    keyring = Keyring.from_keys(
         ClusterId(expect_bytes(cluster_id, "cluster id", ULID_SIZE)),
         [(stamp, key) for key, stamp in added.items()],
         0,
         expect_int(used, "stamp", KEY_VERSION_MAX),
         retired=[key_id for _, key_id in sorted(retired)],
     )
+    return keyring, True

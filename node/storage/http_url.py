@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from ipaddress import ip_address
 from pathlib import Path
 
-from shoal.node.process.regular_file import open_file
+from shoal.node.process.regular_file import read_start
 from shoal.node.storage.file import replace_file
 from shoal.node.storage.file_access import can_others_write
 from shoal.protocol.address import Address
@@ -64,14 +64,12 @@ def publish_certificate(data_dir: Path, url: str, certificate: str) -> None:
 
 def read_certificate(data_dir: Path, *, trusts_owner: bool = False) -> tuple[str, str] | None:
     """Return the URL and the certificate of the agent that is running in a directory, or None. See `read_url`."""
-    try:
-        url, pid, certificate = _read(data_dir / CERTIFICATE_FILE_NAME, CERTIFICATE_SIZE_MAX, trusts_owner).split(
-            "\n", 2
-        )
+    with suppress(OSError, ValueError, OverflowError):
+        text = _read(data_dir / CERTIFICATE_FILE_NAME, CERTIFICATE_SIZE_MAX, trusts_owner)
+        url, pid, certificate = text.split("\n", 2)
         _check_running(pid)
-    except (OSError, ValueError, OverflowError):
-        return None
-    return (url, certificate) if url == read_url(data_dir, trusts_owner=trusts_owner) else None
+        return (url, certificate) if url == read_url(data_dir, trusts_owner=trusts_owner) else None
+    return None
 
 
 def read_url(data_dir: Path, *, trusts_owner: bool = False, holder: int | None = None) -> str | None:
@@ -95,8 +93,7 @@ def _read(path: Path, size_max: int, trusts_owner: bool) -> str:
     status = path.parent.stat()
     if status.st_mode & 0o022 if trusts_owner else can_others_write(status):
         raise PermissionError(f"other users can write to {path.parent}")
-    with open_file(path) as file:
-        return file.read(size_max).decode()
+    return read_start(path, size_max).decode()
 
 
 def _check_running(pid: str) -> None:

@@ -5,8 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from shoal.node.storage.file import draft_of
-from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, INNER_NAME
-from shoal.node.storage.lock import LOCK_FILE_NAME
+from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, INNER_NAME, LOCK_FILE_NAME
 from shoal.node.storage.schema import remove_database
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME
 

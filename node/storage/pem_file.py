@@ -19,7 +19,7 @@ _DER_START = re.compile(rb"\x30[\x81\x82]|\x30.\x02\x01", re.DOTALL)
 _PASSPHRASE = re.compile(r"-----BEGIN ENCRYPTED |Proc-Type: *4, *ENCRYPTED")
 
 
-class BadPem(Exception):
+class BadPem(ValueError):
     """A file is unreadable, too large or not the expected kind of PEM."""
 
 

@@ -7,7 +7,9 @@ import os
 import re
 from collections.abc import Callable
 from contextlib import suppress
+from itertools import count
 from pathlib import Path
+from typing import TypeVar
 
 from shoal.node.process.regular_file import open_file
 from shoal.node.runtime.decoding import EncodingError
@@ -21,12 +23,13 @@ from shoal.node.storage.file_access import (
     explain_exposure,
     explain_owner,
 )
-from shoal.protocol.error import MalformedMessage
+from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.security.identity import Identity
 
 IDENTITY_FILE_NAME = "identity.key"
 TOKEN_SIZE = 32
 """Random bytes of a token."""
+T = TypeVar("T")
 
 _ADMIN_TOKEN = re.compile(r"[A-Za-z0-9_-]{32,}")
 """Operators may supply their own token, as long as it is too long to guess."""
@@ -49,6 +52,28 @@ def read_secret(path: Path, size_max: int = SECRET_SIZE_MAX, *, check_owner: boo
             raise StoreError(f"{path} is larger than {size_max} bytes: check that it is the right file")
         return data
     return None
+
+
+def parse_secret(
+    path: Path,
+    parse: Callable[[bytes], T],
+    prefix: str = "",
+    size_max: int = SECRET_SIZE_MAX,
+    *,
+    check_owner: bool = True,
+    missing: str = "does not exist",
+) -> T:
+    """Read and parse a secret file that the user named, or raise InvalidRequest. `prefix` says what the file is for."""
+    try:
+        if (raw := read_secret(path, size_max, check_owner=check_owner)) is None:
+            raise StoreError(f"{path} {missing}")
+        return parse(raw)
+    except StoreError as error:
+        raise InvalidRequest(f"{prefix}{error}") from None
+    except EncodingError as error:
+        raise InvalidRequest(f"{prefix}{path} cannot be used: it is {error}") from None
+    except (MalformedMessage, ValueError) as error:
+        raise InvalidRequest(f"{path}: {error}") from None
 
 
 def is_placeholder(path: Path) -> bool:
@@ -118,36 +143,12 @@ def make_admin_token(data_dir: Path, entropy: Callable[[int], bytes]) -> str:
     return token
 
 
-def set_aside(path: Path, *, keeps_earlier: bool = False) -> bool:
-    """Rename a secret file so that the next start ignores it. Return False if it does not exist.
-
-    A rename needs no free space, so it also works on a full disk. With `keeps_earlier`, a file
-    that was set aside before is not replaced: this one gets a numbered name, which `drop_aside` does not look for.
-    """
-    aside, number = _aside(path), 1
-    while keeps_earlier and os.path.lexists(aside):
-        number += 1
-        aside = Path(f"{_aside(path)}.{number}")
-    with store_errors(path, "removed"):
-        try:
-            path.rename(aside)
-            sync_path(path.parent)
-        except FileNotFoundError:
-            return False
-        except OSError:
-            if not path.exists():
-                with suppress(OSError):
-                    aside.rename(path)
-                    sync_path(path.parent)
-            raise
-    return True
-
-
-def drop_aside(path: Path) -> None:
-    """Delete a file that was set aside, by this process or one that was killed."""
-    with suppress(OSError):
-        _aside(path).unlink()
-
-
-def _aside(path: Path) -> Path:
-    return path.with_name(path.name + ".gone")
+def remove_secret(path: Path, *, keeps_copy: bool = False) -> None:
+    """Durably remove a secret file, if it exists. With `keeps_copy` it becomes NAME.gone, or NAME.gone.2 and so on."""
+    with store_errors(path, "removed"), suppress(FileNotFoundError):
+        if keeps_copy:
+            names = (f"{path}.gone" if number == 1 else f"{path}.gone.{number}" for number in count(1))
+            path.rename(next(name for name in names if not os.path.lexists(name)))
+        else:
+            path.unlink(missing_ok=True)  # an earlier attempt may have failed to sync
+        sync_path(path.parent)

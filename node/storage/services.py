@@ -75,38 +75,32 @@ class ServiceStore:
 
     def load(self) -> StoredServices:
         """Read everything, in order of ids."""
-        services, broken_services = self._load_table("services", Service)
-        checks, broken_checks = self._load_table("checks", CheckDefinition)
-        states, broken_states = {}, []
+        broken = Edit()
+        services = self._load_table("services", Service, broken.services)
+        checks = self._load_table("checks", CheckDefinition, broken.checks)
+        states = {}
         for id, status, output, expires_at in self._store._read("SELECT * FROM check_states ORDER BY check_id"):
             try:
                 states[id] = StoredState(CheckStatus(status), output, expires_at)
             except ValueError:
-                broken_states.append(id)
+                broken.states[id] = None
         maintenance = dict(self._store._read("SELECT service_id, reason FROM maintenance ORDER BY service_id"))
-        broken = Edit(dict.fromkeys(broken_services), dict.fromkeys(broken_checks), dict.fromkeys(broken_states))
-        return StoredServices(services, checks, states, maintenance, self._load_token_ids(), broken)
+        owners = self._store._read(
+            "SELECT 'services', id, token_id FROM services "
+            "UNION ALL SELECT 'checks', id, token_id FROM checks "
+            "UNION ALL SELECT 'maintenance', service_id, token_id FROM maintenance"
+        )
+        token_ids = {(what, id): token_id for what, id, token_id in owners if token_id}
+        return StoredServices(services, checks, states, maintenance, token_ids, broken)
 
-    def _load_token_ids(self) -> dict[Registered, str]:
-        return {
-            (what, id): token_id
-            for what, id, token_id in self._store._read(
-                "SELECT 'services', id, token_id FROM services WHERE token_id <> '' "
-                "UNION ALL SELECT 'checks', id, token_id FROM checks WHERE token_id <> '' "
-                "UNION ALL SELECT 'maintenance', service_id, token_id FROM maintenance WHERE token_id <> ''"
-            )
-        }
-
-    def _load_table(self, table: str, kind: type[T]) -> tuple[dict[str, T], list[str]]:
-        found, broken = {}, []
+    def _load_table(self, table: str, kind: type[T], broken: dict[str, T | None]) -> dict[str, T]:
+        found = {}
         for id, definition in self._store._read(f"SELECT id, definition FROM {table} ORDER BY id"):
             try:
-                read = msgspec.json.decode(definition, type=kind)
+                found[id] = msgspec.json.decode(definition, type=kind)
             except (msgspec.DecodeError, TypeError):  # TypeError: no bytes
-                broken.append(id)
-            else:
-                found[id] = read
-        return found, broken
+                broken[id] = None
+        return found
 
     async def save(self, edit: Edit) -> None:
         """Write an edit atomically."""

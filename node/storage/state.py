@@ -20,7 +20,7 @@ from shoal.node.storage.error import StoreError
 from shoal.node.storage.former_keyring import read_keyring
 from shoal.node.storage.key_file import read_key_file
 from shoal.node.storage.members import ClockReading, StoredMember
-from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, open_identity, set_aside
+from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, open_identity, remove_secret
 from shoal.node.storage.store import Inheritance, MetaKey, Store
 from shoal.node.storage.tokens import ADMIN_TOKEN_NAME, TokenStore, open_tokens
 from shoal.protocol.error import InvalidRequest, MalformedMessage
@@ -419,7 +419,7 @@ async def _drop_cluster(store: Store, stored: Keyring, given: Keyring, given_fil
     await store.save_meta({"left": False, "inheritance": b""})
     former = store.path.parent / KEY_FILE_NAME
     if given_file is None or file_number(given_file) != file_number(former):
-        set_aside(former, keeps_earlier=True)
+        remove_secret(former, keeps_copy=True)
     _log.warning(
         "this node never had a peer in cluster %s: switching to cluster %s",
         format_ulid(stored.cluster_id),

@@ -25,7 +25,7 @@ import trio
 from shoal.node.runtime.host import run_in_thread, wall_time
 from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
-from shoal.node.storage.secret_file import TOKEN_SIZE, drop_aside, make_admin_token, read_admin_token, set_aside
+from shoal.node.storage.secret_file import TOKEN_SIZE, make_admin_token, read_admin_token, remove_secret
 from shoal.node.storage.store import Store, StoredToken
 from shoal.protocol.error import InvalidRequest
 
@@ -172,8 +172,7 @@ class TokenStore:
         token.is_revoked = True
         with trio.CancelScope(shield=True):
             if token.stored.name == ADMIN_TOKEN_NAME:
-                await run_in_thread(set_aside, self._admin_file, limiter=self._files)
-                await run_in_thread(drop_aside, self._admin_file, limiter=self._files)
+                await run_in_thread(remove_secret, self._admin_file, limiter=self._files)
             await self._store.delete_token(token.stored.hash)
         del self._tokens[token.id]
         self._uses.pop(token.stored.hash, None)
@@ -205,7 +204,6 @@ async def open_tokens(
     data_dir: Path, store: Store, entropy: Callable[[int], bytes], now: Callable[[], float] = wall_time
 ) -> TokenStore:
     """Reconcile the table with the `admin.token` file, and load the tokens. This is safe to interrupt."""
-    drop_aside(data_dir / ADMIN_TOKEN_FILE_NAME)
     secret = read_admin_token(data_dir)
     wanted = None if secret is None else hash_secret(secret)
     rows = store.load_tokens()
@@ -215,14 +213,10 @@ async def open_tokens(
     if wanted is None:
         if not any(_is_permanent_admin(stored) for stored in rows if stored.name != ADMIN_TOKEN_NAME):
             wanted = hash_secret(make_admin_token(data_dir, entropy))
-    else:
-        same = [stored for stored in rows if stored.hash == wanted]
-        if same and same[0].name != ADMIN_TOKEN_NAME:
-            _log.warning(
-                "%s contains the secret of token %s, which is now the admin token", ADMIN_TOKEN_NAME, same[0].name
-            )
-        elif same:
-            wanted = None
+    elif (name := next((stored.name for stored in rows if stored.hash == wanted), None)) == ADMIN_TOKEN_NAME:
+        wanted = None
+    elif name is not None:
+        _log.warning("%s contains the secret of token %s, which is now the admin token", ADMIN_TOKEN_NAME, name)
     if wanted is not None:
         await store.save_token(StoredToken(wanted, ADMIN_TOKEN_NAME, (ADMIN_SCOPE,), now()))
     return TokenStore(data_dir, store, now)

@@ -70,6 +70,10 @@ class License:
         tag = blake2b(self.issuer, digest_size=_ISSUER_TAG_SIZE, person=_PERSON).hexdigest()
         return f"{self.license_id}@{tag}"
 
+    def describe_expiry(self) -> str:
+        """Return "expires 2027-01-01T00:00:00Z" or "never expires"."""
+        return "never expires" if self.expires_at_ms is None else f"expires {format_utc(self.expires_at_ms)}"
+
 
 def issue_license(
     key: SigningKey, *, license_id: str, max_nodes: int, issued_at_ms: int, expires_at_ms: int | None

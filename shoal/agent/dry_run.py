@@ -18,10 +18,11 @@ from shoal.node.cluster.license import open_licensing, trusted_issuers
 from shoal.node.cluster.license_file import read_license_file
 from shoal.node.config.config import Config
 from shoal.node.services.inventory import Inventory
-from shoal.node.services.restore import open_services
-from shoal.node.storage.error import StoreError
+from shoal.node.services.registry import ServiceRegistry
+from shoal.node.services.restore import restore_services
 from shoal.node.storage.key_file import read_key_file
 from shoal.node.storage.preview import preview_store
+from shoal.node.storage.services import ServiceStore
 from shoal.node.storage.state import check_cluster, read_stored_keyring, surviving_changes
 from shoal.node.storage.store import Store
 from shoal.node.transport.resolver import advertise_address, ip_versions, is_own_host, is_wildcard
@@ -65,16 +66,13 @@ def check_on_this_machine(config: Config) -> None:
     """Check the addresses, the data directory, and the node's record with the changes stored there.
 
     Raises:
-        InvalidRequest: the agent would not start.
+        InvalidRequest, StoreError: the agent would not start.
     """
     _check_listeners(config)
     advertised = _find_advertised(config)
-    try:
-        if (store := preview_store(config.data_dir)) is not None:
-            with store:
-                config = _check_stored_state(config, store)
-    except StoreError as error:
-        raise InvalidRequest(str(error)) from None
+    if (store := preview_store(config.data_dir)) is not None:
+        with store:
+            config = _check_stored_state(config, store)
     profile = Profile(  # the placeholders take as many bytes as the real values
         id=MemberId(bytes(ULID_SIZE)),
         public_key=bytes(PUBLIC_KEY_SIZE),
@@ -125,7 +123,8 @@ def _check_stored_state(config: Config, store: Store) -> Config:
     if stored is not None and config.key_file is not None:
         check_cluster(store, stored, read_key_file(config.key_file), config.key_file)
     open_licensing(config, store)
-    trio.run(lambda: open_services(config, store, is_dry_run=True))
+    registry = ServiceRegistry(ServiceStore(store), Random(0), scripts_enabled=config.enable_script_checks)
+    trio.run(lambda: restore_services(registry, config, is_dry_run=True))
     changes = surviving_changes(store.load_own().tag_changes, store.load_configured_tags(), config.tags)
     tags = {key: value for key, value in {**config.tags, **changes}.items() if value is not None}
     name = store.load_display_name()

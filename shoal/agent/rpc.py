@@ -8,12 +8,11 @@ from shoal.api.facade import Facade
 from shoal.api.serf.server import serve
 from shoal.api.serf.session import Shared
 from shoal.node.config.config import Config
-from shoal.node.runtime.decoding import EncodingError
+from shoal.node.config.parse import reported_at
 from shoal.node.runtime.sockets import bound_address, describe_bind_error, listen_tcp
 from shoal.node.storage.credential import locate_secret
-from shoal.node.storage.error import StoreError
 from shoal.node.storage.file import decode_secret
-from shoal.node.storage.secret_file import read_secret
+from shoal.node.storage.secret_file import parse_secret
 from shoal.protocol.address import Address, is_loopback
 from shoal.protocol.error import InvalidRequest
 
@@ -36,16 +35,8 @@ def read_rpc_secret(config: Config, address: Address) -> bytes:
         if config.acl:
             raise InvalidRequest("--rpc would bypass --acl: require a secret with --rpc-auth-file")
         return b""
-    try:
-        content = read_secret(locate_secret(path), check_owner=True)
-    except StoreError as error:
-        raise InvalidRequest(f"--rpc-auth-file: {error}") from None
-    if content is None:
-        raise InvalidRequest(f"--rpc-auth-file: {path} does not exist")
-    try:
-        secret = decode_secret(content)
-    except EncodingError as error:
-        raise InvalidRequest(f"--rpc-auth-file: {path} is {error}") from None
+    with reported_at("--rpc-auth-file"):
+        secret = parse_secret(locate_secret(path), decode_secret)
     if not secret:
         raise InvalidRequest(f"--rpc-auth-file: {path} is empty: write the secret into it")
     return secret

@@ -5,10 +5,9 @@ import ssl
 
 from shoal.api.http.server import ListenFailed, load_tls
 from shoal.node.config.config import Config
-from shoal.node.config.parse import ConfigError
+from shoal.node.config.parse import ConfigError, reported_at
 from shoal.node.storage.credential import locate_secret
-from shoal.node.storage.error import StoreError
-from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, check_private_key, read_certificates
+from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, check_private_key, read_certificates
 
 VERSIONS = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
 
@@ -24,17 +23,14 @@ def open_tls(config: Config) -> ssl.SSLContext | None:
     certificate, key = config.http_tls_cert, config.http_tls_key
     if certificate is None or key is None:
         return None
-    setting = "http_tls_cert"
-    try:
+    with reported_at("http_tls_cert"):
         read_certificates(certificate)
-        setting = "http_tls_key"
+    with reported_at("http_tls_key"):
         key = locate_secret(key)
         check_private_key(key)
-        setting = "http_tls_client_ca"
+    with reported_at("http_tls_client_ca"):
         if (authorities := config.http_tls_client_ca) is not None:
             read_certificates(authorities, BUNDLE_SIZE_MAX)
-    except (BadPem, StoreError) as error:
-        raise ConfigError(f"{setting}: {error}") from None
     try:
         client_ca = None if authorities is None else str(authorities)
         return load_tls(
@@ -56,10 +52,8 @@ def leaf_certificate(config: Config) -> str | None:
     """
     if config.http_tls_cert is None:
         return None
-    try:
+    with reported_at("http_tls_cert"):
         found = _CERTIFICATE.search(read_certificates(config.http_tls_cert))
-    except BadPem as error:
-        raise ConfigError(f"http_tls_cert: {error}") from None
     return f"{found[0]}\n" if found else None
 
 

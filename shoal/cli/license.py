@@ -1,6 +1,7 @@
 """Commands for licenses: license issue, show, verify, apply."""
 
 import re
+from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -21,7 +22,6 @@ from shoal.protocol.license.utc_time import format_utc, parse_utc
 
 if TYPE_CHECKING:  # the license modules load libsodium, so they are imported where they are needed
     from shoal.protocol.license.license import License
-    from shoal.protocol.license.signing_key import SigningKey
 
 LICENSE_PATH = "/v1/cluster/license"
 LICENSE_MODE = 0o644
@@ -80,15 +80,13 @@ def issue(
       shoal license issue acme.license --id acme --max-nodes 5 --expires 365d \\
         --new-issuer issuer.key
     """
-    from shoal.node.cluster.license_file import describe_expiry
-
     made = _issue(file, license_id, max_nodes, expires, issuer, new_issuer)
     if as_json:
         print_json({"file": str(file)} | _as_json(made))
         return
     if new_issuer is not None:
         print_text(f"wrote {new_issuer}; this key signs licenses, so keep it secret and off the nodes")
-    print_text(f"wrote {file}: license {made.license_id} for {_nodes(made.max_nodes)}, {describe_expiry(made)}")
+    print_text(f"wrote {file}: license {made.license_id} for {_nodes(made.max_nodes)}, {made.describe_expiry()}")
     print_text(f"start each node with --license {quote_path(file)} --license-issuer {_as_json(made)['issuer']}")
 
 
@@ -180,25 +178,20 @@ def _issue(
         raise InvalidRequest("the license and the signing key cannot be the same file")
     now_ms = unix_ms()
     expires_at_ms = _read_expiry(expires, now_ms)
-
-    def issue_with(key: "SigningKey") -> "License":
+    with ExitStack() as undo:
+        if issuer is not None and new_issuer is None:
+            key = read_signing_key(issuer)
+        elif issuer is None and new_issuer is not None:
+            key = write_signing_key(new_issuer)
+            undo.callback(new_issuer.unlink)
+        else:
+            raise click.UsageError("pass either --issuer with an existing signing key, or --new-issuer to create one")
         made = issue_license(
             key, license_id=license_id, max_nodes=max_nodes, issued_at_ms=now_ms, expires_at_ms=expires_at_ms
         )
         write_new_file(file, made.text, LICENSE_MODE)
-        return made
-
-    match issuer, new_issuer:
-        case Path(), None:
-            return issue_with(read_signing_key(issuer))
-        case None, Path():
-            key = write_signing_key(new_issuer)
-            try:
-                return issue_with(key)
-            except InvalidRequest:
-                new_issuer.unlink()
-                raise
-    raise click.UsageError("pass either --issuer with an existing signing key, or --new-issuer to create one")
+        undo.pop_all()
+    return made
 
 
 def _read_expiry(text: str, now_ms: int) -> int | None:
@@ -234,11 +227,9 @@ def _as_json(license: "License") -> dict[str, Any]:
 
 
 def _expiry(license: "License") -> str:
-    from shoal.node.cluster.license_file import describe_expiry
-
     if license.expires_at_ms is not None and license.expires_at_ms <= unix_ms():
         return f"expired {format_utc(license.expires_at_ms)}"
-    return describe_expiry(license)
+    return license.describe_expiry()
 
 
 def _request(session: Session, method: str, body: object = None) -> dict[str, Any] | None:

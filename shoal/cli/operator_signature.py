@@ -1,6 +1,7 @@
 """Signs statements with the operator key locally, so that the key is never sent to an agent."""
 
 from base64 import b64encode
+from contextlib import suppress
 from os import urandom
 from pathlib import Path
 
@@ -59,13 +60,10 @@ class OperatorSignature:
 
 def parse_key_id(text: str) -> bytes:
     """Return the ID of a key in the agent's list, or raise ClientError."""
-    try:
-        key_id = bytes.fromhex(text)
-    except ValueError:
-        key_id = b""
-    if len(key_id) != KEY_ID_SIZE:
-        raise ClientError("the response has a key without an ID: is this a Shoal agent?")
-    return key_id
+    with suppress(ValueError):
+        if len(key_id := bytes.fromhex(text)) == KEY_ID_SIZE:
+            return key_id
+    raise ClientError("the response has a key without an ID: is this a Shoal agent?")
 
 
 def _text(raw: bytes) -> str:

@@ -32,7 +32,9 @@ def trust(ca_file: Path | None, client_cert: Path | None = None, client_key: Pat
         ClientError: if a file is unreadable or invalid. The message names the corresponding option.
     """
     try:
-        context = tls_context(authorities=None if ca_file is None else _read_authorities(ca_file))
+        context = tls_context(authorities=None if ca_file is None else read_certificates(ca_file, BUNDLE_SIZE_MAX))
+    except BadPem as error:
+        raise ClientError(f"--ca-file: {error}") from None
     except (ssl.SSLError, ValueError):
         raise ClientError(f"--ca-file: a certificate in {ca_file} is malformed") from None
     return _add_client_certificate(context, client_cert, client_key)
@@ -73,24 +75,12 @@ def explain_pin(url: str, error: ssl.SSLCertVerificationError) -> str:
     )
 
 
-def _add_client_certificate(
-    context: ssl.SSLContext, client_cert: Path | None, client_key: Path | None
-) -> ssl.SSLContext:
-    if client_cert is not None:
-        _load_certificate(context, client_cert, client_key or client_cert)
-    elif client_key is not None:
-        raise ClientError("--client-key requires --client-cert")
-    return context
-
-
-def _read_authorities(path: Path) -> str:
-    try:
-        return read_certificates(path, BUNDLE_SIZE_MAX)
-    except BadPem as error:
-        raise ClientError(f"--ca-file: {error}") from None
-
-
-def _load_certificate(context: ssl.SSLContext, certificate: Path, key: Path) -> None:
+def _add_client_certificate(context: ssl.SSLContext, certificate: Path | None, key: Path | None) -> ssl.SSLContext:
+    if certificate is None:
+        if key is not None:
+            raise ClientError("--client-key requires --client-cert")
+        return context
+    key = key or certificate
     option = "--client-cert"
     try:
         read_certificates(certificate)
@@ -103,6 +93,7 @@ def _load_certificate(context: ssl.SSLContext, certificate: Path, key: Path) -> 
         if isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH":
             raise ClientError(f"--client-key: the key in {key} does not match {certificate}") from None
         raise ClientError(f"--client-cert: {certificate} or its key {key} is malformed") from None
+    return context
 
 
 def explain_handshake(url: str, error: ssl.SSLError, *, has_certificate: bool = False) -> str:

@@ -8,18 +8,29 @@ from typing import Any
 import trio
 
 from shoal.node.config.config import Config, Definitions
+from shoal.node.runtime.host import new_rng, wall_time
 from shoal.node.services import registry as registry_module
 from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.registry import ServiceRegistry
-from shoal.node.services.restore import open_services
+from shoal.node.services.restore import restore_services
 from shoal.node.storage.database import Batch, Statement
 from shoal.node.storage.error import StoreError
+from shoal.node.storage.services import ServiceStore
 from shoal.node.storage.store import Store
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 
 WEB = Service("web1", "web", ("a",), "10.0.0.1", 80, tagged_addresses=(("lan", "10.1.0.1", 81),))
+
+
+async def open_services(config, store, rng=None, unix_time=wall_time):
+    """Return a restored registry that belongs to no node, and so publishes nothing."""
+    registry = ServiceRegistry(
+        ServiceStore(store), rng or new_rng(), scripts_enabled=config.enable_script_checks, unix_time=unix_time
+    )
+    await restore_services(registry, config, unix_time)
+    return registry
 
 
 def ttl(id: str = "", ttl_s: float = 10.0, **fields: Any) -> CheckDefinition:

@@ -27,7 +27,7 @@ class Killed(BaseException):
     """Raised in place of a kill -9: no later step runs."""
 
 
-STEPS = ("set_aside", "delete_token", "drop_aside")
+STEPS = ("remove_secret", "delete_token")
 
 
 @pytest.mark.parametrize("is_before", [True, False], ids=["before", "after"])
@@ -65,7 +65,7 @@ async def test_kill_during_admin_token_revocation(
     for _ in range(2):
         tokens = await fixture.start()
         assert tokens.find(other) is not None
-        is_whole = step == "set_aside" and is_before
+        is_whole = step == "remove_secret" and is_before
         assert (tokens.find(admin_secret) is not None) == is_whole
         assert fixture.admin_file.exists() == is_whole
         assert {file.name for file in fixture.directory.iterdir() if "admin" in file.name} == (

@@ -15,12 +15,10 @@ import trio
 
 from shoal.agent.handlers.webhook_rejection import describe, is_final, retry_after_s
 from shoal.node.config.handlers import HandlerSpec
-from shoal.node.config.parse import ConfigError
-from shoal.node.runtime.decoding import EncodingError
+from shoal.node.config.parse import ConfigError, reported_at
 from shoal.node.storage.credential import locate_secret
-from shoal.node.storage.error import StoreError
 from shoal.node.storage.file import decode_token
-from shoal.node.storage.secret_file import read_secret
+from shoal.node.storage.secret_file import parse_secret
 from shoal.node.transport.http.dial import reason_of
 from shoal.node.transport.http.fetch import Fetch
 from shoal.node.transport.http.response_head import HttpError
@@ -46,12 +44,8 @@ def read_secrets(path: Path | None) -> tuple[bytes, ...]:
     """Read signing keys, one per line, in base64 with an optional `whsec_` prefix. Raises ConfigError."""
     if path is None:
         return ()
-    try:
-        if (raw := read_secret(locate_secret(path))) is None:
-            raise ConfigError(f"the webhook secret file {path} does not exist")
-        lines = decode_token(raw).splitlines()
-    except (StoreError, EncodingError) as error:
-        raise ConfigError(f"the webhook secret file {path} cannot be used: {error}") from None
+    with reported_at("webhook secret file"):
+        lines = parse_secret(locate_secret(path), decode_token, check_owner=False).splitlines()
     try:
         secrets = tuple(b64decode(line.removeprefix(SECRET_PREFIX), validate=True) for line in lines)
     except ValueError:

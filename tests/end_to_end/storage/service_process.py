@@ -15,10 +15,10 @@ import trio
 from shoal.node.config.config import Config
 from shoal.node.process import parent_death
 from shoal.node.services.registry import ServiceRegistry
-from shoal.node.services.restore import open_services
 from shoal.node.storage.store import Store
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
+from tests.node.service_fixture import open_services
 
 SERVICES = 6
 

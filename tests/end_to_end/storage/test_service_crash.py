@@ -16,8 +16,8 @@ import trio
 from shoal.node.config.config import Config
 from shoal.node.process import parent_death
 from shoal.node.services.registry import ServiceRegistry
-from shoal.node.services.restore import open_services
 from shoal.node.storage.store import Store
+from tests.node.service_fixture import open_services
 from tests.support.effort import long_cases
 from tests.support.programs import running
 

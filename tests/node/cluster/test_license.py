@@ -10,7 +10,6 @@ import trio
 import trio.testing
 
 from shoal.node.cluster.license import ClusterLicense, open_licensing
-from shoal.node.cluster.license_file import describe_expiry
 from shoal.node.config.config import Config
 from shoal.node.process.repeat_limit import REPEATS
 from shoal.node.storage.error import StoreError
@@ -316,7 +315,7 @@ def test_license_warns_of_more_members_than_seats(store: Store) -> None:
         "no new members can join until some leave or the license is replaced",
     )
     assert len(cluster_license_of(make_license(), store).warnings(EXPIRY_S, 7)) == 2
-    assert describe_expiry(make_license(expires_at_ms=None)) == "never expires"
+    assert make_license(expires_at_ms=None).describe_expiry() == "never expires"
 
 
 def test_license_logs_each_warning_once(store: Store, caplog: pytest.LogCaptureFixture) -> None:

@@ -12,12 +12,11 @@ from shoal.node.storage.file import decode_secret
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, SECRET_SIZE_MAX
 from shoal.node.storage.secret_file import (
     IDENTITY_FILE_NAME,
-    drop_aside,
     make_admin_token,
     open_identity,
     read_admin_token,
     read_secret,
-    set_aside,
+    remove_secret,
     write_secret,
 )
 
@@ -60,18 +59,17 @@ def test_admin_token_may_be_written_by_an_operator(tmp_path: Path) -> None:
             read_admin_token(tmp_path)
 
 
-def test_secret_set_aside_can_be_dropped(tmp_path: Path) -> None:
+@pytest.mark.parametrize("copies", [{}, {"secret.gone": b"x", "secret.gone.2": b"y"}])
+def test_secret_is_removed(tmp_path, copies):
     path = tmp_path / "secret"
-    assert set_aside(path) is False
-    write_secret(path, b"x")
-    assert set_aside(path) is True
-    assert read_secret(path) is None
-    drop_aside(path)
-    drop_aside(path)
-    assert list(tmp_path.iterdir()) == []
+    remove_secret(path, keeps_copy=bool(copies))
+    for content in (b"x", b"y"):
+        write_secret(path, content)
+        remove_secret(path, keeps_copy=bool(copies))
+    assert {file.name: file.read_bytes() for file in tmp_path.iterdir()} == copies
 
 
-def test_secret_that_cannot_be_set_aside_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_removal_fails_until_it_is_synced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "secret"
     write_secret(path, b"x")
 
@@ -79,9 +77,9 @@ def test_secret_that_cannot_be_set_aside_stays(tmp_path: Path, monkeypatch: pyte
         raise OSError(errno.EIO, os.strerror(errno.EIO))
 
     monkeypatch.setattr(os, "fsync", broken)
-    with pytest.raises(StoreError, match="cannot be removed"):
-        set_aside(path)
-    assert read_secret(path) == b"x"
+    for _ in range(2):
+        with pytest.raises(StoreError, match="cannot be removed"):
+            remove_secret(path)
 
 
 def test_secret_open_to_others_is_rejected(tmp_path: Path) -> None:

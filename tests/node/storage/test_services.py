@@ -12,7 +12,6 @@ from trio.testing import MockClock
 
 from shoal.node.config.config import Config
 from shoal.node.services.registry import ServiceRegistry
-from shoal.node.services.restore import open_services
 from shoal.node.storage.database import Statement
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import Edit, Registered, ServiceStore, StoredState
@@ -21,7 +20,7 @@ from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus, check_ke
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY
 from shoal.protocol.catalog.service import Service, service_key
-from tests.node.service_fixture import WEB, ServiceFixture, refusing, tcp, ttl
+from tests.node.service_fixture import WEB, ServiceFixture, open_services, refusing, tcp, ttl
 
 PASSING, WARNING, CRITICAL = CheckStatus
 

@@ -12,7 +12,6 @@ from shoal.agent.tls import open_tls
 from shoal.node.config.config import Config
 from shoal.node.config.handlers import parse_spec
 from shoal.node.storage.credential import locate_secret
-from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest
 from tests.support.certificate import make_certificate
 
@@ -62,7 +61,7 @@ def test_a_placeholder_is_not_a_secret(files):
 
 def test_a_file_in_another_directory_is_not_confused_with_it(files, monkeypatch):
     monkeypatch.setenv("CONFIGURATION_DIRECTORY", "/etc/shoal")
-    with pytest.raises(StoreError, match="/etc/shoal"):
+    with pytest.raises(InvalidRequest, match="/etc/shoal"):
         locate_secret(files[0])
 
 
