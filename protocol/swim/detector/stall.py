@@ -24,6 +24,8 @@ DOUBT_SHARE = 0.5
 restarts the current probe. Restarting after shorter stalls would starve the probe cycle."""
 LATE_WEIGHT = 0.25
 """Weight of a new sample in the moving average of timer lateness."""
+LATE_MAX_S = 240.0
+"""The largest sample. Probes allow twice the average, which must fit in a ping-req even after a suspend of days."""
 LOAD_SHARE = 0.01
 """Average lateness per point of the awareness floor, as a fraction of the probe interval."""
 GRACE_PAUSE = 2
@@ -48,7 +50,7 @@ class StallDetector:
         context = self._context
         if now - context.timers.cut_at <= context.settings.probe_timeout_s * DOUBT_SHARE:
             return False  # a backlog of timers, with datagrams read between batches
-        context.late_s += LATE_WEIGHT * (now - due - context.late_s)
+        context.late_s += LATE_WEIGHT * (min(now - due, LATE_MAX_S) - context.late_s)
         self._track_load(now, (now - due) / self._point_s)
         if now - due <= self._shortest_s:
             return False

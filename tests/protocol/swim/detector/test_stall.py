@@ -11,6 +11,7 @@ from shoal.protocol.swim.detector.stall import StallDetector
 from shoal.protocol.swim.members.awareness import Awareness
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.packet import BUDGET_MS_MAX
 from tests.protocol.swim.bench import FIRST, ME, SUBJECT, advance, deliver_claim, started
 from tests.protocol.wire.sample import author
 
@@ -57,3 +58,11 @@ def test_floor_stretches_a_suspicion_up_to_the_longest(floor: int, timeout_s: fl
     for at, expected in ((timeout_s - 0.01, Status.SUSPECT), (timeout_s + 0.01, Status.FAILED)):
         advance(engine, at)
         assert engine.membership.writable(SUBJECT.id).status is expected
+
+
+def test_allowance_for_lateness_fits_in_a_ping_req_after_long_suspends() -> None:
+    context = Context(MemberId(bytes(16)), Settings.lan(), Random(1), lambda *_: None)
+    detector = StallDetector(context, lambda _: None)
+    for day in range(1, 30):
+        detector.check(day * 86_400.0, (day - 1) * 86_400.0)
+    assert 2 * context.late_s * 1_000 < BUDGET_MS_MAX
