@@ -41,7 +41,7 @@ def command(as_json: bool) -> None:
         _print(scenario)
     click.secho("\nReal processes (real):", bold=True)
     for other in real:
-        needs = f" (needs root to create a separate {other['needs']})" if other["needs"] else ""
+        needs = " (needs root)" if other["needs"] else ""
         print_text(f"  {click.style(other['name'], bold=True)}: {other['summary']}{needs}")
 
 

@@ -37,8 +37,6 @@ def test_forged_plaintext_refusal_does_not_stop_a_service(cluster: Cluster, reas
         with strange_server(refuse(reason)) as address:
             node.start(join=[address])
             sentence = f"not joined yet: {address}{reason.sentence.removeprefix('the peer')}"
-            if reason is Refusal.UNKNOWN_KEY:
-                sentence += "; after a missed key rotation, a fresh join token (--join-token) also works"
             wait_until("it gives the reason", lambda: node.ask("GET", "/readyz").json().get("error") == sentence)
             hold_for(REFUSED_FOR_S, "it runs, and is not ready", lambda: node.ask("GET", "/readyz").status == 503)
             assert f"not joined through {address} yet: " in node.messages()
