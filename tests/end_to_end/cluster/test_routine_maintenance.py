@@ -2,6 +2,7 @@
 
 import shutil
 import signal
+import sys
 import time
 from contextlib import ExitStack
 from datetime import UTC, datetime
@@ -19,6 +20,12 @@ pytestmark = pytest.mark.end_to_end
 NAMES = ["n1", "n2", "n3", "n4", "n5"]
 DOWNTIME_S = 5
 TIMEOUT_S = 60
+DELAYED_AGENT = """
+import os, time, shoal.agent.dns, shoal.agent.http, shoal.agent.run, shoal.cli.agent
+time.sleep(max(0, float(os.environ["START_AT"]) - time.monotonic()))
+shoal.cli.main()
+"""
+"""Imports during the downtime. On a busy machine, importing afterward would use up the stop grace period."""
 CONFIG = """
 event_handlers = [
     'user=cat >> {prefix}.events',
@@ -43,9 +50,16 @@ def lines(agent, suffix):
     return sorted(file.read_text().splitlines()) if file.exists() else []
 
 
-def start(agent, disk, join=()):
+def spawn(agent, disk, join=(), delay_s=0):
     (agent.directory / f"{agent.name}.servers").write_text("")  # as in Serf, a start reports every member as joined
-    agent.start("--tag", f"disk={disk}", join=join)
+    agent.command = (sys.executable, "-c", DELAYED_AGENT)
+    agent.environ["START_AT"] = str(time.monotonic() + delay_s)
+    agent.spawn("--tag", f"disk={disk}", join=join)
+
+
+def start(agent, disk, join=()):
+    spawn(agent, disk, join)
+    agent.wait_listening()
 
 
 def firing(received):
@@ -66,8 +80,9 @@ def restart_under_load(agent, others, fired):
     serve()
     agent.send_signal(signal.SIGTERM)
     wait_until(f"{agent.name} exits", lambda: serve() and agent.ended, TIMEOUT_S)
+    spawn(agent, disk=0, delay_s=DOWNTIME_S)
     hold_for(DOWNTIME_S, "the others serve", serve)
-    start(agent, disk=0)
+    agent.wait_listening()
     wait_until(f"{agent.name} serves", lambda: serve() and instance_count(agent) == 5, TIMEOUT_S)
     hold_for(0.5, "the others serve", serve)
 
