@@ -190,6 +190,11 @@ class Node(Components):
         return self._state.store.failure_count
 
     @property
+    def journal_failure(self) -> str:
+        """Why writes to the journal are failing, or an empty string if they succeed."""
+        return self.history.failure
+
+    @property
     def tokens(self) -> TokenStore:
         """The access tokens for this node's HTTP APIs."""
         return self._state.tokens
