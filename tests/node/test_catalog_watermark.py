@@ -82,7 +82,7 @@ def test_catalog_forgets_members_that_come_and_go() -> None:
         receive(engine, catalog, author(number).record(FIRST + 1, has_left=True))
     assert len(engine.membership) == 2 + 2 * 4
     assert len(catalog.listings.nodes) <= len(engine.membership)
-    assert len(catalog.nodes._name_counts) == 2
+    assert len(catalog.nodes._by_name) == 2
 
 
 async def test_departed_owner_entries_are_removed_in_batches(

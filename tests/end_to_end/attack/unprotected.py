@@ -27,7 +27,7 @@ def _keep_a_full_keyring() -> None:
         self._remove(max(self._held, key=lambda key_id: (self._held[key_id].added, key_id)))
 
     Keyring._drop_surplus = drop_newest  # type: ignore[assignment,method-assign]
-    key_rotation._free_slots = lambda *_: iter(())  # type: ignore[assignment]
+    key_rotation.KEY_COUNT_MAX += 1  # so that a rotation never makes room
 
 
 def _serve_in_order() -> None:

@@ -99,5 +99,5 @@ def test_incremental_indexes_match_a_full_comparison(acts: list[tuple[Any, ...]]
                 if (shown := catalog.nodes._read_member(member.id)) is not None
             }
         )
-        assert catalog.nodes._name_counts == plain.nodes._name_counts
+        assert catalog.nodes._by_name == plain.nodes._by_name
         assert catalog.listings.by_name == plain.listings.by_name
