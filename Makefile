@@ -17,7 +17,7 @@
 # make docs     build the manual; open site/index.html
 # make pictures regenerate the manual's pictures
 # make deb      build dist/shoal_VERSION_ARCH.deb; see deploy/README.md
-# make release  run every test, a campaign and the benchmark limits, then build dist/; takes about 40 minutes
+# make release  run every test, a campaign and the benchmark limits, then build dist/; takes about an hour
 #
 # `make up` and `make test` need only make and Python 3.11 or later with venv. PYTHON=/path/to/python selects the
 # interpreter.
