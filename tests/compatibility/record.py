@@ -87,6 +87,15 @@ COMMANDS = (
     "owner some-key --json",
     "license show --json",
     "join {gossip} --json",
+    "status --json",
+    "wait --members 2 --service web --datacenter dc1 --timeout 30s --json",
+    "rtt n2 --json",
+    "peers get n2 --json",
+    "services register worker --check-ttl 1h --json",
+    "services heartbeat worker --json",
+    "maint --service worker --enable --reason moving --json",
+    "services deregister worker --json",
+    "event deploy v1 --json",
     "config show --json",
     "config check",
     "reload --json",
@@ -501,7 +510,8 @@ def record_agents(commands: Section) -> dict[str, Section]:
     """Return what two agents and the commands that talk to them show."""
     succeed("license issue test.license --id test --max-nodes 5 --expires 365d --new-issuer issuer.key")
     flags = "--license test.license" + " --metrics-per-member" * ("shoal agent --metrics-per-member" in commands)
-    with running("n1", flags) as agent, running("n2", flags) as other, socket.socket() as closed:
+    tagged = f"{flags} --tag rack=a2"  # either agent may own a key, so both need the tag that `SETUP` gives n1
+    with running("n1", flags) as agent, running("n2", tagged) as other, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         closed_url = f"http://127.0.0.1:{closed.getsockname()[1]}"
         os.environ.update(SHOAL_HTTP_ADDR=agent.listening["http"], SHOAL_DATA_DIR="n1")

@@ -3,13 +3,23 @@
 import socket
 import sys
 import time
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 
 import pytest
 
+from shoal.node.storage.store import Store
 from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
 from tests.compatibility.archives import unpack, without_new_fields
-from tests.compatibility.write_member import ADDRESSES, KINDS, inherited_settings, journal, members, tokens
+from tests.compatibility.write_member import (
+    ADDRESSES,
+    KINDS,
+    SPOOLED_FIELDS,
+    inherited_settings,
+    journal,
+    members,
+    peer_states,
+    tokens,
+)
 from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
@@ -44,6 +54,12 @@ def silent_peers():
                 held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)  # for TIME_WAIT
                 wait_until(f"{address} is free", lambda held=held, address=address: try_bind(held, address), 120)
         yield
+
+
+def set_clock_back(agent, killed_at):
+    """Make the archive a minute old by the agent's clock."""
+    age_s = round(time.time() - killed_at - DOWNTIME_S)
+    agent.command = (sys.executable, "-c", SHOAL_IN_THE_PAST.format(age_s=age_s))
 
 
 def check_members(agent, expected):
@@ -85,14 +101,13 @@ def check_join_tokens_are_redeemed(agent, secrets):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["602bdcf9"])
+@pytest.mark.parametrize("release", ["602bdcf9", "e2c9dfd5"])
 def test_agent_serves_what_the_released_member_stored(tmp_path, release, source):
     """Everything survives this start and the next. By the agent's clock, the archive is always a minute old."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
     expected = unpack(f"{release}-member", source, agent, tmp_path)
     with silent_peers():
-        age_s = round(time.time() - expected["killed_at"] - DOWNTIME_S)
-        agent.command = (sys.executable, "-c", SHOAL_IN_THE_PAST.format(age_s=age_s))
+        set_clock_back(agent, expected["killed_at"])
         try:
             for _ in range(2):
                 agent.kill()
@@ -106,3 +121,49 @@ def test_agent_serves_what_the_released_member_stored(tmp_path, release, source)
             check_join_tokens_are_redeemed(agent, expected["join_secrets"])
         finally:
             agent.kill()
+
+
+@pytest.mark.parametrize("release", ["e2c9dfd5"])
+def test_spooled_entries_join_the_journal_once(tmp_path, release):
+    """They follow the entries of the database, and a second start does not repeat them."""
+    agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
+    expected = unpack(f"{release}-member", "data directory", agent, tmp_path)
+    assert [entry["name"] for entry in expected["spooled"]] == ["cache", "queue"]
+    with silent_peers():
+        set_clock_back(agent, expected["killed_at"])
+        try:
+            for _ in range(2):
+                agent.kill()
+                agent.start()
+                wait_until("the agent has loaded its HTTP API", agent.view, 60)
+                added = journal(agent.get)[len(expected["journal"]) :]
+                registrations = [entry for entry in added if entry["event"] == "service-register"]
+                assert [{key: entry[key] for key in SPOOLED_FIELDS} for entry in registrations] == expected["spooled"]
+        finally:
+            agent.kill()
+
+
+@pytest.mark.parametrize("release", ["e2c9dfd5"])
+def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
+    """Without `state.db`, only `inherited.json` has the region and requires a token."""
+    agent = AgentProcess("n1", tmp_path, (), bind=ADDRESSES["n1"])
+    expected = unpack(f"{release}-member", "data directory", agent, tmp_path)
+    for name in ("state.db", "state.db-shm", "state.db-wal"):
+        (agent.data_dir / name).unlink()
+    with silent_peers():
+        set_clock_back(agent, expected["killed_at"])
+        try:
+            agent.start()
+            wait_until("the agent has loaded its HTTP API", agent.view, 60)
+            check_settings(agent, expected["settings"])
+        finally:
+            agent.kill()
+
+
+@pytest.mark.parametrize("source", ["data directory", "backup"])
+@pytest.mark.parametrize("release", ["e2c9dfd5"])
+def test_peer_states_are_restored(tmp_path, release, source):
+    agent = AgentProcess("n1", tmp_path, ())
+    expected = unpack(f"{release}-member", source, agent, tmp_path)
+    with closing(Store.open(agent.data_dir)) as store:
+        assert peer_states(store) == expected["peer_states"] != {}

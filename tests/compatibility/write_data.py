@@ -135,10 +135,20 @@ def cursor_rows(store: Any) -> list[list[Any]]:
     return sorted([one.sender.hex(), one.run, one.segment, one.number, one.ltime] for one in store.load_cursors())
 
 
+def hide_boot_id() -> None:
+    """Keep this machine's boot ID out of the archive, so that it behaves the same on the machine that wrote it.
+
+    Within one boot, members age by uptime and checks can keep their results.
+    """
+    for module in ("node.storage.members", "node.storage.services"):
+        load(module).boot_id = lambda: "an earlier boot"
+
+
 def main() -> None:
     """Write the archive."""
     checkout, file = (Path(argument).resolve() for argument in sys.argv[1:])
     with using(checkout), socket.socket() as closed:
+        hide_boot_id()
         closed.bind(("127.0.0.1", 0))
         Path("handlers.toml").write_text(HANDLERS.format(address=f"127.0.0.1:{closed.getsockname()[1]}"))
         succeed("license issue first.license --id acme --max-nodes 5 --new-issuer issuer.key")

@@ -3,33 +3,39 @@
 FILE is a .tar.xz with:
 
     n1/            the data directory of a killed agent that had joined with a join token. It has a journal, a live, a
-                   failed and a left member, inherited settings, join tokens and cluster tokens
+                   failed and a left member, inherited settings, join tokens and cluster tokens. The newest journal
+                   entries are only in `journal.db-spool`
     n1.backup      a backup, taken while that agent ran
-    expected.json  the time of the kill, token secrets, and what the agent served just before
+    expected.json  the time of the kill, token secrets, what the agent served just before, the spooled entries and the
+                   stored peer states
 
 Unlike the contents of a `write_data` archive, these expire, and the node dials its peers. A test must therefore set the
 agent's clock back, and bind `ADDRESSES` itself.
+
+The checkout must be 0.3.0 or later. The archive of 0.2.0 has no spool, no peer states and no `inherited.json`.
 """
 
 import json
 import os
+import shutil
 import signal
 import sys
 import tarfile
 import time
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
 from tests.compatibility.record import Agent, load, running, succeed, using, wait_until
-from tests.compatibility.write_data import call
+from tests.compatibility.write_data import call, hide_boot_id
 
 ADDRESSES = {name: f"127.0.0.1:{port}" for port, name in enumerate(("n1", "issuer", "crashed", "retired"), 6021)}
 """The ports are below those that the kernel and the other tests allocate."""
 SHARED = "--acl --cluster-tokens --region north --datacenter attic --reap-after 48h --restart-grace 1s"
 KINDS = ("member", "service", "check", "admin", "agent")
 MEMBER_FIELDS = ("id", "address", "status", "tags")
+SPOOLED_FIELDS = ("event", "name", "text", "id", "node")
 
 
 def members(get: Callable[[str], Any]) -> dict[str, Any]:
@@ -56,13 +62,41 @@ def inherited_settings(shown: str) -> dict[str, Any]:
     return {key: one["value"] for key, one in settings.items() if one["source"] == "join token"}
 
 
+def peer_states(store: Any) -> dict[str, str]:
+    """Return the stored state of each peer, by its `role` tag, which is also its name."""
+    _, rows = store.load_members()
+    return {dict(row.tags)["role"]: row.state.value for row in rows.values()}
+
+
+def spooled_entries() -> list[dict[str, str]]:
+    """Return the entries that are in n1's spool but not in its journal database, as the checkout reads them."""
+    spool = load("node.journal.spool").Spool(Path("n1/journal.db"))
+    return [{key: getattr(seen.entry, key) for key in SPOOLED_FIELDS} for seen in spool.read()]
+
+
+def fill_spool(peer: Agent) -> None:
+    """Have n1 append two batches to its spool. Reading its journal afterward would move them to the database."""
+    for name in ("cache", "queue"):
+        call(peer, "PUT", "/v1/agent/service/register", {"Name": name, "Port": 80})
+        wait_until(f"{name} is spooled", lambda name=name: any(one["name"] == name for one in spooled_entries()))
+
+
+def read_after_kill() -> dict[str, Any]:
+    """Return the parts of `expected.json` that come from n1's files."""
+    if not (spooled := spooled_entries()):
+        raise RuntimeError("n1 emptied its spool before it was killed: run this command again")
+    copy = shutil.copytree("n1", "copy")  # opening the database would checkpoint its write-ahead log
+    with closing(load("node.storage.store").Store.open(Path(copy))) as store:
+        return {"spooled": spooled, "peer_states": peer_states(store)}
+
+
 def command(agent: Agent, line: str) -> Any:
     """Run a command against an agent; return its JSON."""
     return json.loads(succeed(f"{line} --json --http {agent.listening['http']} --data-dir {agent.name}"))
 
 
 def fill(stack: ExitStack) -> dict[str, Any]:
-    """Start the cluster on the stack and give n1 a history; return the contents of `expected.json`."""
+    """Start the cluster on the stack and give n1 a history; return what n1 served, for `expected.json`."""
 
     def start(name: str, flags: str) -> Agent:
         return stack.enter_context(running(name, f"--bind {ADDRESSES[name]} --tag role={name} {flags}"))
@@ -95,25 +129,26 @@ def fill(stack: ExitStack) -> dict[str, Any]:
     wait_status("crashed", "failed")
     time.sleep(6)  # members and the journal are written behind
     succeed("backup n1.backup --data-dir n1")
-    return {
+    served = {
         "join_secrets": {kind: one["token"] for kind, one in join.items()},
         "secrets": {kind: one["token"] for kind, one in api.items()},
         "settings": inherited_settings(succeed("config show --json --data-dir n1")),
         "members": members(get),
         "tokens": tokens(get),
         "journal": journal(get),
-        "killed_at": time.time(),
     }
+    fill_spool(issuer)
+    return served | {"killed_at": time.time()}
 
 
 def main() -> None:
     """Write the archive."""
     checkout, file = (Path(argument).resolve() for argument in sys.argv[1:])
     with using(checkout):
-        # Within one boot, members age by uptime. The archive must behave the same on the machine that wrote it.
-        load("node.storage.members").boot_id = lambda: "an earlier boot"
+        hide_boot_id()
         with ExitStack() as stack:
-            Path("expected.json").write_text(json.dumps(fill(stack), indent=2))
+            served = fill(stack)
+        Path("expected.json").write_text(json.dumps(served | read_after_kill(), indent=2))
         with tarfile.open(file, "w:xz") as archive:
             for name in ("n1", "n1.backup", "expected.json"):
                 archive.add(name)
