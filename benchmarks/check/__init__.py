@@ -1,4 +1,4 @@
-"""Detect performance regressions by comparing cost ratios with the baselines in the repository.
+"""Detect performance regressions by comparing costs with the baselines in the repository.
 
     python -m benchmarks check            measure, compare, exit 1 on a regression
     python -m benchmarks check --write    measure, and make this the baseline
@@ -6,6 +6,10 @@
     python -m benchmarks compare --nodes 20 --json > run.json      about 20 minutes
     python -m benchmarks check --comparison run.json               real clusters: memory, idle CPU, detection
 
-Reading order: `measurement` (kernels relative to a reference), `start` (`shoal up`), `clusters` (ratios to other
+By default, the check compares only counts, which other load on the machine does not affect: the instructions of each
+kernel (function calls without valgrind), and the function calls and modules of `shoal up`. Only `--by cpu` and
+`--comparison` compare figures that are derived from times.
+
+Reading order: `measurement` (kernels), `start` (`shoal up`), `call_counter` (used by both), `clusters` (ratios to other
 products), `baseline` (the file), `verdict` (the comparison), `command`.
 """

@@ -1,4 +1,4 @@
-"""Read and write baseline files, which store the expected ratios."""
+"""Read and write baseline files, which store the expected ratios and counts."""
 
 import json
 from collections.abc import Mapping
@@ -78,7 +78,7 @@ def _parse(data: Any) -> Baseline:
         raise ValueError("it lacks the machine or the ratios")
     ratios = {unit: _parse_ratios(unit, by_unit[unit.value]) for unit in Unit if unit.value in by_unit}
     if not ratios:
-        raise ValueError("it has neither instructions nor CPU times")
+        raise ValueError("it has no ratios in a known unit")
     return Baseline(machine, ratios)
 
 

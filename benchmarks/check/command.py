@@ -12,10 +12,9 @@ from shoal.benchmarks.check.baseline import DEFAULT_FILE, BadBaseline, Baseline,
 from shoal.benchmarks.check.clusters import FILES, read_clusters
 from shoal.benchmarks.check.measurement import KERNEL_UNITS, Unit, choose_kernels, measure_ratios
 from shoal.benchmarks.check.start import measure_start
-from shoal.benchmarks.check.verdict import LOSS_MAX, RatioRow, compare, format_rows
+from shoal.benchmarks.check.verdict import LOSS_MAX, START_LOSS_MAX, RatioRow, compare, format_rows
 from shoal.benchmarks.micro.instruction import CountFailed, is_countable
 from shoal.simulations.machine import this_machine
-from shoal.simulations.processes.agent_process import ExpectationFailed
 
 GOOD, LOST, UNUSABLE = 0, 1, 2
 
@@ -27,8 +26,9 @@ GOOD, LOST, UNUSABLE = 0, 1, 2
                    "benchmarks/clusters.json or growth.json.")  # fmt: skip
 @click.option("--baseline", "file", type=click.Path(path_type=Path), metavar="FILE", help="Use this baseline file.")
 @click.option("--by", type=click.Choice([unit.value for unit in KERNEL_UNITS]), metavar="UNIT",
-              help="Measure only the components, by instructions or cpu. By default, counts instructions if "
-                   "valgrind is available, and also times `shoal up`.")  # fmt: skip
+              help="Measure only the components, by instructions, calls or cpu. By default, counts instructions "
+                   "if valgrind is available and function calls otherwise, and also counts the calls and modules "
+                   "of `shoal up`. Only cpu is affected by other load on the machine.")  # fmt: skip
 @tiny_option
 @json_option
 def command(
@@ -36,8 +36,9 @@ def command(
 ) -> int:
     """Check the cost of each component against benchmarks/baseline.json.
 
-    Costs are relative to a reference workload from the same run. Exit codes: 0 no regression, 1 a cost has grown by 25%
-    or more, 2 the baseline is missing or damaged.
+    By default, costs are counts rather than times, so other load on the machine does not affect the result. Exit codes:
+    0 no regression, 1 a cost has grown by 25% or more (10% for startup), 2 the baseline is unusable or a measurement
+    failed.
     """
     unit = Unit(by) if by else None
     try:
@@ -46,7 +47,7 @@ def command(
         if write:
             return _write(file or DEFAULT_FILE, unit, is_tiny=is_tiny)
         return _compare(file or DEFAULT_FILE, unit, is_tiny=is_tiny, as_json=as_json)
-    except (BadBaseline, CountFailed, ExpectationFailed) as error:
+    except (BadBaseline, CountFailed) as error:
         print(error, file=sys.stderr)
     except OSError as error:
         print(f"The baseline cannot be written: {error}.", file=sys.stderr)
@@ -55,7 +56,7 @@ def command(
 
 def _write(file: Path, by: Unit | None, *, is_tiny: bool) -> int:
     """Measure and save a baseline in the requested unit, or by default in every available unit."""
-    units = [by] if by else [unit for unit in KERNEL_UNITS if unit is Unit.CPU or is_countable()]
+    units = [by] if by else [unit for unit in KERNEL_UNITS if unit is not Unit.INSTRUCTIONS or is_countable()]
     kernels = choose_kernels(tiny=is_tiny)
     ratios = {unit: measure_ratios(unit, kernels, tiny=is_tiny) for unit in units}
     if by is None and not is_tiny:
@@ -83,7 +84,7 @@ def _check_clusters(comparison: Path, file: Path | None, *, write: bool, as_json
 
 def _compare(file: Path, by: Unit | None, *, is_tiny: bool, as_json: bool) -> int:
     baseline = read_baseline(file)
-    unit = by or _best_unit(baseline)
+    unit = by or _best_unit(baseline, file)
     if unit not in baseline.ratios:
         raise BadBaseline(f"The baseline {file} has no ratios of {unit.value}.")
     before = baseline.ratios[unit]
@@ -92,7 +93,7 @@ def _compare(file: Path, by: Unit | None, *, is_tiny: bool, as_json: bool) -> in
     if is_tiny:
         rows = [row for row in rows if row.now is not None]
     elif by is None:
-        rows += compare(baseline.ratios.get(Unit.START, {}), measure_start())
+        rows += compare(baseline.ratios.get(Unit.START, {}), measure_start(), START_LOSS_MAX)
     if all(row.change is None for row in rows):
         raise BadBaseline(f"The baseline {file} contains none of the current kernels.")
     return _show(baseline, this_machine().as_json(), unit, rows, as_json=as_json)
@@ -107,9 +108,19 @@ def _show(baseline: Baseline, machine: Mapping[str, object], unit: Unit, rows: l
     return LOST if any(row.is_loss for row in rows) else GOOD
 
 
-def _best_unit(baseline: Baseline) -> Unit:
-    can_count = is_countable() and Unit.INSTRUCTIONS in baseline.ratios
-    return Unit.INSTRUCTIONS if can_count or Unit.CPU not in baseline.ratios else Unit.CPU
+def _best_unit(baseline: Baseline, file: Path) -> Unit:
+    """Choose a count that the baseline has. CPU time is never chosen, because noise would decide the verdict."""
+    has_instructions = Unit.INSTRUCTIONS in baseline.ratios
+    if has_instructions and is_countable():
+        return Unit.INSTRUCTIONS
+    if Unit.CALLS in baseline.ratios:
+        return Unit.CALLS
+    remedies = ["run with --write to replace it"]
+    if has_instructions:
+        remedies.append("install valgrind")
+    if Unit.CPU in baseline.ratios:
+        remedies.append("pass --by cpu to compare times")
+    raise BadBaseline(f"The baseline {file} has no counts that can be compared here: {', or '.join(remedies)}.")
 
 
 def _print(baseline: Baseline, machine: Mapping[str, object], unit: Unit, rows: list[RatioRow]) -> None:
@@ -117,16 +128,20 @@ def _print(baseline: Baseline, machine: Mapping[str, object], unit: Unit, rows: 
         print("Shoal's figures divided by the other product's.")
     elif unit is Unit.GROWTH:
         print("Shoal's figures divided by the theoretical value for each cluster size.")
+    elif unit is Unit.CALLS:
+        print("Cost by function calls.")
     else:
-        print(f"Cost by {unit.value} (startup by time), relative to the reference kernel.")
+        print(f"Cost by {unit.value}, relative to the reference kernel. Any startup figures are plain counts.")
     print(f"Now: commit {machine.get('commit')}, {machine.get('python')}; baseline: commit {baseline.commit}.")
     if machine.get("python") != baseline.python:
         print(f"The baseline was measured on {baseline.python}: the interpreter may explain some changes.")
     print(f"\n{format_rows(rows)}\n")
     losses = [row.label for row in rows if row.is_loss]
+    has_start = any(row.loss_max == START_LOSS_MAX for row in rows)
+    start_limit = f" ({START_LOSS_MAX:.0%} for startup)" if has_start else ""
     if losses:
-        print(f"{len(losses)} of {len(rows)} are at least {LOSS_MAX:.0%} larger: {'; '.join(losses)}.")
+        print(f"{len(losses)} of {len(rows)} are at least {LOSS_MAX:.0%} larger{start_limit}: {'; '.join(losses)}.")
     else:
-        print(f"No cost has grown by {LOSS_MAX:.0%} or more.")
+        print(f"No cost has grown by {LOSS_MAX:.0%} or more{start_limit}.")
     if any(row.change is None for row in rows):
         print("Some entries are new or gone; run with --write to update the baseline.")

@@ -1,36 +1,68 @@
-"""Measure the startup cost of `shoal up`, relative to the reference kernel in the same run.
+"""Count the function calls and loaded modules of a real `shoal up`, until its node listens.
 
-Instructions cannot be counted across processes, so this uses CPU and wall time. Background load can only increase
-those, so the minimum of several samples is used, for both the startup and the reference.
+Startup has three stages, each in its own process: the launcher parses the command line, the fork server imports Shoal,
+and the forked node binds its ports. Each stage is counted separately, so that the imports do not hide a regression in
+the much cheaper node.
+
+The counts do not reflect waiting, loops without calls, or work inside C functions. To measure the startup time, run
+`python -m benchmarks micro --only up`.
 """
 
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from shoal.benchmarks.check import call_counter
+from shoal.benchmarks.check.call_counter import REPORT_VARIABLE, STAGE_ENDS
 from shoal.benchmarks.check.measurement import Ratios
-from shoal.benchmarks.micro.kernel import make_calls, time_calls
-from shoal.benchmarks.micro.kernel_list import REFERENCE
-from shoal.benchmarks.micro.subjects.up import start_cluster
+from shoal.benchmarks.micro.instruction import CountFailed
 from shoal.benchmarks.progress import Progress
+from shoal.simulations.processes.child import child_environ
 
-STARTS = 5
-"""Five samples tolerate a start that is delayed by background load."""
-NODES = 10
-"""Twice as many as `make up` starts, so that contention shows in the time."""
-CPU, TIME = "shoal up: CPU of a node until it listens", "shoal up: time until 10 nodes listen"
+COMMAND = (sys.executable, "-m", "shoal", "up", "--profile", "lan", "--nodes", "1", "--once")
+RUN_MAX_S = 180.0
+"""Longer than the timeouts of `shoal up` itself, whose errors are more specific."""
 
 
-def measure_start(starts: int = STARTS, nodes: int = NODES) -> Ratios:
-    """Start and stop the given number of clusters, one at a time.
+def measure_start() -> Ratios:
+    """Return the counts of each stage, by label.
 
     Raises:
-        ExpectationFailed: a node did not start listening within a minute.
+        CountFailed: `shoal up` failed, or did not reach the end of a stage.
     """
-    progress = Progress("check")
-    reference = REFERENCE.prepare()(REFERENCE.count)
-    make_calls(reference)
-    reference_us, cpu_us, took_us = [], [], []
-    for number in range(1, starts + 1):
-        progress.report(f"shoal up --nodes {nodes}, {number} of {starts}")
-        reference_us.append(time_calls(reference))
-        start = start_cluster(nodes)
-        cpu_us.append(min(start.cpu_s) * 1e6)
-        took_us.append(start.took_s * 1e6)
-    return {CPU: min(cpu_us) / min(reference_us), TIME: min(took_us) / min(reference_us)}
+    Progress("check").report("function calls of shoal up")
+    _run_counted()  # fills the bytecode cache, because compiling a module takes more calls than loading it
+    return _parse_report(_run_counted())
+
+
+def _run_counted() -> str:
+    """Run `shoal up` with the counter in each of its processes, and return the counter's report."""
+    with TemporaryDirectory(prefix="shoal-") as directory:
+        shutil.copy(call_counter.__file__, Path(directory) / "sitecustomize.py")
+        report = Path(directory) / "report"
+        report.touch()
+        environ = child_environ() | {"PYTHONPATH": directory, "PYTHONHASHSEED": "0", REPORT_VARIABLE: str(report)}
+        try:
+            done = subprocess.run(COMMAND, capture_output=True, text=True, check=False, timeout=RUN_MAX_S, env=environ)
+        except (OSError, subprocess.TimeoutExpired) as error:
+            raise CountFailed(f"`shoal up` could not be counted: {error}.") from error
+        if done.returncode != 0:
+            last_line = done.stderr.strip().rpartition("\n")[2]
+            raise CountFailed(f"`shoal up` exited with {done.returncode}: {last_line}")
+        return report.read_text(encoding="utf-8")
+
+
+def _parse_report(report: str) -> Ratios:
+    counts: Ratios = {}
+    reported = set()
+    for line in report.splitlines():
+        stage, calls, modules = line.split("\t")
+        reported.add(stage)
+        counts[f"shoal up: function calls of the {stage}"] = int(calls)
+        counts[f"shoal up: modules loaded in the {stage}"] = int(modules)
+    for function, stage in STAGE_ENDS.items():
+        if stage not in reported:
+            raise CountFailed(f"`shoal up` never called {function}; update STAGE_ENDS in {call_counter.__file__}.")
+    return counts

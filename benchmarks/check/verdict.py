@@ -7,6 +7,8 @@ from shoal.benchmarks.figure import format_columns
 
 LOSS_MAX = 0.25
 """An increase of at least this fraction over the baseline is a regression."""
+START_LOSS_MAX = 0.10
+"""The limit for startup counts. Startup imports so much that even a library as large as NumPy adds only 15%."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,6 +18,7 @@ class RatioRow:
     label: str
     before: float | None
     now: float | None
+    loss_max: float = LOSS_MAX
 
     @property
     def change(self) -> float | None:
@@ -27,7 +30,7 @@ class RatioRow:
     @property
     def is_loss(self) -> bool:
         """Whether this is a regression. An increase exactly at the threshold counts, allowing for rounding."""
-        return self.change is not None and self.change >= LOSS_MAX - 1e-9
+        return self.change is not None and self.change >= self.loss_max - 1e-9
 
     @property
     def verdict(self) -> str:
@@ -48,10 +51,10 @@ class RatioRow:
         }
 
 
-def compare(before: Mapping[str, float], now: Mapping[str, float]) -> list[RatioRow]:
+def compare(before: Mapping[str, float], now: Mapping[str, float], loss_max: float = LOSS_MAX) -> list[RatioRow]:
     """Return two measurements side by side, in the order of the later one; removed kernels come last."""
     labels = [*now, *(label for label in before if label not in now)]
-    return [RatioRow(label, before.get(label), now.get(label)) for label in labels]
+    return [RatioRow(label, before.get(label), now.get(label), loss_max) for label in labels]
 
 
 def format_rows(rows: Sequence[RatioRow]) -> str:
@@ -64,4 +67,8 @@ def format_rows(rows: Sequence[RatioRow]) -> str:
 
 
 def _ratio(value: float | None) -> str:
-    return "" if value is None else f"{value:.4g}"
+    if value is None:
+        return ""
+    if value >= 1000:  # large counts are easier to compare without an exponent
+        return f"{value:,.0f}"
+    return f"{value:.4g}"

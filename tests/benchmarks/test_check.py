@@ -1,6 +1,7 @@
 """The regression check: comparing ratios, baseline files, and a smoke test."""
 
 import json
+import shutil
 from functools import cache
 from pathlib import Path
 
@@ -9,15 +10,16 @@ import pytest
 from shoal.benchmarks.check import command, measurement
 from shoal.benchmarks.check.baseline import DEFAULT_FILE, BadBaseline, Baseline, read_baseline, write_baseline
 from shoal.benchmarks.check.measurement import KERNEL_UNITS, TINY_LABELS, Unit
-from shoal.benchmarks.check.start import CPU, TIME, measure_start
+from shoal.benchmarks.check.start import measure_start
 from shoal.benchmarks.check.verdict import compare, format_rows
 from shoal.benchmarks.command import main
 from shoal.benchmarks.compare.summary import ComparisonSummary
 from shoal.benchmarks.figure import figure
-from shoal.benchmarks.micro.instruction import count_instructions, is_countable
-from shoal.benchmarks.micro.kernel import Kernel, make_calls
+from shoal.benchmarks.micro.instruction import CountFailed, count_instructions, is_countable
+from shoal.benchmarks.micro.kernel import Kernel, again, make_calls
 from shoal.benchmarks.micro.kernel_list import BY_LABEL, KERNELS, REFERENCE
 from shoal.benchmarks.scale.quantities import BY_KEY, Growth, Point
+from shoal.simulations.machine import ROOT
 
 needs_valgrind = pytest.mark.skipif(not is_countable(), reason="valgrind is not installed")
 
@@ -130,25 +132,75 @@ def test_check_detects_a_regression_against_an_edited_baseline(
 def test_check_detects_a_startup_regression(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Doubling the startup CPU time fails the check even if no kernel has changed."""
+    """An increase of 11% in the startup counts fails the check even if no kernel has changed."""
     monkeypatch.setattr(command, "measure_ratios", lambda unit, kernels, *, tiny: {"codec": 1.0})
-    monkeypatch.setattr(command, "measure_start", lambda: {CPU: 2.0, TIME: 3.0})
+    monkeypatch.setattr(command, "measure_start", lambda: {"calls": 2.0, "modules": 3.0})
     file = tmp_path / "baseline.json"
     assert main(["check", "--write", "--baseline", str(file)]) == 0
     assert main(["check", "--baseline", str(file)]) == 0
-    _doctor(file, Unit.START, 0.5)
+    _doctor(file, Unit.START, 0.9)
     capsys.readouterr()
     assert main(["check", "--baseline", str(file)]) == 1
-    assert f"2 of 3 are at least 25% larger: {CPU}; {TIME}." in capsys.readouterr().out
+    assert "2 of 3 are at least 25% larger (10% for startup): calls; modules." in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("has_valgrind", [True, False])
+def test_default_check_ignores_stored_times(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_valgrind: bool
+) -> None:
+    """The times in the baseline are a thousand times lower than the current ones. Only `--by cpu` compares them."""
+    startup = {"shoal up: time until 10 nodes listen": 1000.0}
+    monkeypatch.setattr(command, "is_countable", lambda: has_valgrind)
+    monkeypatch.setattr(command, "measure_ratios", lambda unit, kernels, *, tiny: {"codec": 1000.0})
+    monkeypatch.setattr(command, "measure_start", lambda: startup)
+    counts = {"instructions": {"codec": 1000.0}, "calls": {"codec": 1000.0}}
+    times = {"cpu": {"codec": 1.0}, "start": dict.fromkeys(startup, 1.0)}
+    file = tmp_path / "baseline.json"
+    file.write_text(json.dumps({"machine": {}, "ratios": counts | times}))
+    assert main(["check", "--baseline", str(file)]) == 0
+    assert main(["check", "--by", "cpu", "--baseline", str(file)]) == 1
+
+
+def test_baseline_with_only_times_requires_by_cpu(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    file = tmp_path / "baseline.json"
+    write_baseline(file, Baseline({}, {Unit.CPU: dict.fromkeys(TINY_LABELS, 1e9)}))
+    assert main(["check", "--tiny", "--baseline", str(file)]) == 2
+    assert "--by cpu" in capsys.readouterr().err
+    assert main(["check", "--tiny", "--by", "cpu", "--baseline", str(file)]) == 0
+
+
+def test_call_counts_are_repeatable_and_grow_with_the_work() -> None:
+    def kernel(name: str, repeats: int) -> Kernel:
+        return Kernel(name, "test", lambda: again(lambda: [abs(number) for number in range(repeats)]))
+
+    kernels = [kernel("light", 10), kernel("heavy", 30)]
+    counts = measurement.measure_ratios(Unit.CALLS, kernels, tiny=True)
+    assert counts == measurement.measure_ratios(Unit.CALLS, kernels, tiny=True)
+    assert counts["test: heavy"] - counts["test: light"] == pytest.approx(20)
 
 
 @pytest.mark.end_to_end
 @pytest.mark.long
-def test_start_of_up_is_measured() -> None:
-    """A real start has a ratio for each label of the baseline."""
-    ratios = measure_start(starts=1, nodes=2)
-    assert set(ratios) == set(read_baseline(DEFAULT_FILE).ratios[Unit.START])
-    assert all(ratio > 0 for ratio in ratios.values())
+def test_startup_counts_detect_a_heavy_import(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A real `shoal up` runs from a copy of the package, before and after an import is added to the agent."""
+    package = tmp_path / "shoal"
+    shutil.copytree(ROOT / "shoal", package, ignore=shutil.ignore_patterns("benchmarks", "simulations"))
+    monkeypatch.chdir(tmp_path)  # `python -m shoal` prefers the package in the current directory
+    before = measure_start()
+    assert set(before) == set(read_baseline(DEFAULT_FILE).ratios[Unit.START])
+    assert measure_start() == pytest.approx(before, rel=0.05)
+
+    (package / "heavy.py").write_text("TABLE = [hex(number) for number in range(1_000_000)]\n")
+    with (package / "agent" / "run.py").open("a") as source:
+        source.write("import shoal.heavy\n")
+    assert any(row.is_loss for row in compare(before, measure_start()))
+
+
+def test_failed_startup_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "shoal.py").write_text("raise SystemExit('broken on purpose')\n")
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(CountFailed, match="broken on purpose"):
+        measure_start()
 
 
 def _write_comparison(file: Path, cpu: float, *peers: str) -> str:
@@ -225,7 +277,7 @@ def test_check_by_a_unit_that_the_baseline_lacks_exits_2(tmp_path: Path, capsys:
     assert "has no ratios of cpu" in capsys.readouterr().err
 
 
-def test_check_without_valgrind_falls_back_to_cpu_time(
+def test_check_without_valgrind_counts_function_calls(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Explicitly requesting instructions fails with installation advice."""
@@ -235,7 +287,7 @@ def test_check_without_valgrind_falls_back_to_cpu_time(
     file = tmp_path / "baseline.json"
     write_baseline(file, Baseline({}, {unit: dict.fromkeys(TINY_LABELS, 1e9) for unit in Unit}))
     assert main(["check", "--tiny", "--json", "--baseline", str(file)]) == 0
-    assert json.loads(capsys.readouterr().out)["unit"] == "cpu"
+    assert json.loads(capsys.readouterr().out)["unit"] == "calls"
 
 
 @needs_valgrind
