@@ -84,7 +84,7 @@ def _check_clusters(comparison: Path, file: Path | None, *, write: bool, as_json
 
 def _compare(file: Path, by: Unit | None, *, is_tiny: bool, as_json: bool) -> int:
     baseline = read_baseline(file)
-    unit = by or _best_unit(baseline, file)
+    unit = by or _best_unit(baseline)
     if unit not in baseline.ratios:
         raise BadBaseline(f"The baseline {file} has no ratios of {unit.value}.")
     before = baseline.ratios[unit]
@@ -108,19 +108,13 @@ def _show(baseline: Baseline, machine: Mapping[str, object], unit: Unit, rows: l
     return LOST if any(row.is_loss for row in rows) else GOOD
 
 
-def _best_unit(baseline: Baseline, file: Path) -> Unit:
-    """Choose a count that the baseline has. CPU time is never chosen, because noise would decide the verdict."""
-    has_instructions = Unit.INSTRUCTIONS in baseline.ratios
-    if has_instructions and is_countable():
+def _best_unit(baseline: Baseline) -> Unit:
+    """Choose a count that the baseline has. CPU time is noisy, so it is only for a baseline that has nothing else."""
+    if Unit.INSTRUCTIONS in baseline.ratios and is_countable():
         return Unit.INSTRUCTIONS
     if Unit.CALLS in baseline.ratios:
         return Unit.CALLS
-    remedies = ["run with --write to replace it"]
-    if has_instructions:
-        remedies.append("install valgrind")
-    if Unit.CPU in baseline.ratios:
-        remedies.append("pass --by cpu to compare times")
-    raise BadBaseline(f"The baseline {file} has no counts that can be compared here: {', or '.join(remedies)}.")
+    return Unit.CPU if Unit.CPU in baseline.ratios else Unit.INSTRUCTIONS
 
 
 def _print(baseline: Baseline, machine: Mapping[str, object], unit: Unit, rows: list[RatioRow]) -> None:

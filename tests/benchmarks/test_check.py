@@ -161,12 +161,11 @@ def test_default_check_ignores_stored_times(
     assert main(["check", "--by", "cpu", "--baseline", str(file)]) == 1
 
 
-def test_baseline_with_only_times_requires_by_cpu(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_baseline_with_only_times_is_still_compared(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "baseline.json"
     write_baseline(file, Baseline({}, {Unit.CPU: dict.fromkeys(TINY_LABELS, 1e9)}))
-    assert main(["check", "--tiny", "--baseline", str(file)]) == 2
-    assert "--by cpu" in capsys.readouterr().err
-    assert main(["check", "--tiny", "--by", "cpu", "--baseline", str(file)]) == 0
+    assert main(["check", "--tiny", "--json", "--baseline", str(file)]) == 0
+    assert json.loads(capsys.readouterr().out)["unit"] == "cpu"
 
 
 def test_call_counts_are_repeatable_and_grow_with_the_work() -> None:
