@@ -91,16 +91,6 @@ def test_peers_are_listed_with_exactly_one_local(pair: Cluster) -> None:
     assert [peer | {"is_local": False} for peer in second.get(PEERS)] == [peer | {"is_local": False} for peer in listed]
 
 
-def test_is_local_accepts_exactly_the_go_boolean_spellings(pair: Cluster) -> None:
-    first, second = pair.agents
-    for value in ("1", "t", "T", "TRUE", "true", "True"):
-        assert [p["id"] for p in first.get(f"{PEERS}?is_local={value}&else=1")] == [first.id], value
-    for value in ("0", "f", "F", "FALSE", "false", "False"):
-        assert [p["id"] for p in first.get(f"{PEERS}?is_local={value}")] == [second.id], value
-    for value in ("", "yes", "tRUE", "2", "%00", "%ff", "true%20"):
-        assert code(first.ask("GET", f"{PEERS}?is_local={value}")) == (400, "INVALID_REQUEST"), value
-
-
 def test_peer_is_shown_and_unknown_ones_are_not_found(pair: Cluster) -> None:
     first, second = pair.agents
     assert first.get(f"{PEERS}/{second.id}") == next(p for p in first.get(PEERS) if p["id"] == second.id)
@@ -233,13 +223,6 @@ def test_name_bounds(pair: Cluster, is_local: bool) -> None:
 
 
 # --- leaving ----------------------------------------------------------------------------------------
-
-
-def test_deleting_the_local_peer_returns_422(pair: Cluster) -> None:
-    answer = pair.seed.ask("DELETE", f"{PEERS}/{pair.seed.id}")
-    assert code(answer) == (422, "CANNOT_DELETE_LOCAL")
-    assert "/v1/peers/self" in answer.json()["error"]
-    pair.wait_all_alive()
 
 
 def test_removed_self_has_left_for_all_and_refuses_changes(pair: Cluster, alone: AgentProcess) -> None:

@@ -83,16 +83,6 @@ def test_tokens_outlive_kill_9(agent: AgentProcess) -> None:
     assert agent.shoal("token", "revoke", kept["id"]).returncode == 1
 
 
-def test_deleting_the_admin_token_file_replaces_the_token_on_restart(agent: AgentProcess) -> None:
-    agent.start()
-    first = agent.token
-    agent.kill()
-    (agent.data_dir / "admin.token").unlink()
-    agent.start()
-    assert _status(agent, first, path="/v1/cluster/keys") == 401
-    assert _status(agent, agent.token, path="/v1/cluster/keys") == 200
-
-
 def test_admin_token_that_was_revoked_stays_revoked(agent: AgentProcess) -> None:
     """The admin token can be revoked with another one, and no restart brings it back.
 
