@@ -1,12 +1,14 @@
 # make up       start five local nodes with a live table (NODES=3 for another size); installs only what a node needs
-# make test     lint, types, import layers and tests, including the Python clients of Consul and Serf
+# make test     lint, import layers, types, the fast tests and a few smoke tests of real processes; under three minutes
+# make test-slow
+#               the other tests that CI runs: simulations, real processes, and the Python clients of Consul and Serf
 # make test-interop
 #               a short selection of the browser, dig and mixed-version tests; needs Chromium, dig and git
 # make test-long
-#               the tests that are too slow for every change: seed sweeps, whole benchmarks, mixed-version clusters, the
+#               the tests that are too slow for CI: seed sweeps, whole benchmarks, mixed-version clusters, the
 #               lowest and newest dependencies on each installed Python, and package builds (those need root, lintian,
 #               buildah and debootstrap)
-# make coverage branch coverage of protocol, node and api under the tests of `make test`
+# make coverage branch coverage of protocol, node and api under `make test`, and then with `make test-slow` added
 # make setup    install the development environment in .venv
 # make format   fix what ruff can fix
 # make clients  fetch Serf, Consul, Prometheus, Alertmanager, VictoriaMetrics, Traefik, Nomad, HAProxy, Unbound, npm's
@@ -41,7 +43,7 @@ PY_PEER := kinship==0.4.0
 # Always cache bytecode; otherwise every test worker and child process compiles its imports again.
 export PYTHONDONTWRITEBYTECODE =
 
-.PHONY: setup up test test-interop test-long test-packages coverage style lint format docs pictures release
+.PHONY: setup up test test-slow test-interop test-long test-packages coverage style lint format docs pictures release
 .PHONY: python-clients clients go-api peers deb clean
 
 # $(call install,LOCK): install a lock file, with a progress line on a terminal.
@@ -93,17 +95,23 @@ style: setup
 lint: style
 	$(BIN)/mypy
 
-# Tests that start processes wait more than they compute, so they get more workers. The tests of one file share a
-# cluster and stay on one worker.
-PROCESS_TESTS := -n $(PROCESS_WORKERS) --dist loadfile --no-loadscope-reorder
+# The three selections are disjoint. Tests that start processes wait more than they compute, so they get more workers,
+# and the tests of one file share a cluster and stay on one worker.
+DEFAULT_TESTS := -n $(WORKERS) --dist worksteal -m "not slow and not long"
+SLOW_TESTS := -n $(WORKERS) --dist worksteal -m "slow and not end_to_end and not long"
+PROCESS_TESTS := -n $(PROCESS_WORKERS) --dist loadfile --no-loadscope-reorder -m "slow and end_to_end and not long"
 
-test: export DOCS_PYTHON_API = false
+test test-slow coverage: export DOCS_PYTHON_API = false
+
 test: lint python-clients
-	$(PYTEST) -n $(WORKERS) --dist worksteal --durations 10 -m "not end_to_end and not long"
-	$(PYTEST) $(PROCESS_TESTS) --durations 10 -m "end_to_end and not long"
+	$(PYTEST) $(DEFAULT_TESTS)
 
+test-slow: python-clients
+	$(PYTEST) --durations 10 $(SLOW_TESTS)
+	$(PYTEST) --durations 10 $(PROCESS_TESTS)
+
+# All of these are marked long, so CI runs them only here.
 INTEROP_TESTS := \
-    tests/end_to_end/dashboard/test_dashboard.py::test_dashboard_requires_a_token_with_acl \
     tests/end_to_end/dashboard/test_services.py::test_deep_links \
     tests/end_to_end/dashboard/test_services.py::test_reload_and_back_restore_the_view \
     tests/end_to_end/discovery/test_dns_clients.py::test_dig \
@@ -132,9 +140,12 @@ test-packages: setup
 coverage: export COVERAGE_FILE = $(CURDIR)/.coverage
 coverage: python-clients
 	$(BIN)/coverage erase
-	-$(BIN)/coverage run -m pytest -q -n $(WORKERS) -m "not end_to_end and not long"
-	-$(BIN)/coverage run -m pytest -q -n 3 --dist loadfile -m "end_to_end and not long"
+	-$(BIN)/coverage run -m pytest -q $(DEFAULT_TESTS)
 	$(BIN)/coverage combine --quiet
+	$(BIN)/coverage report --skip-covered
+	-$(BIN)/coverage run -m pytest -q $(SLOW_TESTS)
+	-$(BIN)/coverage run -m pytest -q $(PROCESS_TESTS) -n $(WORKERS)
+	$(BIN)/coverage combine --quiet --append
 	$(BIN)/coverage report --skip-covered
 
 format: setup
@@ -146,7 +157,7 @@ docs: setup
 	@$(BIN)/python -m mkdocs build
 	@echo "the site is in site/: open site/index.html"
 
-release: test test-long docs
+release: test test-slow test-long docs
 	$(BIN)/python -m simulations campaign --seeds 1..10
 	$(BIN)/python -m benchmarks check
 	rm -rf build dist && mkdir dist

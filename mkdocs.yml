@@ -31,7 +31,7 @@ plugins:
   - offline
   - search
   - mkdocstrings:
-      enabled: !ENV [DOCS_PYTHON_API, true]  # it parses the whole package, so `make test` turns it off
+      enabled: !ENV [DOCS_PYTHON_API, true]  # it parses the whole package, so the test targets turn it off
       handlers:
         python:
           options:

@@ -5,6 +5,7 @@ import gc
 import logging
 import os
 import pickle
+import re
 import signal
 import tempfile
 from collections.abc import Iterator
@@ -16,7 +17,8 @@ from hypothesis import HealthCheck, settings, strategies
 
 from shoal.node.process.repeat_limit import REPEATS
 from tests.support import ROOT
-from tests.support.effort import examples
+from tests.support.effort import examples, required_markers
+from tests.support.slow_report import SlowReport
 from tests.support.strange_server import closed_port
 
 settings.register_profile(
@@ -51,6 +53,7 @@ os.environ["PATH"] = os.pathsep.join((str(FETCHED_PROGRAMS), os.environ.get("PAT
 os.environ["CHECKPOINT_DISABLE"] = "1"  # HashiCorp's programs check for updates otherwise
 
 WHOLE_AGENTS = Path(__file__).parent / "end_to_end"
+ONLY_PROCESS_TESTS = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.end_to_end\b", re.MULTILINE)
 NOT_FOR_TESTS = {
     "NOTIFY_SOCKET",
     "INVOCATION_ID",
@@ -64,15 +67,29 @@ NOT_FOR_TESTS = {
 }
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(SlowReport())
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """A test that starts processes is slow, unless it is one of the few smoke tests."""
+    if item.get_closest_marker("end_to_end") and not item.get_closest_marker("smoke"):
+        item.add_marker(pytest.mark.slow)
+
+
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Leave out files without a test of the selected half, which each worker would import in vain."""
-    if collection_path.suffix == ".py":
-        text = collection_path.read_text()
-        selection = config.option.markexpr.removesuffix(" and not long")
-        if selection == "end_to_end" and "mark.end_to_end" not in text:
-            return True
-        if selection == "not end_to_end" and "\npytestmark = pytest.mark.end_to_end\n" in text:
-            return True
+    """Leave out the files that have no selected test, which each worker would import in vain."""
+    if collection_path.suffix != ".py":
+        return None
+    text = collection_path.read_text()
+    required = required_markers(config)
+    has_only_process_tests = ONLY_PROCESS_TESTS.search(text) is not None
+    if "end_to_end" in required and "mark.end_to_end" not in text:
+        return True
+    if "not end_to_end" in required and has_only_process_tests:
+        return True
+    if "not slow" in required and has_only_process_tests and "mark.smoke" not in text:
+        return True
     return None
 
 
@@ -94,9 +111,11 @@ def pytest_make_collect_report(collector: pytest.Collector):
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]):
-    """Begin with whole benchmarks and scenarios: a file with one test of half a minute must not come last."""
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]):
+    """Begin with the smoke tests, and then whole benchmarks and scenarios: a long test must not come last."""
     items.sort(key=lambda item: item.path.is_relative_to(WHOLE_AGENTS))
+    if "not slow" in required_markers(config):
+        items.sort(key=lambda item: not item.get_closest_marker("smoke"))
     with _locked(Path(__file__)):  # the first worker fills Hypothesis's caches of source constants and Unicode tables
         yield
         if any(item.get_closest_marker("hypothesis") for item in items):

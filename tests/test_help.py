@@ -26,6 +26,7 @@ PROGRAMS = {"shoal": shoal, "simulations": simulations, "benchmarks": benchmarks
 SUMMARIZED = [(), ("agent",)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_every_command_has_help(program):
     for words in _commands(PROGRAMS[program]):

@@ -53,6 +53,7 @@ def _imported(nodes, modules):
             yield from (name.name for name in node.names)
 
 
+@pytest.mark.slow
 def test_protocol_takes_randomness_as_an_argument(modules):
     """The protocol uses `Random` only as a type, so a seed determines a whole simulation."""
     pure = {name: nodes for name, nodes in modules.items() if name.startswith("shoal.protocol")}
@@ -84,6 +85,7 @@ def _status(address, path):
         return connection.getresponse().status
 
 
+@pytest.mark.slow
 def test_agent_and_client_import_only_what_they_use(tmp_path):
     shoal = [sys.executable, "-X", "importtime", "-m", "shoal"]
     environ = {name: value for name, value in os.environ.items() if not name.startswith("SHOAL_")}

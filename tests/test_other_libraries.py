@@ -45,6 +45,7 @@ worker.join()
 """
 
 
+@pytest.mark.slow
 def test_embedded_node_replaces_nothing_in_other_modules():
     """Checked in a pool worker, where a node needs the most from its process."""
     done = subprocess.run([sys.executable, "-c", EMBEDDER], capture_output=True, text=True, timeout=120, check=True)
@@ -103,6 +104,7 @@ async def test_routes_match_without_the_internals_of_werkzeug(monkeypatch):
     assert (await fetch_app(app, "GET", "/new/web")).body == b"web"
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_forked_worker_runs_its_callbacks_without_the_internals_of_pools(tmp_path):
 

@@ -6,11 +6,11 @@ import zlib
 import pytest
 
 from tests.api import http_client
+from tests.support.effort import required_markers
 
 DIALECTS = {"consul", "native", "nomad", "peers"}
 QUICK_SHARE = 32
-"""One test in this many runs on the servers in `make test`. `make test-long` runs them all."""
-QUICK_SELECTIONS = {"not long", "not end_to_end and not long"}
+"""One test in this many runs on the servers in CI. `make test-long` runs them all."""
 
 
 def pytest_generate_tests(metafunc):
@@ -19,7 +19,7 @@ def pytest_generate_tests(metafunc):
     if package in DIALECTS and inspect.iscoroutinefunction(metafunc.function) and not is_direct:
         marks = [pytest.mark.long] if zlib.crc32(metafunc.function.__name__.encode()) % QUICK_SHARE else []
         servers = [pytest.param(name, marks=marks) for name in ("h11", "hypercorn")]
-        if marks and metafunc.config.option.markexpr in QUICK_SELECTIONS:
+        if marks and "not long" in required_markers(metafunc.config):
             servers = []  # each worker would create thousands of tests only to deselect them
         metafunc.parametrize("http_server", ["asgi", *servers], indirect=True)
 

@@ -191,6 +191,7 @@ async def test_malformed_token_is_unknown(token: str) -> None:
     assert lookups == []
 
 
+@pytest.mark.slow
 async def test_errors_do_not_echo_the_token() -> None:
     for acl in (False, True):
         for target in ("/v1/cluster/keys", "/v1/agent/self", "/v1/cluster/members"):

@@ -2,6 +2,7 @@
 
 import json
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -9,6 +10,8 @@ from tests.api.http_client import ADMIN, HttpResponse, fetch
 from tests.api.memory_node import MemoryNode
 from tests.api.route_table import ROUTES, STREAMS, concrete
 from tests.support.effort import examples
+
+pytestmark = pytest.mark.slow
 
 SENTENCE_LENGTH_MAX = 400
 

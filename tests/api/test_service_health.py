@@ -23,6 +23,7 @@ def check(node: str, number: int, status: CheckStatus, service_id: str) -> Liste
     return ListedCheck(Check(str(number), "", status, service_id=service_id), node)
 
 
+@pytest.mark.slow
 @given(
     st.lists(_checks, min_size=3, max_size=3), st.lists(st.integers(0, 4), min_size=3, max_size=3), st.integers(1, 40)
 )

@@ -83,6 +83,7 @@ def test_check_without_a_usable_baseline_exits_2(
     assert str(file) in err
 
 
+@pytest.mark.slow
 def test_unwritable_baseline_exits_2(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["check", "--tiny", "--write", "--by", "cpu", "--baseline", str(tmp_path / "none" / "b.json")]) == 2
     assert "cannot be written" in capsys.readouterr().err
@@ -108,6 +109,7 @@ def _doctor(file: Path, unit: Unit, factor: float) -> None:
     file.write_text(json.dumps(data))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("counted_once")
 @pytest.mark.parametrize("unit", [Unit.CPU, pytest.param(Unit.INSTRUCTIONS, marks=[needs_valgrind, pytest.mark.long])])
 def test_check_detects_a_regression_against_an_edited_baseline(

@@ -53,11 +53,13 @@ def _check(figures: list[dict[str, object]]) -> None:
         assert one["sample_count"], one
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [*(name for name in IN_MEMORY if name != "turn"), *long_cases("turn")])
 def test_in_process_subjects_return_positive_figures(capsys: pytest.CaptureFixture[str], name: str) -> None:
     _check(_run(capsys, name))
 
 
+@pytest.mark.slow
 def test_member_takes_little_memory() -> None:
     """The baseline is 4,035 bytes per member (commit 81f05c6). As in `check`, 25% more is a regression."""
     assert measure_memory(make_authors(make_keyring(), 1_000)).median < 1.25 * 4_035
@@ -73,6 +75,7 @@ def test_micro_every_subject_is_tested() -> None:
     assert {subject.name for subject in SUBJECTS} == {*IN_MEMORY, *WITH_PROCESSES}
 
 
+@pytest.mark.slow
 def test_sync_of_equal_views_has_constant_size(capsys: pytest.CaptureFixture[str]) -> None:
     sizes = {one["median"] for one in _run(capsys, "sync") if "equal views: bytes" in str(one["name"])}
     assert len(sizes) == 1

@@ -101,6 +101,7 @@ def test_headlines_show_a_dead_host_and_rack_once_measured():
     assert "(25 of 100) | 7.00 s |" in headlines
 
 
+@pytest.mark.slow
 def test_skipped_comparison_is_not_saved(checkout, monkeypatch):
     monkeypatch.setattr(parts, "_run", lambda _: {"turns": [], "planned_turns": 0, "lines": [], "notes": ["no nft"]})
     before = read_results(checkout)
@@ -108,6 +109,7 @@ def test_skipped_comparison_is_not_saved(checkout, monkeypatch):
     assert read_results(checkout) == before
 
 
+@pytest.mark.slow
 def test_failed_part_keeps_its_results_while_the_others_are_saved(checkout, monkeypatch, capsys):
     def run(words):
         if "scale" in words:  # it ended before the crash was detected

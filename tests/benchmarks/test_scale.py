@@ -86,6 +86,7 @@ def test_datagram_size_includes_all_headers() -> None:
     assert formula.datagram_size(Packet((Ping(2**32 - 1),))) == 102
 
 
+@pytest.mark.slow
 def test_wire_counter_matches_the_idle_traffic_formula() -> None:
     """Two idle members send only pings, acks and syncs of identical views."""
     world, wire, lasts_s = World(1, SETTINGS, transport=ObjectTransport), simulated.WireCounter(), 1_800.0
@@ -136,6 +137,7 @@ def test_row_is_formatted_in_one_line() -> None:
 # --- pages --------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_page_draws_each_measured_curve(tmp_path: Path) -> None:
     """Each curve has a plot and a table. The page names the machine and fetches nothing."""
     path = tmp_path / "growth.html"
@@ -213,6 +215,7 @@ def test_sizes_that_exceed_memory_are_skipped_with_exit_code_1(
     assert "1,000 simulated nodes: skipped: they need about 160 MiB" in said
 
 
+@pytest.mark.slow
 def test_simulated_cluster_measures_all_its_curves() -> None:
     found = dict(simulated.measure(8, Extent.tiny(), Progress("8 simulated nodes")))
     assert set(found) == {curve.key for curve in CURVES} - REAL_ONLY

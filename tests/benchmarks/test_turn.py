@@ -68,6 +68,7 @@ def _work(keyring: Keyring, authors: list[Author], prepare: Callable[[Insider], 
     return Work(lines, verifier.verified_count - before, kinds.count(StreamSend), kinds.count(Send))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [*(name for name in TURNS if name not in EXPENSIVE), *long_cases(*EXPENSIVE)])
 def test_work_per_input_is_bounded(cluster: tuple[Keyring, list[Author]], name: str) -> None:
     """The work is independent of cluster size, except for inputs that scan the whole list."""

@@ -15,6 +15,7 @@ from tests.support.webhook_receiver import receiving_webhooks
 pytestmark = pytest.mark.end_to_end
 
 
+@pytest.mark.smoke
 @pytest.mark.parametrize("source", ["data directory", "backup"])
 @pytest.mark.parametrize("release", ["9033d749", "cb140179", "602bdcf9", "e2c9dfd5"])
 def test_agent_serves_what_the_release_stored(tmp_path, release, source):

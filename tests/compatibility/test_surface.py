@@ -28,6 +28,7 @@ def surface(tmp_path_factory):
     return json.loads(file.read_text())
 
 
+@pytest.mark.smoke
 @pytest.mark.end_to_end
 @pytest.mark.parametrize(("release", "title"), SECTIONS)
 def test_released_surface_is_still_there(surface, release, title):

@@ -157,6 +157,7 @@ def test_image_has_bytecode_for_the_standard_library(tmp_path: Path) -> None:
     assert [path for path in compiled if path.startswith(stdlib) and "site-packages" not in path] == []
 
 
+@pytest.mark.slow
 def test_kustomize_builds_the_base(closed_address: str) -> None:
     if shutil.which("kubectl") is None:
         pytest.skip("kubectl is not installed")

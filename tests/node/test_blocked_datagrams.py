@@ -38,6 +38,7 @@ def _blocked(node: Node, other: Node) -> str:
     return f"{other.config.name} responds only over TCP: allow UDP between {other.address} and {node.address}"
 
 
+@pytest.mark.slow
 async def test_blocked_datagrams_are_logged_on_both_sides(
     tmp_path: Path, nursery: trio.Nursery, caplog: pytest.LogCaptureFixture
 ) -> None:

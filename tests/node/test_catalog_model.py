@@ -108,6 +108,7 @@ def _check_against_engine(node: FedNode) -> None:
         assert catalog.external.newest(key) == max(found, key=lambda entry: entry.written_at, default=None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(examples(12)))
 def test_catalog_shows_what_the_engine_holds(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     """Members come, publish, rename, fail, leave, return, and are reaped or revoked, as is the node itself."""

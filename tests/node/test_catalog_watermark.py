@@ -85,6 +85,7 @@ def test_catalog_forgets_members_that_come_and_go() -> None:
     assert len(catalog.nodes._by_name) == 2
 
 
+@pytest.mark.slow
 async def test_departed_owner_entries_are_removed_in_batches(
     engine: Engine, catalog: Catalog, autojump_clock: MockClock, nursery: trio.Nursery
 ) -> None:

@@ -43,6 +43,7 @@ def mixtures(seed: int) -> Iterator[list[Kind]]:
         yield rng.choices(list(Kind), k=AT_ONCE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "begin",
     [*BEGINNINGS[::2], *long_cases(*BEGINNINGS[1::2])],

@@ -37,6 +37,7 @@ def _count_syncs(directory: Path) -> int:
     return sum("sync" in line and "resumed" not in line for line in trace.read_text().splitlines())
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not installed")
 def test_first_start_needs_four_fsyncs_and_a_restart_three(tmp_path: Path) -> None:
     directory = tmp_path / "data"

@@ -46,6 +46,7 @@ trio.run(write)
 """
 
 
+@pytest.mark.slow
 def test_store_killed_writer_loses_no_acknowledged_save(tmp_path: Path) -> None:
     acknowledged = 0
     for round_number in range(KILLS):
@@ -101,6 +102,7 @@ def healthy(tmp_path_factory: pytest.TempPathFactory) -> Image:
     return Image((directory / DATABASE_NAME).read_bytes())
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(60))
 @given(where=st.integers(0, 10**6), junk=st.binary(min_size=1, max_size=600))
 @example(where=104, junk=b"\x01\x00\x00\x00\r")  # SQLite quoted a statement of several lines

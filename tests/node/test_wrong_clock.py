@@ -18,6 +18,7 @@ async def reboot(machine, monkeypatch, ahead_s):
     await trio.sleep(15)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ahead_s", [MONTH_S, -MONTH_S])
 @simulated(nodes=2, profile="lan", reap_after=300)
 async def test_departed_member_and_history_survive_reboots(cluster, monkeypatch, ahead_s):

@@ -73,6 +73,7 @@ def test_command_line_shows_brackets(host, port, expected):
     assert _join_address(host, port) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")
 def test_dashboard_shows_brackets():
     source = (ROOT / "api/ui/files/checks.js").read_text()

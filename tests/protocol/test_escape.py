@@ -73,6 +73,7 @@ def test_quoted_values_are_read_back_separately(texts: list[str]) -> None:
     assert _read(line) == texts
 
 
+@pytest.mark.slow
 @given(
     st.recursive(ANY_TEXT | SPITEFUL | st.integers(), lambda inner: st.lists(inner) | st.dictionaries(ANY_TEXT, inner))
 )

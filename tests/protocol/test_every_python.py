@@ -59,6 +59,7 @@ def python(request: pytest.FixtureRequest) -> str:
     return path
 
 
+@pytest.mark.slow
 def test_characters_are_the_same_under_every_python(python: str) -> None:
     letters = ask(python, SEEDS[0])["letters"]
     assert (letters["refused"], letters["folded"]) == (REFUSED_DIGEST, FOLDED_DIGEST)
@@ -91,6 +92,7 @@ def test_seals_are_the_same_under_every_python(python: str) -> None:
     assert seals == {name: made.hex() for name, made in examples().items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [SEEDS[1], *long_cases(SEEDS[2])])
 def test_wire_is_the_same_under_every_hash_seed(python: str, seed: str) -> None:
     """No encoded byte depends on the order of a set: every hash seed gives the same results."""

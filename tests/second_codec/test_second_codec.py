@@ -323,6 +323,7 @@ def test_second_codec_reads_statements_without_an_example() -> None:
         codec.read_statement(raw, CLUSTER.id)
 
 
+@pytest.mark.slow
 def test_second_codec_refuses_the_characters_of_the_page() -> None:
     """The table of refused characters and the codec agree on every code point."""
     refused = {code for plane in range(1, 17) for code in (plane * 0x10000 + 0xFFFE, plane * 0x10000 + 0xFFFF)}

@@ -51,6 +51,7 @@ def test_crashed_seed_fails_and_restarts_with_its_identity():
         assert (member.id, member.status, member.tags) == (identity, Status.ALIVE, {"role": "web"})
 
 
+@pytest.mark.smoke
 def test_whole_cluster_can_restart():
     with testing.cluster() as nodes:
         for node in nodes:

@@ -28,6 +28,7 @@ def arrivals(seed: int, size: int, gap_s: float) -> tuple[World, list[Node]]:
     return world, nodes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("size", "gap_s"), [(20, 0.16), (20, 0.02), *long_cases((50, 0.16), (50, 0.02))])
 def test_views_are_complete_as_soon_as_the_last_node_joins(size: int, gap_s: float) -> None:
     """Even with closely spaced joins, no record is queued behind the others."""

@@ -82,6 +82,7 @@ def test_history_check_detects_each_kind_of_illegal_history(history: list[Change
         check_history(history, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", long_except(range(12), 0, 1, 3))
 def test_views_converge_after_random_faults(seed: int) -> None:
     """Seven nodes suffer forty faults. Then the network heals, and all nodes restart or rejoin."""

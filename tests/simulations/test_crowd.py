@@ -77,6 +77,7 @@ def reach(size: int, seed: int = 1, stays_s: float = 0.0) -> tuple[float | None,
     return spread_s, world.run_until(lambda: all_see([nodes[0], *nodes[2:]], nodes[1], Status.FAILED), 600.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("size", "seed"), [(300, 1), *long_cases((3_000, 1), (3_000, 2), (3_000, 3))])
 def test_sybil_attack_hides_neither_a_change_nor_a_crash(size: int, seed: int) -> None:
     """The five are long-lived peers, so they reserve probes and gossip for each other."""
@@ -98,6 +99,7 @@ def test_long_sybil_attack_hides_neither_a_change_nor_a_crash(seed: int) -> None
     assert found_s < 60.0
 
 
+@pytest.mark.slow
 def test_silent_fake_members_do_not_degrade_awareness() -> None:
     """Probes fail and fake relays are silent, but a long-lived peer's nack shows each node that it is healthy."""
     world, nodes = crowded(300, 1)
@@ -109,6 +111,7 @@ def test_silent_fake_members_do_not_degrade_awareness() -> None:
     assert world.run_until(lambda: all_see([nodes[0], *nodes[2:]], nodes[1], Status.FAILED), 30.0) is not None
 
 
+@pytest.mark.slow
 def test_sybil_attack_succeeds_without_long_lived_peers(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(long_lived_peers, "LONG_LIVED_MIN_S", float("inf"))
     spread_s, found_s = reach(600)

@@ -61,6 +61,7 @@ def test_stale_record_does_not_revive_a_failed_member() -> None:
     assert not [change for node in nodes[:3] for change in node.changes if change.at >= began]
 
 
+@pytest.mark.slow
 def test_cluster_recovers_from_a_mass_restart_without_joins() -> None:
     world, nodes = lan_cluster(20)
     for node in nodes:
@@ -82,6 +83,7 @@ def test_isolated_node_finds_failed_peers_after_a_restart() -> None:
     assert world.run_until(lambda: all_alive(nodes), 10.0) is not None
 
 
+@pytest.mark.slow
 def test_partially_reachable_node_causes_no_other_failures() -> None:
     world, nodes = lan_cluster(9)
     world.network.cut(nodes[:1], nodes[1:5])
@@ -91,6 +93,7 @@ def test_partially_reachable_node_causes_no_other_failures() -> None:
     assert world.run_until(lambda: all_alive(nodes), 30.0) is not None
 
 
+@pytest.mark.slow
 def test_node_with_heavy_packet_loss_causes_no_other_failures() -> None:
     """With 90% loss its refutations travel over streams, so it remains a member."""
     world, nodes = lan_cluster(6)
@@ -145,6 +148,7 @@ def test_stall_raises_the_stalled_nodes_awareness() -> None:
     assert nodes[0].engine.context.awareness.score > 0
 
 
+@pytest.mark.slow
 def test_blocked_udp_causes_no_failures_while_tcp_works() -> None:
     """One node can use only streams for five minutes, and still receives updates."""
     world, nodes = local_cluster(5)
@@ -166,6 +170,7 @@ def test_restart_faster_than_detection_emits_an_event() -> None:
         assert not changes(node, ChangeKind.FAILED)
 
 
+@pytest.mark.slow
 def test_gossip_about_a_dead_member_stops() -> None:
     world, nodes = local_cluster(5)
     world.crash(nodes[4])
@@ -270,6 +275,7 @@ def test_tiny_cluster_uses_the_minimum_suspicion_timeout(size: int) -> None:
     assert world.run_until(lambda: all_see(nodes[1:], nodes[0], Status.FAILED), longest) is not None
 
 
+@pytest.mark.slow
 def test_crash_of_a_third_of_the_cluster_is_detected_in_seconds() -> None:
     """An observer whose relays also died must try others, or detection can take 45 s."""
     world = World(1, Settings.lan(), transport=ObjectTransport)

@@ -36,6 +36,7 @@ def force_leave(world: World, issuer: Node, subject: Node | MemberId, *, prune: 
 # --- leaving ------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [2, 3, 5, 50])
 def test_graceful_leave_is_reported_as_left_and_never_as_failed(size: int) -> None:
     """The process exits right after LeaveEnded, by which time every member knows."""
@@ -89,6 +90,7 @@ def test_join_cancels_a_pending_leave() -> None:
     assert world.run_until(lambda: all_alive(nodes), 10.0) is not None
 
 
+@pytest.mark.slow
 def test_leave_with_stay_keeps_silent_and_never_refutes() -> None:
     """It still responds, but initiates no traffic for an hour."""
     world, nodes = local_cluster(3)
@@ -276,6 +278,7 @@ def test_prune_reaches_a_partitioned_node() -> None:
     assert all_alive(nodes[:4])
 
 
+@pytest.mark.slow
 def test_left_and_failed_members_are_reaped() -> None:
     """Each is removed everywhere with one event, and stays removed."""
     world, nodes = local_cluster(5, settings=Settings.local(reap_after_s=300.0))
@@ -295,6 +298,7 @@ def test_left_and_failed_members_are_reaped() -> None:
     assert all(len(node.engine.membership) == 3 for node in nodes[:3])
 
 
+@pytest.mark.slow
 def test_reaped_member_rejoins_through_its_stored_contacts() -> None:
     world, nodes = local_cluster(4, settings=Settings.local(reap_after_s=300.0))
     world.crash(nodes[3])
@@ -304,6 +308,7 @@ def test_reaped_member_rejoins_through_its_stored_contacts() -> None:
     assert world.run_until(lambda: all_alive(nodes), 10.0) is not None
 
 
+@pytest.mark.slow
 def test_departed_members_do_not_count_toward_the_member_limit() -> None:
     """With a limit of three, twenty members join and leave in turn."""
     world = World(1, Settings.local(members_max=3), transport=ObjectTransport)
@@ -319,6 +324,7 @@ def test_departed_members_do_not_count_toward_the_member_limit() -> None:
     assert len(nodes[0].engine.membership) <= 2 + 2 * 3 + 20
 
 
+@pytest.mark.slow
 def test_newcomer_learns_of_old_failures_as_failed() -> None:
     """A member failed an hour ago is failed, not alive, to a newcomer within seconds."""
     world, nodes = local_cluster(5)

@@ -44,6 +44,7 @@ def churn(world: World, nodes: list[Node], each_s: float = 1.0) -> None:
     change()
 
 
+@pytest.mark.slow
 def test_small_facts_usually_spread_within_a_second() -> None:
     """Of 120 changes in forty clusters, the median took 0.25 s.
 
@@ -88,6 +89,7 @@ def test_large_fact_spreads_while_small_ones_change() -> None:
     assert took < 10.0
 
 
+@pytest.mark.slow
 def test_missed_claim_about_a_member_is_repaired_while_facts_change() -> None:
     """A node misses a tag change during a partition that is too short to be detected."""
     world, nodes = lan_cluster(12)
@@ -141,6 +143,7 @@ def test_newcomer_knows_all_facts_as_soon_as_it_has_joined(transport: type[Trans
     assert world.run_until(lambda: len(newcomer.engine.membership.facts) == 15, 0.05, 0.001) is not None
 
 
+@pytest.mark.slow
 def test_facts_of_a_failed_and_of_a_left_member_stay_until_it_is_reaped() -> None:
     world, nodes = lan_cluster(5, settings=Settings.lan(reap_after_s=HOUR_S))
     for node in nodes[3:]:
@@ -197,6 +200,7 @@ def test_reinstated_member_regains_its_facts() -> None:
     assert world.run_until(lambda: all_hold(nodes, nodes[4]), 20.0, 0.1) is not None
 
 
+@pytest.mark.slow
 def test_returning_node_does_not_resurrect_removed_facts() -> None:
     """It missed the removal, the watermark, and the owner's restart without its disk."""
     world, nodes = lan_cluster(6)
@@ -221,6 +225,7 @@ def test_returning_node_does_not_resurrect_removed_facts() -> None:
     assert all_hold(nodes, owner)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, *long_cases(2, 3)])
 def test_tombstone_compaction_never_hides_live_facts(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     """The owner republishes its live facts to drop tombstones. No observer may see them disappear."""
@@ -255,6 +260,7 @@ def test_tombstone_compaction_never_hides_live_facts(monkeypatch: pytest.MonkeyP
     assert blinks == []
 
 
+@pytest.mark.slow
 def test_views_agree_about_a_member_with_too_many_facts(monkeypatch: pytest.MonkeyPatch) -> None:
     """All members must keep the same subset of an attacker's facts, or syncs would never end."""
     world, nodes = lan_cluster(6)

@@ -1,5 +1,7 @@
 """The gossip that survivors send while a rack is down."""
 
+import pytest
+
 from shoal.protocol.swim.effects import Send
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.statement import statement_subject
@@ -27,6 +29,7 @@ class GossipCount:
         """Ignore faults."""
 
 
+@pytest.mark.slow
 def test_no_gossip_is_sent_to_a_dead_rack() -> None:
     world = World(1, Settings.lan(), transport=ObjectTransport)
     nodes = world.settled(32)

@@ -66,6 +66,7 @@ def test_messages_and_queries_arrive(limit, condition):
     assert len(one.engine.tunnels) == len(other.engine.tunnels) == 0
 
 
+@pytest.mark.slow
 def test_member_without_udp_reaches_more_members_than_it_has_tunnels():
     world, (host, *others) = cluster(50, ObjectTransport)
     world.network.limit_size([host], others, 0)
@@ -91,6 +92,7 @@ def test_member_that_cannot_tunnel_gets_events_over_a_small_mtu():
     assert sender.engine.counters.packets_tunneled == 0
 
 
+@pytest.mark.slow
 def test_heavy_gossip_over_a_small_mtu_causes_no_suspicion():
     world, nodes = cluster(5, ObjectTransport)
     world.network.limit_size(nodes[:1], nodes[1:], 1_100)

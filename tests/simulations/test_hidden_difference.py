@@ -58,6 +58,7 @@ def make_up_for(world: World, insider: Node, difference: int, bucket: int) -> li
     raise AssertionError("no such facts: try more values")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_sum", [False, True], ids=["production hash", "additive hash"])
 def test_crafted_facts_cannot_hide_a_revocation(monkeypatch: pytest.MonkeyPatch, is_sum: bool) -> None:
     """With an additive bucket hash, the absent member would list the revoked one forever."""

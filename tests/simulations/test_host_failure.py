@@ -37,6 +37,7 @@ def changes(nodes: list[Node], kind: ChangeKind = ChangeKind.FAILED) -> list[Cha
     return [change for node in nodes for change in node.changes if change.kind is kind]
 
 
+@pytest.mark.slow
 @both_transports
 @pytest.mark.parametrize(("setting", "timeout_s"), [(None, 4), (2, 2), (45, 45)])
 def test_dead_host_gets_the_host_timeout(transport, setting, timeout_s):
@@ -49,6 +50,7 @@ def test_dead_host_gets_the_host_timeout(transport, setting, timeout_s):
         assert failed.evidence.cause is Cause.HOST_SILENT
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("size", "dead"), [(40, 10), *long_cases((100, 25))])
 def test_dead_rack_is_found_at_once(size, dead):
     with cluster(size) as (world, nodes):
@@ -59,6 +61,7 @@ def test_dead_rack_is_found_at_once(size, dead):
     assert {change.id for change in changes(nodes, ChangeKind.SUSPECT)} == {node.id for node in nodes[:dead]}
 
 
+@pytest.mark.slow
 def test_each_half_of_a_split_fails_only_the_other_and_stays_healthy():
     with cluster(60) as (world, nodes):
         left, right = nodes[:30], nodes[30:]
@@ -70,6 +73,7 @@ def test_each_half_of_a_split_fails_only_the_other_and_stays_healthy():
     assert not any(change.evidence.awareness for change in changes(nodes))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("size", "cut", "outage_s", "setting"),
     [(100, 1, 3, None), (40, 10, 3, None), (10, 1, 28, 30), *long_cases((100, 25, 3, None))],
@@ -84,6 +88,7 @@ def test_outage_shorter_than_the_host_timeout_fails_nobody(size, cut, outage_s, 
     assert not changes(nodes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("transport", "size"), [(ObjectTransport, 100), (SealedTransport, 30), *long_cases((SealedTransport, 100))]
 )
@@ -104,6 +109,7 @@ def test_long_host_timeout_does_not_apply_to_a_hung_process():
     assert len(changes(nodes)) == 9
 
 
+@pytest.mark.slow
 def test_container_that_restarts_within_a_raised_grace_period_keeps_lifeguards_minimum():
     with cluster(30, restart_grace_s=30) as (world, nodes):
         world.crash(nodes[0], host=True)
@@ -134,6 +140,7 @@ def test_ring_check_yields_to_the_probe_cycle():
         assert len(engine.corroborator) == 0
 
 
+@pytest.mark.slow
 def test_survivors_of_a_rack_dial_only_a_few_victims():
     with cluster(40) as (world, nodes):
         for victim in nodes[:15]:
@@ -157,6 +164,7 @@ def test_ring_spreads_accusations_that_gossip_misses(monkeypatch):
     assert len(changes(nodes, ChangeKind.SUSPECT)) == 2 * 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dead", [0, 6])
 def test_group_of_false_accusations_fails_no_reachable_member(dead):
     with cluster(24) as (world, nodes):
@@ -180,6 +188,7 @@ def test_accusation_from_the_far_side_of_a_split_shares_no_evidence():
         assert not observer.engine.suspicions.shares_evidence(neighbor.id)
 
 
+@pytest.mark.slow
 def test_cut_off_observer_has_no_witness_for_a_group():
     with cluster(24) as (world, (observer, *others)):
         world.network.cut([observer], others)

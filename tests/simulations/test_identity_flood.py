@@ -15,6 +15,7 @@ CONGESTED = 64
 SYBILS = [author(300 + index) for index in range(4)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [8, *long_cases(24)])
 def test_identity_flood_with_accusations_fails_no_member(size: int) -> None:
     """A refutation gets through despite four accusers and five new identities per node per second."""

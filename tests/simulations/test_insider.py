@@ -22,6 +22,7 @@ from tests.support.effort import long_cases
 MINUTES_10_S = 600
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lasts_s", [60, *long_cases(MINUTES_10_S)])
 def test_persistent_accuser_fails_no_member(lasts_s: int) -> None:
     """It accuses the newest incarnation every 10 ms. The number of refutations stays bounded."""
@@ -38,6 +39,7 @@ def test_persistent_accuser_fails_no_member(lasts_s: int) -> None:
     assert all_alive(nodes)
 
 
+@pytest.mark.slow
 def test_repeated_forgotten_messages_cause_bounded_refutations() -> None:
     world, nodes = lan_cluster(3)
     victim = nodes[1]
@@ -49,6 +51,7 @@ def test_repeated_forgotten_messages_cause_bounded_refutations() -> None:
     assert failures(nodes) == []
 
 
+@pytest.mark.slow
 def test_repeated_evictions_remove_no_member() -> None:
     """Evicting an alive member has no visible effect, and refutations are rate limited."""
     world, nodes = lan_cluster(4)
@@ -79,6 +82,7 @@ def test_many_accusers_cannot_shorten_a_suspicion_below_the_minimum() -> None:
     assert [round(change.at - began, 3) for change in failures(nodes[:1], victim)] == [4.0]
 
 
+@pytest.mark.slow
 def test_hundred_persistent_accusers_fail_no_member() -> None:
     """Identities are free, so a different one accuses the newest incarnation every 10 ms for a minute."""
     world, nodes = lan_cluster(5)

@@ -13,6 +13,8 @@ from tests.simulations.key_harness import SETTLED_S, dial_sync, settled
 from tests.simulations.playbook import all_alive
 from tests.simulations.world.sealed_cluster import sealed_cluster
 
+pytestmark = pytest.mark.slow
+
 
 def restart_each(world: World, nodes: list[Node], pause_s: float) -> None:
     """Restart the nodes in turn, with two seconds of downtime each."""

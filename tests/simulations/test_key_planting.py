@@ -80,6 +80,7 @@ def held_after_syncs(world: World, transport: SealedTransport, nodes: list[Node]
     return {transport.keyring(node).key_ids for node in nodes}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rotates", [False, True])
 @pytest.mark.parametrize("stage", STAGES)
 @pytest.mark.parametrize("planter", ["revoked", "gone"])
@@ -99,6 +100,7 @@ def test_key_planted_at_an_absent_member_is_dropped(planter: str, stage: str, ro
     assert all(transport.keyring(node).key_for(PLANTED_ID, mallory.id) is None for node in (*honest, away))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stage", ["added", "used"])
 def test_key_planted_during_a_rotation_is_dropped(stage: str) -> None:
     """An identity that came after the revocation plants it at a member that holds the new key already."""
@@ -121,6 +123,7 @@ def test_key_planted_during_a_rotation_is_dropped(stage: str) -> None:
     assert held_after_syncs(world, transport, honest) == {(new,)}
 
 
+@pytest.mark.slow
 def test_key_added_by_an_honest_member_before_its_absence_is_dropped() -> None:
     """The insider was the only one that received it."""
     world, transport, nodes = settled(4)
@@ -138,6 +141,7 @@ def test_key_added_by_an_honest_member_before_its_absence_is_dropped() -> None:
     assert held_after_syncs(world, transport, [*honest, away]) == {(new,)}
 
 
+@pytest.mark.slow
 def test_planted_key_is_dropped_after_a_manual_key_replacement() -> None:
     """The member that was away never needs the key of the rotation, and still learns of the rotation."""
     world, transport, nodes = settled(4)
@@ -153,6 +157,7 @@ def test_planted_key_is_dropped_after_a_manual_key_replacement() -> None:
     assert held_after_syncs(world, transport, [*honest, away]) == {(latest,)}
 
 
+@pytest.mark.slow
 def test_planted_key_is_dropped_when_the_insider_also_added_the_old_key() -> None:
     """Its revocation drops one of the two at the member that was away, which must not be left with the planted one."""
     world, transport, nodes = settled(4)
@@ -207,6 +212,7 @@ def flush_retired(world: World, transport: SealedTransport, mallory: Node) -> No
         world.run(1.0)
 
 
+@pytest.mark.slow
 def test_key_of_an_earlier_rotation_is_not_replayed() -> None:
     """An honest member signed it, and the insider sends it again to one that is away and has forgotten it."""
     world, transport, nodes = settled(4)
@@ -224,6 +230,7 @@ def test_key_of_an_earlier_rotation_is_not_replayed() -> None:
     assert held_after_syncs(world, transport, [*honest, away]) == {(new,)}
 
 
+@pytest.mark.slow
 def test_original_key_file_does_not_restore_a_retired_key() -> None:
     """A node merges its key file at each start, and the insider made it forget that this key was retired."""
     world, transport, nodes = settled(3)
@@ -237,6 +244,7 @@ def test_original_key_file_does_not_restore_a_retired_key() -> None:
     assert stored.key_ids == (new,)
 
 
+@pytest.mark.slow
 def test_member_reached_first_by_the_insider_does_not_spread_its_key() -> None:
     """A freshly started node follows the revoked member's rotation, but the others keep their own."""
     world, transport, nodes = settled(4)
@@ -253,6 +261,7 @@ def test_member_reached_first_by_the_insider_does_not_spread_its_key() -> None:
     assert {transport.keyring(node).key_ids for node in honest} == {(new,)}
 
 
+@pytest.mark.slow
 def test_restart_with_the_current_key_file_drops_a_planted_key() -> None:
     world, transport, nodes = settled(4)
     *honest, away, mallory = nodes
@@ -267,6 +276,7 @@ def test_restart_with_the_current_key_file_drops_a_planted_key() -> None:
     assert held_after_syncs(world, transport, [*honest, away]) == {(new,)}
 
 
+@pytest.mark.slow
 def test_member_that_was_away_follows_rotations_of_a_newcomer() -> None:
     """It never knew the member that made the second rotation, and that one never knew its key."""
     world, transport, nodes = settled(3)
@@ -283,6 +293,7 @@ def test_member_that_was_away_follows_rotations_of_a_newcomer() -> None:
     assert held_after_syncs(world, transport, [*honest, newcomer, away]) == {(new,)}
 
 
+@pytest.mark.slow
 def test_rotations_on_both_sides_of_a_partition_leave_one_key() -> None:
     """Neither side knows the other's key, and all follow the later rotation."""
     world, transport, nodes = settled(4)

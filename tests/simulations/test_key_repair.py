@@ -94,6 +94,7 @@ def test_member_gets_missed_changes_from_a_node_other_than_their_author(missed, 
     assert all_alive(nodes[1:])
 
 
+@pytest.mark.slow
 def test_idle_cluster_sends_nothing_about_keys(monkeypatch):
     world, transport, nodes = cluster(4, Settings.lan())
     sent = watch_sends(world, monkeypatch)
@@ -108,6 +109,7 @@ def test_idle_cluster_sends_nothing_about_keys(monkeypatch):
     assert not any(is_about_keys(send.packet) for send in sent)
 
 
+@pytest.mark.slow
 def test_revoked_and_excluded_members_are_sent_no_key(monkeypatch):
     """Both keep showing the old key while a member that rejects the new one holds the rotation open."""
     world, transport, nodes = cluster(5, Settings.lan())
@@ -130,6 +132,7 @@ def has_key(packet: Packet):
     return any(change.key for change in key_changes(packet))
 
 
+@pytest.mark.slow
 def test_member_that_rejects_a_key_is_retried_with_backoff(monkeypatch):
     world, transport, nodes = cluster(3, Settings.lan())
     with monkeypatch.context() as patch:

@@ -98,6 +98,7 @@ def go_on_stealing(world: World, nodes: list[Node], thief: Node, duration_s: flo
             world.restart(nodes[3])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, *long_cases(2, 3, 4, 5)])
 def test_revoked_member_does_not_get_the_new_key(seed: int) -> None:
     """It fails under both its old and a new identity, even though a member returns during the attack."""
@@ -119,6 +120,7 @@ def test_key_theft_succeeds_if_members_send_the_key_to_everyone(monkeypatch: pyt
     assert thief.index in transport.key_holders()[rotated(transport)]
 
 
+@pytest.mark.slow
 def test_newcomer_waits_while_the_key_is_rotated() -> None:
     """An attacker cannot lock the newcomer out by starting one rotation after another."""
     world, transport, nodes = sealed_cluster()

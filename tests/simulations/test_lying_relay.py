@@ -71,11 +71,13 @@ def test_verdict_names_the_relay_that_lied() -> None:
     assert {evidence.by for row in rows for evidence in row.evidence if evidence.event == "hearsay"} == {liar.id}
 
 
+@pytest.mark.slow
 def test_lying_relay_hides_a_crash_if_indirect_acks_are_trusted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(relayed_ack, "TRUSTED_INTERVALS", float("inf"))
     assert found_after_s(ObjectTransport, is_silent=False)[0] is None
 
 
+@pytest.mark.slow
 @both_transports
 @pytest.mark.parametrize("both_ways", [False, True])
 def test_indirectly_reachable_member_proves_liveness_without_events(

@@ -47,6 +47,7 @@ def assert_recovers(world: World, cpu: Cpu) -> None:
     assert len(failures(world.nodes)) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2, *long_cases(3, 4, 5)])
 def test_joins_while_members_are_paused(seed: int) -> None:
     world, cpu = shared_host(seed, 40, slowdown=12)
@@ -67,6 +68,7 @@ def test_growth_to_160_members_in_batches_of_ten() -> None:
     assert_recovers(world, cpu)
 
 
+@pytest.mark.slow
 def test_hung_process_is_still_declared_failed() -> None:
     world, _ = shared_host(1, 40, slowdown=12)
     *others, hung = world.nodes

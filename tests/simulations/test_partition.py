@@ -30,6 +30,7 @@ def test_one_minute_partition_heals_within_30_s(size: int, seed: int) -> None:
     assert all_alive(nodes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [20, *long_cases(60)])
 def test_even_split_heals_in_seconds_without_false_stall_detection(size: int) -> None:
     """If late confirmations were mistaken for local stalls, 60 nodes would need 41 s to heal instead of 5."""
@@ -41,6 +42,7 @@ def test_even_split_heals_in_seconds_without_false_stall_detection(size: int) ->
     assert sum(node.engine.counters.stalls for node in nodes) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [40, *long_cases(100)])
 def test_heal_raises_no_suspicions_within_a_side(size: int) -> None:
     world = World(1, Settings.lan(), transport=ObjectTransport)
@@ -54,6 +56,7 @@ def test_heal_raises_no_suspicions_within_a_side(size: int) -> None:
     assert not any(changes(one, ChangeKind.SUSPECT, other) for side in sides for one in side for other in side)
 
 
+@pytest.mark.slow
 def test_one_hour_partition_heals_within_30_s() -> None:
     world, nodes = local_cluster(4)
     world.network.cut(nodes[:2], nodes[2:])
@@ -73,6 +76,7 @@ def test_25_hour_partition_heals_after_both_sides_were_reaped() -> None:
     assert world.run_until(lambda: all_alive(nodes), RETRY_CAP_S + 30.0) is not None
 
 
+@pytest.mark.slow
 def test_halves_that_reaped_each_other_reconnect() -> None:
     """Each gets a `Forgotten` from the other and refutes it."""
     world, nodes = local_cluster(8, settings=Settings.local(reap_after_s=600.0))
@@ -93,6 +97,7 @@ def test_whole_cluster_restarts_from_disk_without_a_join() -> None:
     assert world.run_until(lambda: all_alive(nodes), 10.0) is not None
 
 
+@pytest.mark.slow
 def test_traffic_returns_to_baseline_after_healing() -> None:
     """After a minute, differing views trigger no more syncs, and only probe traffic remains."""
     world, nodes = local_cluster(6)
@@ -106,6 +111,7 @@ def test_traffic_returns_to_baseline_after_healing() -> None:
     assert sum(node.engine.counters.syncs for node in nodes) - syncs <= 6 * (60 / 7.5 + 1)
 
 
+@pytest.mark.slow
 def test_views_converge_after_a_flapping_partition() -> None:
     """The cluster is split differently and healed every 10 s for five minutes."""
     world, nodes = local_cluster(6)
@@ -120,6 +126,7 @@ def test_views_converge_after_a_flapping_partition() -> None:
     assert world.run_until(lambda: all_alive(nodes), 60.0) is not None
 
 
+@pytest.mark.slow
 def test_loss_of_a_third_of_all_datagrams_fails_nobody() -> None:
     """Relays, a second ping and the TCP fallback compensate for the loss."""
     world = World(2, Settings.lan(), transport=ObjectTransport)
@@ -129,6 +136,7 @@ def test_loss_of_a_third_of_all_datagrams_fails_nobody() -> None:
     assert not [change for node in nodes for change in node.changes if change.status is Status.FAILED]
 
 
+@pytest.mark.slow
 def test_fifty_concurrent_joins_through_one_seed_converge() -> None:
     world = World(3, Settings.lan(), transport=ObjectTransport)
     nodes = [world.add() for _ in range(50)]
@@ -140,6 +148,7 @@ def test_fifty_concurrent_joins_through_one_seed_converge() -> None:
     assert not [change for node in nodes for change in node.changes if change.status is Status.FAILED]
 
 
+@pytest.mark.slow
 def test_partition_heals_in_seconds_despite_many_dead_contacts() -> None:
     """A recently lost member takes priority over hundreds of old contacts from disk."""
     world = World(1, Settings.lan(), transport=ObjectTransport)

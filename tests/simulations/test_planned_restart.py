@@ -14,6 +14,7 @@ from tests.protocol.swim import bench
 from tests.simulations.playbook import accusation, all_alive, all_see, changes, deliver, failures, lan_cluster, status
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("size", "count"), [(2, 1), (5, 1), (5, 5), (40, 36)])
 def test_announced_restarts_raise_no_alarm(size: int, count: int) -> None:
     world, nodes = lan_cluster(size)
@@ -95,6 +96,7 @@ def test_stop_grace_is_bounded(grace_s: float) -> None:
         bench.started().announce_restart(0.0, grace_s)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trouble", ["suspended observer", "lost disk", "new address"])
 def test_crashed_node_may_use_the_whole_restart_grace(trouble: str) -> None:
     world = World(1, Settings.lan(restart_grace_s=1), transport=SealedTransport)

@@ -88,6 +88,7 @@ def have_it_pinged(reflection: Reflection) -> None:
         reflection.world.run(0.005)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("attack", [introduce_once, ping_on, have_it_pinged])
 def test_traffic_to_an_unverified_address_is_not_amplified(attack: Callable[[Reflection], None]) -> None:
     """Counts responses, gossip and relayed pings, but not the probes that every member gets."""
@@ -98,6 +99,7 @@ def test_traffic_to_an_unverified_address_is_not_amplified(attack: Callable[[Ref
     assert 0 < reflection.received <= reflection.sent + probed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("attack", "factor"), [(introduce_once, 5.0), (ping_on, 4.0)])
 def test_traffic_is_amplified_without_address_verification(
     attack: Callable[[Reflection], None], factor: float, monkeypatch: pytest.MonkeyPatch
@@ -130,6 +132,7 @@ def bytes_to_victim(*, accuse: bool) -> int:
     return got[0]
 
 
+@pytest.mark.slow
 def test_accusing_fake_members_adds_no_traffic_beyond_their_probes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Probes stay small while the address is unverified."""
     probed = bytes_to_victim(accuse=False)
@@ -139,6 +142,7 @@ def test_accusing_fake_members_adds_no_traffic_beyond_their_probes(monkeypatch: 
     assert bytes_to_victim(accuse=True) > 1.3 * probed
 
 
+@pytest.mark.slow
 def test_members_prove_their_addresses_to_each_other_within_seconds() -> None:
     """Gossip goes only to verified addresses, and must include a newcomer as soon as it has joined."""
     world, transport, nodes = sealed_cluster(30)

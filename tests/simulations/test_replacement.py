@@ -73,6 +73,7 @@ def test_replacement_fails_under_its_plain_name(lives_s: float) -> None:
         assert [(change.id, change.name) for change in changes(node, ChangeKind.FAILED)] == [(new.id, "n4")]
 
 
+@pytest.mark.slow
 def test_observers_that_missed_a_replacement_agree() -> None:
     world, (seed, other, restarted, paused, old) = lan_cluster(5)
     world.crash(restarted)
@@ -91,6 +92,7 @@ def test_observers_that_missed_a_replacement_agree() -> None:
     assert not changes(late, ChangeKind.FAILED, old)
 
 
+@pytest.mark.slow
 def test_partitioned_predecessor_returns() -> None:
     world, (*others, old) = lan_cluster(5, settings=Settings.lan(seats=5))
     world.network.cut([old], others)

@@ -45,6 +45,7 @@ def is_expelled(node: Node) -> bool:
 # --- out ----------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [2, 3, 5, 40])
 def test_revoked_member_is_off_every_list_within_seconds(size: int) -> None:
     """Every member publishes a leave event, the revoked node stops, and no member is suspected."""
@@ -241,6 +242,7 @@ def test_revocation_outlives_its_issuers_membership() -> None:
     assert world.run_until(lambda: is_out([*others, newcomer], subject), 5.0) is not None
 
 
+@pytest.mark.slow
 def test_two_members_that_revoke_each_other_leave_one_view() -> None:
     """Either both are revoked everywhere, or one remains because all members dropped the other's datagrams."""
     out_counts = set()
@@ -373,6 +375,7 @@ def test_repeated_revocations_and_reinstatements_apply_in_order() -> None:
 # --- insiders -----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", [0.0, 0.05])
 def test_member_that_ignores_its_own_revocation_stays_excluded(loss: float) -> None:
     """It tries to join, sync and gossip its record for a minute."""
@@ -408,6 +411,7 @@ def test_member_that_ignores_revocations_cannot_restore_a_revoked_member() -> No
     assert world.run_until(lambda: is_out([*others, loyal], subject), 60.0) is not None  # by a slow sync at the latest
 
 
+@pytest.mark.slow
 def test_flood_of_revocations_costs_a_bounded_number_of_statements() -> None:
     """The revoked IDs are unused. No real member is harmed, and the views converge."""
     world, nodes = lan_cluster(5)
@@ -421,6 +425,7 @@ def test_flood_of_revocations_costs_a_bounded_number_of_statements() -> None:
     assert world.run_until(lambda: len({n.engine.membership.hash.digest for n in nodes}) == 1, 120.0) is not None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("transport", [ObjectTransport, SealedTransport])
 @pytest.mark.parametrize("is_kept", [True, False], ids=["with overflow store", "shared store only"])
 def test_revocation_flood_from_many_issuers_restores_no_member(

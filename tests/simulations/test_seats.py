@@ -78,6 +78,7 @@ def test_revocation_frees_a_seat_at_once() -> None:
     assert all_alive([*nodes[:4], newcomer])
 
 
+@pytest.mark.slow
 def test_successive_newcomers_keep_seats_freed_by_force_leave() -> None:
     """Each newcomer is still confirming that the force-left members are gone when the next one joins."""
     world, nodes = full_cluster(7)
@@ -97,6 +98,7 @@ def test_successive_newcomers_keep_seats_freed_by_force_leave() -> None:
     assert all_alive([*nodes[:5], *newcomers])
 
 
+@pytest.mark.slow
 def test_partition_that_gave_seats_away_heals_with_more_members_than_seats() -> None:
     """No member is removed, and joins are rejected until a seat is free."""
     world, nodes = full_cluster()

@@ -12,6 +12,7 @@ from tests.simulations.playbook import all_alive
 from tests.support.effort import long_cases
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("transport", [ObjectTransport, SealedTransport], ids=["objects", "sealed"])
 @pytest.mark.parametrize("seed", [1, 2, 3, *long_cases(*range(4, 9))])
 def test_only_one_of_many_simultaneous_copies_survives(

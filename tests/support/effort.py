@@ -1,4 +1,4 @@
-"""How much work a test does: a small slice in `make test`, the rest in `make test-long`."""
+"""How much work a test does: a small slice in CI, the rest in `make test-long`."""
 
 import os
 from typing import Final
@@ -14,9 +14,26 @@ def examples(count: int) -> int:
     return max(1, count * FACTOR // 3)
 
 
+def required_markers(config: pytest.Config) -> set[str]:
+    """Return the terms of a `-m` expression such as "slow and not long", or nothing if it has another form."""
+    expression = config.option.markexpr
+    if " or " in expression or "(" in expression:
+        return set()
+    return set(expression.split(" and "))
+
+
+def slow_cases(*cases):
+    """Mark cases of a parametrized test as `slow`. A tuple holds the values of several parameters."""
+    return _mark_cases(cases, pytest.mark.slow)
+
+
 def long_cases(*cases):
-    """Mark cases of a parametrized test as `long`. A tuple holds the values of several parameters."""
-    return [pytest.param(*(case if isinstance(case, tuple) else (case,)), marks=pytest.mark.long) for case in cases]
+    """Like `slow_cases`, with the `long` marker."""
+    return _mark_cases(cases, pytest.mark.long)
+
+
+def _mark_cases(cases, mark):
+    return [pytest.param(*(case if isinstance(case, tuple) else (case,)), marks=mark) for case in cases]
 
 
 def long_except(cases, *quick):

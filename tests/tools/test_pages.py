@@ -75,6 +75,7 @@ def test_newest_release_in_the_upgrade_guide_has_the_current_formats():
     assert (int(protocol), int(schema)) == (PROTOCOL.highest, len(MIGRATIONS))
 
 
+@pytest.mark.slow
 def test_site_is_built_without_a_warning(tmp_path: Path) -> None:
     """The site is built: each link and anchor leads somewhere, each page is in the menu, and none loads from a host."""
     command = [sys.executable, "-m", "mkdocs", "build", "--site-dir", str(tmp_path / "site")]

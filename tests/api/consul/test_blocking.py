@@ -164,6 +164,7 @@ async def test_blocking_query_with_the_index_of_another_resource(
     assert waited_s == 0
 
 
+@pytest.mark.slow
 async def test_blocking_query_for_a_large_response_is_rate_limited(
     autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -312,6 +313,7 @@ async def test_blocking_query_rechecks_the_token(autojump_clock: trio.testing.Mo
     assert (answers[0].status, answers[0].text) == (403, "ACL not found")
 
 
+@pytest.mark.slow
 async def test_blocking_query_releases_its_slot(autojump_clock: trio.testing.MockClock) -> None:
     """More requests can block than there are slots. Others are served meanwhile, and a change wakes them all."""
     view = MemoryNode()
@@ -336,6 +338,7 @@ async def test_blocking_query_releases_its_slot(autojump_clock: trio.testing.Moc
     assert {len(one.json) for one in answers} == {1}
 
 
+@pytest.mark.slow
 async def test_blocking_query_ends_on_disconnect() -> None:
     view = MemoryNode()
     waiters = Waiters(view)
@@ -384,6 +387,7 @@ async def test_blocking_queries_do_no_work_while_they_wait(mock_clock: trio.test
         assert waiters.count == 30
 
 
+@pytest.mark.slow
 async def test_blocking_query_returns_200_on_shutdown() -> None:
     view = MemoryNode()
     waiters = Waiters(view)

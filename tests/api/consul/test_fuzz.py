@@ -13,6 +13,8 @@ from tests.api.observe import snapshot
 from tests.api.route_table import CONSUL_ROUTES, concrete
 from tests.support.effort import examples
 
+pytestmark = pytest.mark.slow
+
 SENTENCE_LENGTH_MAX = 500
 ENDLESS = {"/v1/cluster/events", "/v1/cluster/queries", "/v1/cluster/messages", "/v1/cluster/logs", "/v1/agent/monitor"}
 

@@ -123,6 +123,7 @@ async def test_blocked_request_returns_404_on_deregistration(autojump_clock: tri
     assert (answers[0].status, answers[0].text) == (404, "unknown service ID: w")
 
 
+@pytest.mark.slow
 async def test_blocked_request_returns_200_on_shutdown() -> None:
     view = MemoryNode()
     waiters = Waiters(view)

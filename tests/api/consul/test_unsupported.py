@@ -118,6 +118,7 @@ async def assert_fields(path, body, keys, rejected, accepted):
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("path", "body", "keys"), OBJECTS)
 async def test_other_tenant_in_a_body_is_rejected(path, body, keys):
     names = ("Namespace", "partition", "peer_name", "SamenessGroup")

@@ -201,6 +201,7 @@ async def test_each_client_is_relayed_verbatim_and_forgeries_are_ignored(raw, na
                 await udp.sendto(reply, peer)
 
 
+@pytest.mark.slow
 async def test_many_lookups_share_few_sockets_and_delay_no_other(nursery, raw, mock_clock):
     mock_clock.rate = 0.05
     udp, client = raw
@@ -331,6 +332,7 @@ async def test_waiting_queries_are_limited_and_local_names_still_resolve(client,
     assert await client.lookup("a.test") == ["192.0.2.1"]
 
 
+@pytest.mark.slow
 async def test_loop_between_two_agents_ends(nursery, mock_clock):
     mock_clock.rate = 10
     pairs = [server.open_sockets(ANY_PORT) for _ in range(2)]

@@ -32,6 +32,7 @@ def assert_each_target_has_its_address(response):
     assert glue == [(name, ".".join(map(str, bytes.fromhex(name[0].decode())))) for name in targets]
 
 
+@pytest.mark.slow
 async def test_a_truncated_response_has_every_record_that_fits():
     client = with_instances(140)
     for type, payload, count in [
@@ -55,6 +56,7 @@ async def test_tc_can_be_turned_off():
     assert (len(response.answer), response.flags & TC) == (29, 0)
 
 
+@pytest.mark.slow
 def test_targets_beyond_the_range_of_compression_pointers():
     addresses = [number.to_bytes(4) for number in range(1300)]
     records = tuple(

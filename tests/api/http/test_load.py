@@ -96,6 +96,7 @@ async def longest_gap_s(node: SlowNode, *, blocks: bool) -> float:
     return max(later - earlier for earlier, later in pairwise(ticks))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("blocks", [False, True])
 @pytest.mark.parametrize("build_s", [0.02, 0.3])
 async def test_members_are_answered_between_two_slow_answers(

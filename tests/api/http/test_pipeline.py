@@ -114,6 +114,7 @@ async def test_failing_handler_runs_once(caplog, kind: str, error: Exception, st
     assert any(record.exc_info and record.exc_info[1] is error for record in caplog.records) == (status == 500)
 
 
+@pytest.mark.slow
 @both_servers
 async def test_stream_ends_when_its_client_disconnects() -> None:
     ended = trio.Event()

@@ -16,6 +16,7 @@ def app(request):
     return request.param(MemoryNode())
 
 
+@pytest.mark.slow
 async def test_hooks_run_for_repeated_reads_writes_and_errors(app):
     seen = []
 
@@ -36,6 +37,7 @@ async def test_hooks_run_for_repeated_reads_writes_and_errors(app):
     assert seen == [path for _, path in requests]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["middleware", "teardown_appcontext", "request_started", "request_finished"])
 async def test_middleware_and_signals_see_repeated_reads(kind):
     app, calls = make_app(MemoryNode()), []
@@ -67,6 +69,7 @@ async def test_hook_can_reject_a_request(app):
     assert (response.status, response.text) == (423, "closed")
 
 
+@pytest.mark.slow
 async def test_view_reads_json_and_is_validated_and_counted(app):
     @app.post("/echo/<int:number>")
     async def echo(number):
@@ -91,6 +94,7 @@ async def test_view_aborts_redirects_or_raises(app, view, status):
     assert (await fetch_app(app, "GET", "/view")).status == status
 
 
+@pytest.mark.slow
 async def test_view_streams_until_its_client_disconnects(app):
     ended = trio.Event()
 

@@ -198,6 +198,7 @@ async def _fetch_amid(harness: CatalogHarness, app: int, path: str, act: Callabl
         return await fetch_app(harness.apps()[app], "GET", f"/v1/{path}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("app", "path"), CATALOG)
 async def test_response_survives_changes_between_its_steps(app: int, path: str) -> None:
     """Its index is that of its beginning, so a client that follows it gets the changes. Without any it is the same."""
@@ -213,6 +214,7 @@ async def test_response_survives_changes_between_its_steps(app: int, path: str) 
         assert not path.startswith("cluster") or answer.json["index"] == whole.json["index"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("app", "path"), [(0, "health/service/web?passing"), (1, "cluster/services/web?passing")])
 async def test_instance_removed_during_a_response_is_never_passing(app: int, path: str) -> None:
     """It has no critical check any more, at whichever step it goes."""
@@ -227,6 +229,7 @@ async def test_instance_removed_during_a_response_is_never_passing(app: int, pat
         assert b"v1" not in (await _fetch_amid(harness, app, path, deregister)).body
 
 
+@pytest.mark.slow
 async def test_long_answers_are_built_one_at_a_time(monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock) -> None:
     """Each is built once, however many clients request it at once."""
     harness, step_s = CatalogHarness(), 0.015
@@ -262,6 +265,7 @@ async def test_long_answers_are_built_one_at_a_time(monkeypatch: pytest.MonkeyPa
     assert max(later - earlier for earlier, later in pairwise(ticks)) < 0.2
 
 
+@pytest.mark.slow
 async def test_node_check_is_a_consistent_snapshot() -> None:
     """A member that fails amid an answer is not shown passing under the index of its failure."""
     for last in range(8):
@@ -291,6 +295,7 @@ async def test_health_of_many_own_services_repeats_few_checks(monkeypatch: pytes
     assert (answer.status, shown) == (429, [("warning", ["c0", "c5"])] * 6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", ["", "?pretty"])
 async def test_list_of_services_is_built_once_for_each_change(monkeypatch: pytest.MonkeyPatch, query: str) -> None:
     """Also after a change amid its steps, which it may have missed."""

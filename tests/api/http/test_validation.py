@@ -67,6 +67,7 @@ async def test_query_too_long() -> None:
     assert (await fetch(MemoryNode(), "GET", target)).status == 414
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("begin", "piece", "status"),
     [("", "/a", 404), ("/v1/agent", "/%41", 404), ("/" + "%41" * LONG_PATH, "/a/..", 301)],
@@ -96,6 +97,7 @@ async def test_large_body_keeps_connection() -> None:
         assert (await client.fetch("GET", "/livez")).status == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_chunked", [False, True])
 async def test_huge_body_gets_its_response(is_chunked: bool) -> None:
     """A client that sends a huge body before it reads gets the 413, and then the connection ends."""

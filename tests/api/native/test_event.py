@@ -227,6 +227,7 @@ async def _open_stream(client: RawClient, extra: str = "", query: str = "") -> b
     return await client.read_until(b"\r\n\r\n")
 
 
+@pytest.mark.slow
 async def test_events_are_streamed_over_a_socket() -> None:
     """The larger of `index` and Last-Event-ID applies."""
     view = MemoryNode(1)
@@ -243,6 +244,7 @@ async def test_events_are_streamed_over_a_socket() -> None:
         assert b"event: member-reap" in await client.read_until(b"\n\n")
 
 
+@pytest.mark.slow
 async def test_streams_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     """A stream beyond the limit is rejected until a client disconnects; other requests are served meanwhile."""
     monkeypatch.setattr(event_module, "STREAMS_MAX", 2)
@@ -267,6 +269,7 @@ async def _is_refused(address: Any) -> bool:
     return b" 429 " in head
 
 
+@pytest.mark.slow
 async def test_streams_do_not_hold_request_slots() -> None:
     assert STREAMS_MAX > 64
     view = MemoryNode(1)

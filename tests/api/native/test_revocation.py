@@ -137,6 +137,7 @@ async def test_incomplete_rotation_is_a_conflict() -> None:
     assert (answer.status, answer.json["code"]) == (409, "ROTATION_INCOMPLETE")
 
 
+@pytest.mark.slow
 async def test_revocation_completes_despite_cancellation() -> None:
     view = MemoryNode(2)
     begun, proceed, revoke = trio.Event(), trio.Event(), view.node.revoker.revoke

@@ -262,6 +262,7 @@ async def test_instance_lookup_falls_back_to_ignoring_case(view: MemoryNode) -> 
     assert len((await fetch(view, "GET", "/v1/cluster/services/Web")).json["instances"]) == 4
 
 
+@pytest.mark.slow
 async def test_blocking_queries_do_not_hold_request_slots(view: MemoryNode) -> None:
     waiters, index = Waiters(view), await _index(view, WEB)
     async with serving(make_app(view)) as address:

@@ -144,6 +144,7 @@ async def test_node_that_has_not_synced_does_not_vouch_for_the_cluster():
     assert await findings(view) == [("not-synced", "warning", "n1")]
 
 
+@pytest.mark.slow
 async def test_incomplete_view_of_another_member_is_reported(view):
     other = MemoryNode(1)
     other.catalog.sync.start(FirstSync.JOINING)

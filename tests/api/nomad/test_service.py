@@ -87,6 +87,7 @@ async def test_missing_service_name_returns_400() -> None:
 PATHS = ("/v1/services", "/v1/service/db")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", PATHS)
 async def test_headers_and_parameters(path: str) -> None:
     """The response has Nomad's headers; unknown parameters are ignored."""

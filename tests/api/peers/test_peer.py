@@ -245,6 +245,7 @@ ROUTES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("method", "path", "scope"), ROUTES)
 async def test_scope_is_checked_before_existence_and_body(method: str, path: str, scope: Scope) -> None:
     """An unknown token is 401, and a missing scope is 403."""

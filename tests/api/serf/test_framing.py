@@ -111,6 +111,7 @@ def test_mutated_bytes_decode_the_same_in_any_chunks_or_are_malformed():
     assert any(results)
 
 
+@pytest.mark.slow
 async def test_odd_fields_never_crash_a_session(autojump_clock, node):
     rng = random.Random(45)
     for _ in range(examples(300)):

@@ -2,6 +2,8 @@
 
 from base64 import b64encode
 
+import pytest
+
 from shoal.api.facade import Facade
 from shoal.api.serf import keys
 from shoal.api.serf.framing import Fields
@@ -10,6 +12,7 @@ from shoal.node.startup import open_node
 from shoal.node.storage.data_files import KEY_FILE_NAME
 
 
+@pytest.mark.slow
 async def test_use_and_remove_wait_for_the_members(tmp_path):
     def member(name, **changes):
         return open_node(Config.lan(name=name, bind="127.0.0.1:0", http="off", data_dir=tmp_path / name, **changes))

@@ -30,6 +30,7 @@ async def test_dashboard_has_strict_security_headers(listener: str) -> None:
     assert answer.headers["cache-control"] == "no-cache"
 
 
+@pytest.mark.slow
 async def test_linked_assets_are_immutable_and_compressed() -> None:
     page = (await fetch(MemoryNode(), "GET", "/ui/")).text
     paths = re.findall(r'(?:href|src)="(/ui/[^"]+)"', page)

@@ -26,6 +26,7 @@ def comparison() -> Comparison:
     return made
 
 
+@pytest.mark.slow
 def test_page_has_tables_and_a_plot_for_each_figure(comparison: Comparison) -> None:
     """Sizes share a plot, all-zero figures have none, text is escaped, and nothing is fetched."""
     pytest.importorskip("matplotlib")
@@ -47,6 +48,7 @@ def test_page_without_matplotlib_has_tables_alone(comparison: Comparison, monkey
     assert "0.123" in page
 
 
+@pytest.mark.slow
 def test_unwritable_page_is_reported(comparison: Comparison, tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest, match="cannot write"):
         write_document(tmp_path / "no" / "page.html", compose_page(comparison))

@@ -45,6 +45,7 @@ def test_five_nodes_see_each_other(five: Cluster) -> None:
         assert [name for name, row in agent.rows().items() if row["is_local"]] == [agent.name]
 
 
+@pytest.mark.smoke
 def test_killed_node_is_failed_then_left_then_gone_then_alive(five: Cluster) -> None:
     """Kill -9 makes a member failed within 8 s, force-leave makes it left, prune removes it, a start brings it back."""
     victim, asked = five.agent("n5"), five.agent("n2")

@@ -140,6 +140,7 @@ def test_quickstart_commands_print_the_documented_output(tmp_path: Path) -> None
             terminal.end()
 
 
+@pytest.mark.smoke
 @pytest.mark.end_to_end
 def test_readme_commands_print_the_documented_output(tmp_path: Path) -> None:
     environ = _environ() | {"TMPDIR": str(tmp_path)}

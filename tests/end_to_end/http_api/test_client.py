@@ -48,6 +48,7 @@ def client(agent: AgentProcess) -> Client:
     return Client.from_environ({"SHOAL_HTTP_ADDR": agent.url, "SHOAL_DATA_DIR": str(agent.data_dir)})
 
 
+@pytest.mark.smoke
 def test_read_methods_return_their_declared_types(client: Client, agent: AgentProcess) -> None:
     [member] = client.members({"tag": "role=web"})["members"]
     assert (member["name"], member["status"], len(member["public_key"])) == ("n1", Status.ALIVE, 32)

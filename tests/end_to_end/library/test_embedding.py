@@ -48,6 +48,7 @@ async def _until_shown(node: Node, name: str, status: Status) -> None:
                 return
 
 
+@pytest.mark.smoke
 async def test_two_nodes_of_one_program_join_change_and_leave(tmp_path: Path) -> None:
     async with open_node(_config(tmp_path, "a")) as a, open_node(_config(tmp_path, "b")) as b:
         assert (a.local.record.name, [m.record.name for m in a.members()]) == ("a", ["a"])

@@ -144,6 +144,7 @@ async def test_node_without_the_setting_rejects_tokens_but_revokes_them(start):
         await until(lambda: not accepts(a, token))
 
 
+@pytest.mark.slow
 async def test_revocation_outlives_its_node_and_a_restart_of_the_cluster(start):
     async with start("a") as a:
         (revoked, grant), (kept, other) = await create(a), await create(a)
@@ -158,6 +159,7 @@ async def test_revocation_outlives_its_node_and_a_restart_of_the_cluster(start):
         assert all(accepts(node, kept) and not accepts(node, revoked) for node in (down, a, late))
 
 
+@pytest.mark.slow
 async def test_two_members_carry_a_record_and_are_replaced(start):
     async with AsyncExitStack() as stack:
         older = await stack.enter_async_context(start("a", cluster_tokens=False, revocation_operator_key=None))

@@ -50,6 +50,7 @@ async def meet(one, other):
             await trio.sleep(0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("content", [None, b"", b"damaged"])
 async def test_no_single_file_holds_the_security_settings(spent, config, tmp_path, content):
     started = set()
@@ -66,6 +67,7 @@ async def test_no_single_file_holds_the_security_settings(spent, config, tmp_pat
     assert {"cluster.key", "inherited.json"} <= started
 
 
+@pytest.mark.slow
 async def test_each_copy_of_the_settings_restores_the_other(spent, issuer, config, tmp_path):
     for name in ("inherited.json", "state.db") * 2:
         (tmp_path / "host" / name).unlink()
@@ -110,6 +112,7 @@ async def test_write_ahead_log_lost_in_a_crash_undoes_no_rotation_or_revocation(
         assert read_stored_keyring(store)[0].key_ids == issuer.driver.keyring.key_ids
 
 
+@pytest.mark.slow
 async def test_host_without_either_copy_needs_a_valid_token(spent, issuer, config, tmp_path):
     await issuer.join_tokens.revoke(issuer.join_tokens.list()[0].id)
     (tmp_path / "host" / "state.db").unlink()
@@ -148,6 +151,7 @@ async def test_lost_database_does_not_bring_back_a_retired_key(config, tmp_path,
             assert node.driver.keyring.key_ids == (new,)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_key_file", [False, True])
 async def test_fresh_token_brings_back_a_host_that_missed_a_rotation(spent, issuer, config, tmp_path, has_key_file):
     stale = {"key_file": shutil.copy(tmp_path / "host" / "cluster.key", tmp_path / "key")} if has_key_file else {}
@@ -165,6 +169,7 @@ async def test_fresh_token_brings_back_a_host_that_missed_a_rotation(spent, issu
     assert first.used_by == second.used_by
 
 
+@pytest.mark.slow
 async def test_fresh_token_does_not_bring_back_a_revoked_host(spent, issuer, config, caplog):
     async with bring_up(config()) as node:
         id = node.local.id
@@ -176,6 +181,7 @@ async def test_fresh_token_does_not_bring_back_a_revoked_host(spent, issuer, con
     assert caplog.text.count("cannot renew the cluster keys") == 1
 
 
+@pytest.mark.slow
 async def test_ordinary_restart_redeems_nothing(spent, issuer, config, monkeypatch):
     monkeypatch.delattr(enrollment, "_fetch")
     with socket.create_server(("127.0.0.1", 0)) as silent:

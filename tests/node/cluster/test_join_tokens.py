@@ -55,6 +55,7 @@ async def refusal(config):
     return str(caught.value)
 
 
+@pytest.mark.slow
 async def test_token_is_all_that_a_host_needs_and_a_restart_needs_none(config, tmp_path):
     license = make_license(expires_at_ms=None)
     (tmp_path / "license").write_text(license.text)
@@ -84,6 +85,7 @@ async def test_host_gets_the_keys_after_a_rotation_and_can_issue_tokens(issuer, 
             assert third.config.acl
 
 
+@pytest.mark.slow
 async def test_spent_tokens_get_clear_errors_and_leave_no_files(issuer, config, tmp_path):
     used, _ = await issuer.join_tokens.create(uses=2)
     for name in ("a", "b"):

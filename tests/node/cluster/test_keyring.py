@@ -56,6 +56,7 @@ async def test_added_key_is_on_disk_and_sent(pair: KeyedPair, tmp_path: Path) ->
     assert pair.keys.keyring.newest_key_id == added
 
 
+@pytest.mark.slow
 async def test_key_cannot_be_used_until_every_live_member_confirms_it(
     pair: KeyedPair, autojump_clock: MockClock
 ) -> None:
@@ -74,6 +75,7 @@ async def test_force_uses_an_unconfirmed_key(pair: KeyedPair) -> None:
     assert pair.keys.keyring.primary == added
 
 
+@pytest.mark.slow
 async def test_unknown_key_cannot_be_used_or_retired(pair: KeyedPair) -> None:
     with pytest.raises(InvalidRequest, match="key deadbeef is not installed"):
         await pair.keys.use(bytes.fromhex("deadbeef"))

@@ -151,6 +151,7 @@ async def test_peer_is_invited_by_its_http_address(two: tuple[Node, Node]) -> No
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_node_that_left_returns_by_inviting_or_being_invited(two: tuple[Node, Node]) -> None:
     a, b = two
     await a.inviter.invite(str(b.address))
@@ -233,6 +234,7 @@ async def test_concurrent_reinstatement_survives_a_failed_invitation(node: Node)
     assert not _is_revoked(node)
 
 
+@pytest.mark.slow
 async def test_revocation_learned_from_an_invitation_logs_no_error(
     two: tuple[Node, Node], caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -76,6 +76,7 @@ def has_exited(pid):
         return True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_canceled", [False, True])
 async def test_children_are_killed_on_timeout_or_cancellation(tmp_path, mock_clock, is_canceled):
     mock_clock.rate, file = 1, tmp_path / "pid"

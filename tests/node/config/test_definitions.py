@@ -122,6 +122,7 @@ VALUES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.sampled_from(KEYS), st.dictionaries(NAMES, VALUES) | VALUES, st.booleans())
 def test_arbitrary_definitions_are_valid_or_rejected(key: str, value: Any, is_ours: bool) -> None:
     reader = DefinitionReader()

@@ -237,6 +237,7 @@ def _random_file(rng):
     return name, text.encode(rng.choice(["utf-8"] * 8 + ["utf-8-sig", "utf-16"]), errors="surrogatepass")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", long_except(range(40), 0, 1))
 def test_no_file_or_value_ends_in_a_traceback(seed, tmp_path):
     """Any flag, variable or file gives a configuration or a ConfigError."""

@@ -38,6 +38,7 @@ async def read(journal, kind, field="name", **search):
     return [entry.get(field) for entry in (await journal.search(Search([kind], 1_000, **search))).entries]
 
 
+@pytest.mark.slow
 async def test_a_flood_evicts_only_its_own_oldest_entries(path):
     journal = start(path)
     add(journal, MEMBER, "n2")
@@ -52,6 +53,7 @@ async def test_a_flood_evicts_only_its_own_oldest_entries(path):
     assert members.whole_since < checks.whole_since
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lines", [0, 4, 8])
 async def test_the_file_shrinks_to_its_limit(path, lines):
     journal = start(path, size=8 * MIB)

@@ -30,6 +30,7 @@ async def recorded(node, *awaited, since=0.0):
             await trio.sleep(0.05)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restarts", [True, False])
 async def test_only_what_changed_during_an_absence_is_recorded(member, tmp_path, monkeypatch, restarts):
     monkeypatch.setattr(recorder, "SETTLE_S", 1.0)
@@ -61,6 +62,7 @@ async def test_only_what_changed_during_an_absence_is_recorded(member, tmp_path,
             assert await recorded(node, *expected, since=since) == expected
 
 
+@pytest.mark.slow
 async def test_a_peer_that_died_unseen_is_recorded_as_failed(member, tmp_path):
     async with member("n2") as peer, member("n1", key_file=tmp_path / "n2" / "cluster.key") as node:
         await node.join([str(peer.address)])

@@ -60,6 +60,7 @@ async def test_events_queries_and_messages(start):
         assert (message.sender, message.payload) == ("a", b"m" * 65_536)
 
 
+@pytest.mark.slow
 async def test_restart_repeats_nothing_and_catches_up(start):
     async with start("a") as a:
         async with start("b", a) as b:
@@ -74,6 +75,7 @@ async def test_restart_repeats_nothing_and_catches_up(start):
             assert await anext(second) == later
 
 
+@pytest.mark.slow
 async def test_held_event_survives_a_restart_and_is_delivered_once(start, monkeypatch):
     async with start("a") as a:
         async with start("b", a) as b:
@@ -126,6 +128,7 @@ async def test_query_names_a_responder_that_stays_silent(start):
         assert results[-1] == QuerySummary(unfinished=("a",))
 
 
+@pytest.mark.slow
 async def test_restored_backup_resumes_at_its_cursors(start, tmp_path):
     async with start("a") as a:
         async with start("b", a) as b:

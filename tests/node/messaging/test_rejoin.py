@@ -14,6 +14,7 @@ TRANSIT_S = 0.5
 """An event's age omits its time in transit, so it must precede the join by more than that."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restarts_again", [False, True])
 @pytest.mark.parametrize("way", ["join", "invite", "restart, join", "restart, invite", "stay_out, invite", "rejoin"])
 async def test_rejoining_skips_the_events_fired_meanwhile(tmp_path, monkeypatch, way, restarts_again):
@@ -55,6 +56,7 @@ async def test_rejoining_skips_the_events_fired_meanwhile(tmp_path, monkeypatch,
             assert await anext(events) == owed
 
 
+@pytest.mark.slow
 async def test_restart_catches_up_although_the_clock_was_set_back(tmp_path, monkeypatch):
     async with open_node(Config.lan(name="a", data_dir=tmp_path / "a", bind="127.0.0.1:0")) as a:
         config = Config.lan(name="b", data_dir=tmp_path / "b", bind="127.0.0.1:0", key_file=tmp_path / "a/cluster.key")

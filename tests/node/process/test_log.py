@@ -93,6 +93,7 @@ def test_newlines_in_values_stay_in_their_line(capsys: pytest.CaptureFixture[str
         assert len((captured.out + captured.err).splitlines()) == 1
 
 
+@pytest.mark.slow
 @given(message=ANY_TEXT, fields=st.dictionaries(st.sampled_from(["name", "note", "address", "output"]), ANY_TEXT))
 def test_record_is_one_printable_line(message: str, fields: dict[str, str]) -> None:
     """A record with any message and fields is one line of printable characters; as JSON it decodes to the same text."""

@@ -125,6 +125,7 @@ def test_programs_levels_and_filters_still_apply(gated: Gated) -> None:
     assert gated.drain() == ["kept"]
 
 
+@pytest.mark.slow
 def test_thread_ends_with_its_handler() -> None:
     """A program that replaces its handlers leaks no threads."""
     logger, handler = logging.getLogger("shoal"), Gated()
@@ -191,6 +192,7 @@ for number in range(300):
 AGENT = "log.configure('info', as_json=False)"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "setup",
     [AGENT, "logging.basicConfig(level='INFO')", "logging.basicConfig(level='INFO', handlers=[Stuck()])"],
@@ -202,6 +204,7 @@ def test_process_exits_though_its_log_is_blocked(setup: str) -> None:
         assert process.wait(WITHIN_S) == 0
 
 
+@pytest.mark.slow
 def test_exit_flushes_also_in_a_forked_child() -> None:
     """The child starts its own thread, and a reader that starts late gets every line once."""
     setup = f"{AGENT}; logging.getLogger('shoal').info('-1')\nif os.fork(): sys.exit(os.wait()[1])"

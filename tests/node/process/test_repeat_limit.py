@@ -144,6 +144,7 @@ def _logger_names(tree: ast.AST) -> Iterator[str]:
                 yield name
 
 
+@pytest.mark.slow
 def test_every_warning_in_the_source_goes_through_the_limit() -> None:
     names = {name for _, name, _, _ in _calls()}
     assert "" not in names
@@ -151,6 +152,7 @@ def test_every_warning_in_the_source_goes_through_the_limit() -> None:
     assert all(REPEATS in logging.getLogger(name).filters for name in LOGGERS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("changing", [False, True], ids=["same", "changing"])
 def test_no_warning_in_the_source_can_flood_the_log(log: Log, changing: bool) -> None:
     """Each warning in the source, logged twice a second for three minutes, results in a few lines a minute."""

@@ -303,6 +303,7 @@ def entries(*checks, port=0):
     return bodies | ({SERVICE_KEY: replace(WEB, port=port).encode()} if port else {})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scope", ["web", ""])
 async def test_external_instance_never_passes_for_lack_of_a_check(owner, scope):
     """That holds for its own checks and its node's, at registration and deregistration."""

@@ -59,6 +59,7 @@ async def test_rearming_a_timer_uses_bounded_memory(autojump_clock: MockClock, f
 faults = st.lists(st.tuples(st.sampled_from("abcde"), st.one_of(st.none(), st.integers(0, 20))), max_size=80)
 
 
+@pytest.mark.slow
 @given(faults)
 def test_each_timer_fires_once_at_its_last_deadline(faults: list[tuple[str, int | None]]) -> None:
     wanted: dict[str, int] = {}

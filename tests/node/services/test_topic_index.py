@@ -1,5 +1,6 @@
 """Topic indexes: which ones a change raises, and which tasks it wakes."""
 
+import pytest
 import trio
 import trio.testing
 from hypothesis import given
@@ -21,6 +22,7 @@ _answers = st.sampled_from(ANSWERS)
 _sources = st.sampled_from((ONE, MANY[0], MANY[1]))
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.lists(_answers), st.lists(_sources), st.none() | st.tuples(_answers, _sources))))
 def test_source_change_raises_the_index_of_each_dependent_topic(
     acts: list[tuple[list[Topic], list[Topic], tuple[Topic, Topic] | None]],

@@ -259,6 +259,7 @@ async def test_repeated_ttl_status_is_written_once_a_second(
     assert registry.checks()["c"].output == "last"
 
 
+@pytest.mark.slow
 async def test_new_ttl_statuses_are_written_together(tmp_path: Path) -> None:
     """New statuses of a thousand checks at once are written in a few commits."""
     with Store.open(tmp_path) as store:

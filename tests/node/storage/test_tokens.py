@@ -366,6 +366,7 @@ _acts = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(40), deadline=None)
 @given(acts=_acts)
 async def test_valid_tokens_match_the_model(acts: list[tuple[str, Any, Any]], tmp_path_factory: Any) -> None:

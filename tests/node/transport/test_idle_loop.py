@@ -72,6 +72,7 @@ def slow_seven() -> int:
     return 7
 
 
+@pytest.mark.slow
 def test_idle_loop_works_with_the_locked_trio(directory: Path) -> None:
     """With the locked version of Trio the first node uses the idle loop, and a second one in the run tasks."""
 
@@ -101,6 +102,7 @@ def test_changed_trio_internals_fall_back_to_tasks(directory: Path, monkeypatch:
     assert trio.run(main) == (0, 2)
 
 
+@pytest.mark.slow
 def test_other_tasks_wake_on_time(directory: Path) -> None:
     async def main() -> list[float]:
         async with running(directory, "n1"):
@@ -175,6 +177,7 @@ def test_error_while_serving_stops_the_node(directory: Path, monkeypatch: pytest
         trio.run(main)
 
 
+@pytest.mark.slow
 def test_busy_tasks_do_not_delay_probes(directory: Path) -> None:
     async def main() -> tuple[int, int]:
         async with pair(directory) as (first, second):

@@ -81,6 +81,7 @@ async def test_a_slow_server_wins_over_a_later_one_that_lacks_the_name(configure
     assert await srv.lookup_srv("seeds.test", None) == SEEDS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("second", "is_absent"), [(None, False), (knows_seeds, True)])
 async def test_silence_differs_from_absence(configure, monkeypatch, second, is_absent):
     await configure(None, second)

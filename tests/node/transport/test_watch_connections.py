@@ -72,6 +72,7 @@ async def test_only_the_dialing_side_sends_keepalives(config):
             assert bool(one._stream.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)) == (one is not incoming)
 
 
+@pytest.mark.slow
 async def test_watches_leave_the_only_slot_to_a_join(config, monkeypatch):
     async with open_node(config("a")) as a, open_peer(config, "b", a) as b:
         monkeypatch.setattr(stream_slots, "PROVEN_MAX", 1)
@@ -81,6 +82,7 @@ async def test_watches_leave_the_only_slot_to_a_join(config, monkeypatch):
             assert before < watches(a)
 
 
+@pytest.mark.slow
 async def test_watch_opens_while_other_streams_are_rejected_as_busy(config, monkeypatch):
     """The watch does not compete for a slot, so it cannot evict a join or a sync."""
     competing = []
@@ -112,6 +114,7 @@ async def send_data(node, number):
     await node.streams._connections[number]._stream.send_all(b"?")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "end", [reset, pytest.param(close, marks=pytest.mark.long), pytest.param(send_data, marks=pytest.mark.long)]
 )
@@ -131,6 +134,7 @@ async def test_reload_keeps_the_watches(config):
         assert (watches(a), watches(b)) == before
 
 
+@pytest.mark.slow
 async def test_leave_causes_no_suspicion(config):
     async with open_node(config("a")) as a, open_peer(config, "b", a) as b:
         async with open_peer(config, "c", a, b) as c:

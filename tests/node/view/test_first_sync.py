@@ -69,6 +69,7 @@ def short_wait(monkeypatch):
     monkeypatch.setattr(blocking, "SYNC_WAIT_S", 0.01)
 
 
+@pytest.mark.slow
 async def test_unsynced_node_fails_cluster_reads_and_serves_local_ones(start, short_wait):
     async with start("a", "b") as a:
         await a.offer()
@@ -123,6 +124,7 @@ async def test_embedded_read_outlasts_seeds_that_are_down(start, monkeypatch):
         assert len(await list_instances(Facade(a.node), "web")) == 1
 
 
+@pytest.mark.slow
 async def test_first_read_has_all_facts(start):
     async with start("b") as b:
         for number in range(40):
@@ -134,6 +136,7 @@ async def test_first_read_has_all_facts(start):
             assert (len(response.json), response.headers["x-consul-knownleader"]) == (40, "true")
 
 
+@pytest.mark.slow
 async def test_local_view_is_marked_until_a_member_responds(start, monkeypatch):
     async with start("b") as b:
         await b.offer()
@@ -162,6 +165,7 @@ async def test_standalone_node_serves_cluster_reads(start, seeds):
         assert (response.status, response.headers["x-consul-knownleader"]) == (200, "true")
 
 
+@pytest.mark.slow
 async def test_left_node_serves_reads_alone_and_syncs_when_it_returns(start):
     async with start("b") as b:
         await b.offer()

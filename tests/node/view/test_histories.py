@@ -5,6 +5,8 @@ import trio
 
 from shoal.simulations.operations import simulated
 
+pytestmark = pytest.mark.slow
+
 
 async def rcode(machine, of):
     return (await machine.dig(f"svc-{of.name}.service.consul"))[0]

@@ -187,6 +187,7 @@ async def test_peer_in_doubt_delivers_only_the_members_whose_facts_are_all_here(
         assert list(view.catalog.missing().values()) == missing
 
 
+@pytest.mark.slow
 async def test_member_lists_and_statistics_of_the_dialects_are_marked():
     view = MemoryNode()
 
@@ -203,6 +204,7 @@ async def test_member_lists_and_statistics_of_the_dialects_are_marked():
     assert await marks() == ({None}, None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_upgrade", [False, True])
 async def test_contacts_of_an_earlier_release_are_not_missing(tmp_path, is_upgrade):
     """They may have failed years ago, and would isolate every node of a cluster that is upgraded all at once."""

@@ -196,6 +196,7 @@ async def test_isolated_node_does_not_trust_the_failures_that_it_remembers():
     assert (statuses(view), view.node.is_isolated) == ({"n2": "failed", "n3": "failed"}, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", ["alive", "left"])
 @simulated(nodes=1)
 async def test_only_a_failure_waits_to_be_stored(cluster, status):

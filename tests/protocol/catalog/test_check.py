@@ -15,6 +15,7 @@ from tests.protocol.catalog.sample import checks
 CHECK = Check("c", "n", CheckStatus.WARNING, "notes", "out", "web", CheckKind.TTL)
 
 
+@pytest.mark.slow
 @given(checks)
 def test_check_round_trip_clips_the_output(check: Check) -> None:
     """A check is equal after decoding except for clipped output and notes; encoded again it is the same bytes."""

@@ -21,6 +21,7 @@ WEB = Service(
 )
 
 
+@pytest.mark.slow
 @given(services)
 def test_service_round_trip(service: Service) -> None:
     """A service within all bounds is equal after decoding, and passes its own check."""

@@ -150,6 +150,7 @@ ANYTHING = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(
     st.dictionaries(st.sampled_from(["license_id", "max_nodes", "issued_at", "expires_at", "more"]), ANYTHING),
     st.sampled_from([(), (b"\1" * 32,)]),
@@ -166,6 +167,7 @@ def test_license_with_any_signed_values_opens_or_is_refused(values: dict[str, An
         assert license.expires_at_ms is None or license.expires_at_ms > license.issued_at_ms
 
 
+@pytest.mark.slow
 @given(ANYTHING, ANYTHING, ANYTHING)
 def test_license_envelope_of_any_values_is_refused(payload: Any, issuer: Any, signature: Any) -> None:
     with pytest.raises(InvalidRequest):

@@ -196,6 +196,7 @@ def test_peer_sessions_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     assert opened(receiver, peers[0].seal(receiver))
 
 
+@pytest.mark.slow
 def test_datagram_known_introductions_cost_no_budget() -> None:
     """New records are limited per second; a record that was verified before is not counted."""
     receiver = Node("receiver")
@@ -211,6 +212,7 @@ def test_datagram_known_introductions_cost_no_budget() -> None:
     assert opened(receiver, fresh[-1].seal(receiver), now=1.0 / NEWCOMERS_PER_SECOND).sender == fresh[-1].id
 
 
+@pytest.mark.slow
 def test_datagram_of_a_member_with_a_new_record_passes_a_flood_of_newcomers() -> None:
     """Its refutation is exempt from the rate limit, but a stranger's datagram under its ID is not."""
     receiver, known = Node("receiver"), Node("known")

@@ -53,6 +53,7 @@ def test_identity_file_corruption_is_detected(bit: int) -> None:
         Identity.from_bytes(damaged)
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=80))
 def test_identity_refuses_arbitrary_bytes(blob: bytes) -> None:
     with pytest.raises(MalformedMessage):

@@ -10,6 +10,7 @@ from shoal.simulations.world.object_transport import ObjectTransport
 ODD_HINT = 1
 
 
+@pytest.mark.slow
 def test_all_agree_soon_after_a_crash() -> None:
     """Among 60 members, every node counts full agreement 30 s after a crash, before it has probed all the others."""
     world = World(1, Settings.lan(), transport=ObjectTransport)

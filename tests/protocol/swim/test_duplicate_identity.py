@@ -285,6 +285,7 @@ def twins(one: int, other: int) -> tuple[Engine, Engine]:
     return first, second
 
 
+@pytest.mark.slow
 @given(st.integers(1, 50), st.integers(1, 50), st.lists(st.booleans(), min_size=6, max_size=20), st.integers(0, 9))
 def test_greater_of_two_duplicate_processes_survives(one: int, other: int, turns: list[bool], ahead: int) -> None:
     """Of two processes that read each other's records the larger continues, in whatever order they read.
@@ -305,6 +306,7 @@ def test_greater_of_two_duplicate_processes_survives(one: int, other: int, turns
     assert max(first.local.incarnation, second.local.incarnation) <= max(one + ahead, other + 1) + 3
 
 
+@pytest.mark.slow
 @given(
     st.lists(
         st.tuples(st.integers(0, 2 * RESERVE_STEP), st.integers(0, 100), st.integers(2, 9), st.integers(2, 9)),

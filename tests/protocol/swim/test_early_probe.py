@@ -102,6 +102,7 @@ def test_ping_begins_no_probe_where_that_is_disabled() -> None:
     assert len(node.ping(node.due - 0.7)) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("piggyback_probe", [True, False])
 def test_cluster_probes_once_an_interval(piggyback_probe: bool) -> None:
     """Each node of a cluster probes once per interval, whether it probes early or not."""

@@ -1,5 +1,6 @@
 """Well-formed input in any order and at any time raises nothing and breaks no invariant of the engine."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -183,6 +184,7 @@ def check(engine: Engine, effects: list[Effect]) -> None:
             assert effect.incarnation <= INCARNATION_MAX
 
 
+@pytest.mark.slow
 @given(st.lists(steps, min_size=5, max_size=40), st.integers(0, len(PEOPLE)))
 @settings(max_examples=examples(200), deadline=None)
 def test_engine_survives_any_well_formed_input(plan: list[tuple[object, ...]], counted: int) -> None:

@@ -315,6 +315,7 @@ def test_sync_brings_facts_both_ways() -> None:
     assert sync(one, other) <= 40  # two digests, and the end
 
 
+@pytest.mark.slow
 def test_sync_of_facts_costs_what_differs() -> None:
     """A sync costs what differs: one new fact among thousands takes a few summaries and that fact."""
     one, other = pair()
@@ -334,6 +335,7 @@ def test_sync_drops_facts_of_an_unlisted_owner() -> None:
     assert held(one, STRANGER) == set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("facts_each", [300, *long_cases(7_000)])
 def test_large_sync_continues_across_pages(facts_each: int) -> None:
     one, other = pair()

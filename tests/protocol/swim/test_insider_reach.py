@@ -91,6 +91,7 @@ def test_shared_names_are_shown_without_a_scan(monkeypatch: pytest.MonkeyPatch) 
     assert membership.name_holder("same") is membership.get(author(2).id)
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(2, 6), st.integers(1, 9), st.sampled_from(["x", "y"]), st.booleans())))
 def test_name_belongs_to_the_live_member_of_the_smallest_id(claims: list[tuple[int, int, str, bool]]) -> None:
     """The holder of a name is its live member of the smallest id, whatever records arrive in whatever order."""

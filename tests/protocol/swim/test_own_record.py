@@ -159,6 +159,7 @@ def test_tags_out_of_bounds_change_nothing(tags: dict[str, str]) -> None:
     assert engine.local.record is record
 
 
+@pytest.mark.slow
 def test_record_that_fits_has_room_for_every_refutation() -> None:
     """Tags that are accepted leave room in the record for every later refutation.
 

@@ -46,6 +46,7 @@ def test_revoked_member_is_on_no_list_and_sends_nothing(seed: int) -> None:
     assert left.evidence.by == nodes[0].id
 
 
+@pytest.mark.slow
 def test_revocation_reaches_fifty_members() -> None:
     """A revocation reaches fifty members by gossip alone within seconds."""
     world, nodes = lan_cluster(50)
@@ -210,6 +211,7 @@ def test_failed_member_keeps_its_seat() -> None:
     assert all_alive([*nodes[:2], extra])
 
 
+@pytest.mark.slow
 def test_partition_whose_lost_half_was_replaced_heals() -> None:
     """Both halves of a partition replaced the members they lost; after it heals all are members, beyond the limit."""
     world = World(1, Settings.local(seats=4), transport=ObjectTransport)

@@ -79,6 +79,7 @@ def merge_all(engine: Engine, revocations: list[Revocation]) -> None:
     engine.context.drain()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("forward", [True, False])
 def test_sync_of_two_thousand_revocations_moves_only_the_difference(forward: bool) -> None:
     """With two thousand common revocations and ten new ones on each side, a sync moves twenty claims."""
@@ -97,6 +98,7 @@ def test_sync_of_two_thousand_revocations_moves_only_the_difference(forward: boo
     assert engines[0].membership.hash.digest == engines[1].membership.hash.digest
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("forward", [True, False])
 def test_sync_of_a_newcomer_brings_two_thousand_revocations(forward: bool) -> None:
     """A newcomer gets two thousand revocations in one sync: gossip's budget does not apply, and each is sent once."""

@@ -58,16 +58,19 @@ def test_property_tests_cover_every_datagram_message() -> None:
     assert set(FIELDS) == set(get_args(Message)) - {Unknown, *elsewhere}
 
 
+@pytest.mark.slow
 @given(packets)
 def test_codec_packet_round_trips(packet: Packet) -> None:
     assert decode_packet(encode_packet(packet), open_any) == packet
 
 
+@pytest.mark.slow
 @given(stream_messages)
 def test_codec_stream_message_round_trips(message: StreamMessage) -> None:
     assert decode_stream_message(encode_stream_message(message), open_any) == message
 
 
+@pytest.mark.slow
 @given(claims)
 def test_codec_claim_is_never_larger_than_announced(claim: Claim) -> None:
     """An encoded claim is never larger than `encoded_claim_size`, by which datagrams are filled."""
@@ -103,12 +106,14 @@ def decode_mutants(data: bytes, draw: st.DataObject, decode: Any) -> None:
             decode(wrong, open_any)
 
 
+@pytest.mark.slow
 @given(packets, st.data())
 def test_codec_mutated_packet_raises_only_malformed(packet: Packet, data: st.DataObject) -> None:
     """A packet with a changed byte is decoded or malformed; cut short or with a byte more it is malformed."""
     decode_mutants(encode_packet(packet), data, decode_packet)
 
 
+@pytest.mark.slow
 @given(stream_messages, st.data())
 def test_codec_mutated_stream_message_raises_only_malformed(message: StreamMessage, data: st.DataObject) -> None:
     """A stream message with a changed byte is decoded or malformed; cut short or with a byte more it is malformed."""
@@ -126,6 +131,7 @@ trees: st.SearchStrategy[Any] = st.recursive(
 )  # fmt: skip
 
 
+@pytest.mark.slow
 @given(st.lists(trees, max_size=5), st.integers(0, 30))
 def test_codec_decoders_raise_only_malformed_on_any_tree(items: list[Any], kind: int) -> None:
     """Valid msgpack of other types, under each kind, raises MalformedMessage or is decoded."""

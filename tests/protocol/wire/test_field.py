@@ -18,6 +18,7 @@ values = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(values)
 def test_field_round_trips(value: object) -> None:
     """A value is equal after decoding; arrays become tuples."""

@@ -74,17 +74,20 @@ def test_stop_grace_is_capped_or_ignored(sent: Any, read: int) -> None:
     assert decode_statement(raw).stop_grace_s == read
 
 
+@pytest.mark.slow
 @given(messages, more_fields)
 def test_extra_message_fields_are_ignored(message: Message, more: list[Any]) -> None:
     assert decode_packet(pack([[*encode_message(message), *more]]), open_any) == Packet((message,))
 
 
+@pytest.mark.slow
 @given(stream_messages, more_fields)
 def test_extra_stream_message_fields_are_ignored(message: StreamMessage, more: list[Any]) -> None:
     data = pack([*msgpack.unpackb(encode_stream_message(message)), *more])
     assert decode_stream_message(data, open_any) == message
 
 
+@pytest.mark.slow
 @given(statements, more_fields)
 @example(ME.record(7, capabilities=CAPABILITIES), [1])
 def test_extra_statement_fields_are_preserved(statement: Statement, more: list[Any]) -> None:
@@ -96,6 +99,7 @@ def test_extra_statement_fields_are_preserved(statement: Statement, more: list[A
     assert [getattr(read, name) for name in known] == [getattr(statement, name) for name in known]
 
 
+@pytest.mark.slow
 @given(st.sampled_from(LATER_KINDS), more_fields, st.integers(0, 2))
 def test_unknown_message_leaves_the_rest_of_its_packet(kind: int, fields: list[Any], place: int) -> None:
     """A message of an unknown kind is reported as such; the messages and claims beside it count."""
@@ -130,6 +134,7 @@ def test_engine_counts_an_unknown_message_and_answers_the_ping_beside_it() -> No
     assert engine.context.counters.unknown_messages == {200: 2}
 
 
+@pytest.mark.slow
 @given(more_fields)
 def test_record_with_extra_fields_is_relayed_and_hashed_by_its_bytes(more: list[Any]) -> None:
     """A node gossips an extended record unchanged, and two that hold it have equal views, in whatever order it came."""
@@ -141,6 +146,7 @@ def test_record_with_extra_fields_is_relayed_and_hashed_by_its_bytes(more: list[
     assert later.raw in [claim.statement.raw for claim in nodes[0].gossip.queue.take(1_300, 8)]
 
 
+@pytest.mark.slow
 def test_packets_of_any_version_are_read_or_malformed() -> None:
     """Known, extended, unknown, repeated and truncated items never raise anything but MalformedMessage."""
     rng = Random(19)

@@ -168,6 +168,7 @@ def test_statement_decoder_raises_only_malformed_on_arbitrary_bytes(raw: bytes) 
         pass
 
 
+@pytest.mark.slow
 @given(statements, st.data())
 def test_statement_decoder_raises_only_malformed_on_mutated_bytes(statement: Statement, data: st.DataObject) -> None:
     raw = bytearray(statement.raw)

@@ -259,6 +259,7 @@ def picture(catalog, membership):
     return members, {name: set(catalog.alive_in(name)) for name in catalog.datacenters()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "steps"), [(0, 8), *long_cases(*((seed, 60) for seed in range(1, 1 + examples(3))))])
 async def test_every_cached_response_equals_a_fresh_one(rig, mock_clock, seed, steps):
     """A response that has an index also gets a larger one when it changes, which is what wakes blocking queries."""

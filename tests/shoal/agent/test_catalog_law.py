@@ -60,6 +60,7 @@ def shown_in(answer: HttpResponse) -> Any:
     return {key: value for key, value in shown.items() if key != "index"} if isinstance(shown, dict) else shown
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(60), deadline=None, suppress_health_check=list(HealthCheck))
 @given(ACTS, _some_paths)
 async def test_index_grows_with_every_change_and_never_decreases(
@@ -106,6 +107,7 @@ RENAMED_AS_IT_LEFT: list[tuple[Any, ...]] = [("member", 1, "web", {}), ("remove_
 """The rename frees a name for another member, whose services are then listed under it."""
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(40), deadline=None, suppress_health_check=list(HealthCheck))
 @given(ACTS, st.integers(0, 2**40), _some_paths)
 @example(RENAMED_AS_IT_LEFT, 0, ["catalog/service/web?"])
@@ -132,6 +134,7 @@ async def test_blocking_client_misses_nothing_and_does_not_spin(
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", long_except(PATHS, *PATHS[::3]))
 async def test_idle_blocking_client_sends_one_request_per_wait(
     path: str, autojump_clock: trio.testing.MockClock

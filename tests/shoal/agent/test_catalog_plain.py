@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from typing import Any, cast
 
+import pytest
 from hypothesis import given, settings
 
 from shoal.node.services.catalog import Catalog
@@ -78,6 +79,7 @@ TOPICS: tuple[Topic, ...] = (
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(200), deadline=None)
 @given(ACTS)
 def test_incremental_indexes_match_a_full_comparison(acts: list[tuple[Any, ...]]) -> None:

@@ -61,6 +61,7 @@ async def test_definition_is_returned_after_a_restart_and_on_other_nodes(tmp_pat
         assert [(one["Type"], one["Definition"]) for one in listed] == [row[1:] for row in DEFINITIONS]
 
 
+@pytest.mark.slow
 async def test_bad_definition_is_rejected_and_a_new_one_replaces_the_old(tmp_path):
     async with running(tmp_path) as (_, call):
         for definition, status, shown in (

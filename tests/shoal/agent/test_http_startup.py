@@ -79,6 +79,7 @@ def test_import_waits_for_a_sync_a_request_or_the_head_start(sync_s, request_s, 
     assert imported_at == [import_s]
 
 
+@pytest.mark.slow
 def test_requests_and_readiness_wait_for_the_import(agent):
     with closing(connect(re.search(r" http=(\S+)", agent.log.read_text())[1])) as connection:
         connection.request("GET", "/livez")
@@ -87,6 +88,7 @@ def test_requests_and_readiness_wait_for_the_import(agent):
     assert b"READY=1" in agent.manager.recv(1024)
 
 
+@pytest.mark.slow
 def test_sigterm_during_the_import_exits_cleanly(agent):
     with closing(connect(re.search(r" http=(\S+)", agent.log.read_text())[1])) as connection:
         connection.request("GET", "/livez")
@@ -99,6 +101,7 @@ def test_sigterm_during_the_import_exits_cleanly(agent):
     assert "Traceback" not in agent.log.read_text()
 
 
+@pytest.mark.slow
 def test_failed_import_stops_the_agent(agent):
     agent.gate.send(b"n")
     assert agent.process.wait(30) == 1

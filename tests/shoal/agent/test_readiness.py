@@ -104,6 +104,7 @@ class SeedAndMember:
             assert self.view.health().ok, (shown, self.view.health().reason)
 
 
+@pytest.mark.slow
 async def test_node_is_ready_while_its_list_has_a_live_member(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     for number in range(ORDERS):
         rng = Random(number)

@@ -80,6 +80,7 @@ def test_agent_rejects_an_unknown_variable_and_suggests_the_nearest(
     assert configs == []
 
 
+@pytest.mark.slow
 def test_agent_without_http_imports_no_client_or_tables() -> None:
     program = (
         "import sys, types\n"

@@ -45,6 +45,7 @@ def starts(run, config, monkeypatch, tmp_path):
     return compare
 
 
+@pytest.mark.slow
 def test_size_limit_of_tags_is_the_same_to_the_byte(starts):
     fits, too_long = 1_800, 2_048
     while too_long - fits > 1:
@@ -82,6 +83,7 @@ def test_damaged_file_in_the_data_directory(name, starts, config):
     assert not starts()
 
 
+@pytest.mark.slow
 def test_key_file_of_another_cluster(starts, config, tmp_path):
     async def meet_a_peer():
         own = config.replace(key_file=tmp_path / "a")

@@ -119,6 +119,7 @@ def test_local_setup_does_not_count_against_the_timeout(complete, monkeypatch):
     assert threads == [current_thread()]
 
 
+@pytest.mark.slow
 def test_bash_completion_imports_no_command(complete: Complete, agent: FakeAgent, tmp_path: Path) -> None:
     program = (
         "import sys\nfrom shoal.cli.root import run\n"

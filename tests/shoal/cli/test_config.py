@@ -97,6 +97,7 @@ def _mutate(rng: random.Random, text: str) -> str:
     )
 
 
+@pytest.mark.slow
 def test_check_and_agent_report_the_same_error_and_exit_code(run: Run, starts: list[Config], directory: Path) -> None:
     rng = random.Random(SEED)
     refused = 0
@@ -139,6 +140,7 @@ def test_check_validates_referenced_files(run: Run, arguments: list[str], senten
     assert result.stderr.count("\n") == 1
 
 
+@pytest.mark.slow
 def test_check_applies_the_service_quota(run: Run, directory: Path) -> None:
     (directory / "many.toml").write_text("\n".join(f"[[service]]\nname = 's{n}'" for n in range(2_049)))
     result = run("config", "check", "--config-dir", str(directory))

@@ -64,6 +64,7 @@ def put_in(value: Any, extreme: object) -> Any:
     return extreme
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("extreme", [*NUMBERS, *TEXTS], ids=lambda value: repr(value)[:12])
 def test_command_survives_extreme_responses(agent: FakeAgent, run: Run, extreme: object) -> None:
     for route, value in ROUTES.items():

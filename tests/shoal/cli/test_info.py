@@ -3,6 +3,8 @@
 import json
 import sys
 
+import pytest
+
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, FakeAgent, Reply
 from tests.support import programs
@@ -77,6 +79,7 @@ def test_version_prints_shoal_and_python(run: Run) -> None:
     assert shown["python"] == ".".join(map(str, sys.version_info[:3]))
 
 
+@pytest.mark.slow
 def test_version_and_help_import_no_trio_client_or_tables() -> None:
     program = (
         "import sys\n"

@@ -3,6 +3,7 @@
 import json
 import os
 
+import pytest
 import trio
 from click.testing import CliRunner
 
@@ -10,6 +11,7 @@ from shoal import Config, open_node
 from shoal.cli.root import shoal
 
 
+@pytest.mark.slow
 async def test_create_use_list_and_revoke(tmp_path):
     async def run(*arguments):
         return await trio.to_thread.run_sync(CliRunner().invoke, shoal, arguments)

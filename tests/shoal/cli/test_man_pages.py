@@ -23,6 +23,7 @@ def test_man_pages_are_up_to_date() -> None:
     assert read_pages() == render()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reader", READERS)
 def test_man_pages_render_without_warnings(reader: str) -> None:
     if shutil.which(reader) is None or (reader == "man" and not _is_man_db()):

@@ -90,6 +90,7 @@ def test_unauthorized_leave_explains_how_to_pass_a_token(agent: FakeAgent, run: 
     assert "--token" in result.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["n3", "n3.global", ID_3, ID_3.lower()])
 def test_force_leave_finds_the_member_by_name_and_id(agent: FakeAgent, run: Run, name: str) -> None:
     agent.answer(MEMBERS, three_members())

@@ -323,6 +323,7 @@ def terminal() -> Iterator[tuple[int, int]]:
     os.close(reading)
 
 
+@pytest.mark.slow
 def test_watch_redraws_in_place_and_restores_the_cursor(agent: FakeAgent, terminal: tuple[int, int]) -> None:
     reading, writing = terminal
     in_turn(agent, SERVICES, LISTING, {"index": 8, "services": [service("later", 5)]}, Reply(holds=True))

@@ -24,6 +24,7 @@ def draw(width: int, *rows: tuple[str, ...]) -> str:
     return console.file.getvalue()
 
 
+@pytest.mark.slow
 @given(st.integers(60, 240), st.integers(1, 9))
 def test_table_never_wraps_ids_or_addresses(width: int, arguments: int) -> None:
     """On a narrow terminal, each row becomes a block of lines."""

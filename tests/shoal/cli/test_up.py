@@ -78,6 +78,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
             up.process.wait()
 
 
+@pytest.mark.slow
 def test_up_once_prints_the_table_and_cleans_up(start: Start) -> None:
     up = start("3", "-", "once")
 
@@ -90,6 +91,7 @@ def test_up_once_prints_the_table_and_cleans_up(start: Start) -> None:
     assert up.base_dirs() == []
 
 
+@pytest.mark.slow
 def test_up_nodes_inherit_no_shoal_variables(start: Start, tmp_path: Path) -> None:
     """All nodes but the first get a seed, all share one key file, and no SHOAL_ variable of the caller reaches them."""
     up = start("2", str(tmp_path / "base"), "once")
@@ -106,6 +108,7 @@ def test_up_nodes_inherit_no_shoal_variables(start: Start, tmp_path: Path) -> No
     assert environ.keys() == {"SHOAL_REJOIN_AFTER_LEAVE"}
 
 
+@pytest.mark.slow
 def test_up_shows_a_working_restart_command_for_a_killed_node(start: Start) -> None:
     up = start("3", "-")
     pids = {name: up.pid_of(name) for name in ("n1", "n2", "n3")}
@@ -125,6 +128,7 @@ def test_up_shows_a_working_restart_command_for_a_killed_node(start: Start) -> N
     assert up.base_dirs() == []
 
 
+@pytest.mark.slow
 def test_up_tracks_and_stops_a_manually_restarted_node(start: Start, tmp_path: Path) -> None:
     up = start("2", str(tmp_path / "base"))
     os.kill(up.pid_of("n2"), signal.SIGKILL)
@@ -141,6 +145,7 @@ def test_up_tracks_and_stops_a_manually_restarted_node(start: Start, tmp_path: P
         assert up.end() == 0
 
 
+@pytest.mark.slow
 def test_killing_up_ends_all_nodes_even_stopped_ones(start: Start) -> None:
     up = start("2", "-")
     pids = [up.pid_of("n1"), up.pid_of("n2")]
@@ -166,6 +171,7 @@ def test_forked_agents_show_their_command_line_and_die_with_up(start: Start) -> 
         wait_for_end(pid)
 
 
+@pytest.mark.slow
 def test_second_signal_kills_the_remaining_nodes(start: Start, tmp_path: Path) -> None:
     (tmp_path / "base").mkdir()
     (tmp_path / "base" / "trouble").write_text("deaf n2")
@@ -182,6 +188,7 @@ def test_second_signal_kills_the_remaining_nodes(start: Start, tmp_path: Path) -
     assert not is_running(pids[1])
 
 
+@pytest.mark.slow
 def test_up_prints_the_log_of_a_node_that_fails_to_start(start: Start, tmp_path: Path) -> None:
     (tmp_path / "base").mkdir()
     (tmp_path / "base" / "trouble").write_text("broken n2")
@@ -192,6 +199,7 @@ def test_up_prints_the_log_of_a_node_that_fails_to_start(start: Start, tmp_path:
     assert not is_running(json.loads((tmp_path / "base" / "n1" / "fake.json").read_text())["pid"])
 
 
+@pytest.mark.slow
 def test_up_keeps_its_directory_with_keep(start: Start) -> None:
     up = start("1", "-", "once", "keep")
 
@@ -200,6 +208,7 @@ def test_up_keeps_its_directory_with_keep(start: Start) -> None:
     assert (Path(kept) / "n1" / "agent.log").exists()
 
 
+@pytest.mark.slow
 def test_up_on_a_terminal_draws_a_table(start: Start) -> None:
     up = start("2", "-", terminal=True)
     up.read_until("Awareness")
@@ -233,6 +242,7 @@ def test_summary_counts_each_reported_status() -> None:
     assert summarize(ID_1, []) == ("no responses", False)
 
 
+@pytest.mark.slow
 def test_up_lists_external_members(start: Start, tmp_path: Path) -> None:
     up = start("2", str(tmp_path / "base"))
     up.pid_of("n2")

@@ -56,6 +56,7 @@ def test_close_for_restart_announces_instead_of_leaving(nodes, seed: blocking.Cl
     assert sorted(seed.ask(restarting)) == ["a", "b"]
 
 
+@pytest.mark.smoke
 def test_asyncio_interface_end_to_end(seed: blocking.Cluster, nodes) -> None:
     """A program on asyncio joins, reads members, changes tags, offers a service, follows the changes, and leaves."""
 

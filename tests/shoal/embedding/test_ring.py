@@ -36,6 +36,7 @@ def ring_of(*members: Member, **settings: Any) -> Ring[Any]:
     return Ring(FakeCluster(*members), **settings)
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(0, 60), min_size=2, max_size=12, unique=True), st.data())
 def test_only_the_keys_of_a_removed_member_move(numbers: list[int], data: st.DataObject) -> None:
     """Each goes to its next owner, regardless of the order of the member list."""
@@ -48,6 +49,7 @@ def test_only_the_keys_of_a_removed_member_move(numbers: list[int], data: st.Dat
         assert owners(key, members[::-1], 2) == [first, second]
 
 
+@pytest.mark.slow
 def test_keys_are_distributed_by_weight() -> None:
     equal = Counter(ring_of(*map(member, range(5))).owner(key).name for key in KEYS)
     assert all(330 < count < 470 for count in equal.values())

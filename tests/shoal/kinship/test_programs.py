@@ -32,6 +32,7 @@ def two() -> Iterator[tuple[kinship.blocking.Cluster, kinship.blocking.Cluster]]
         yield first, second
 
 
+@pytest.mark.smoke
 def test_quickstart_prints_joins_and_leaves() -> None:
     seen = []
 

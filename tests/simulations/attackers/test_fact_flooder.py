@@ -56,6 +56,7 @@ def test_conflicting_facts_converge_on_the_larger_digest() -> None:
     assert len(harness.nodes[1].engine.membership.facts) == 1
 
 
+@pytest.mark.slow
 def test_fact_flooder_removes_its_facts_after_the_attack() -> None:
     harness = AttackHarness("boaster")
     harness.attack(5.0, 60.0)
@@ -116,6 +117,7 @@ def test_conflicting_facts_split_views_without_the_digest_tiebreak(
     assert len(views_of(harness.healthy, harness.nodes[0])) > 1
 
 
+@pytest.mark.slow
 def test_forged_facts_are_stored_without_signature_checks(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = AttackHarness("boaster")
     monkeypatch.setattr(harness.world.signatures, "is_genuine", lambda statement: True)

@@ -15,6 +15,7 @@ def test_forger_is_muted_under_every_id_and_no_forgery_is_stored() -> None:
     assert (harness.impact.harms, harness.impact.suspicions) == ([], 0)
 
 
+@pytest.mark.slow
 def test_forger_hijacks_members_without_signature_checks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(SignatureOracle, "is_genuine", lambda oracle, statement: True)
     harness = AttackHarness("forger")

@@ -130,6 +130,7 @@ def test_attack_sends_as_much_with_either_transport(kind: str) -> None:
     assert counts[1] == pytest.approx(counts[0], rel=0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", sorted(ATTACKERS))
 def test_attack_is_deterministic(kind: str) -> None:
     digests = []

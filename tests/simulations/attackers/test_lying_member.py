@@ -9,6 +9,7 @@ from shoal.simulations.attackers.lying_member import LyingMember
 from tests.simulations.attackers.attack_harness import AttackHarness
 
 
+@pytest.mark.slow
 def test_liar_causes_suspicions_but_no_failures() -> None:
     harness = AttackHarness("liar")
     attacker = harness.attack(20.0, 60.0)
@@ -17,6 +18,7 @@ def test_liar_causes_suspicions_but_no_failures() -> None:
     assert harness.impact.harms == []
 
 
+@pytest.mark.slow
 def test_liar_causes_failures_without_refutation_and_final_probe(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(OwnRecord, "_refute", lambda local, now: False)
     harness = AttackHarness("liar", settings=Settings.lan(final_probe=False))

@@ -46,6 +46,7 @@ def settled(size: int, seed: int) -> tuple[World, list[Node], Puppet]:
     return world, nodes, puppet
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", [0.0, 0.05])
 def test_accusation_by_an_unknown_accuser_is_refuted(loss: float) -> None:
     """Otherwise a member that has lost the accuser's key would stay failed permanently."""
@@ -68,6 +69,7 @@ def test_accusation_by_an_unknown_accuser_is_refuted(loss: float) -> None:
     assert all(status(other, victim) is Status.ALIVE for other in others)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plan", ["liar-1", *long_cases("liar-4")])
 def test_old_accusations_do_not_make_a_newcomer_fail_healthy_members(plan: str) -> None:
     """A single lost ping must not be enough for a verdict."""
@@ -103,17 +105,20 @@ def fill_pinger(world: World, puppet: Puppet, target: Node) -> None:
     assert pinger.is_busy
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plan", ["name_reuse-5", "name_reuse-12"])
 def test_name_reuse_after_a_partition_is_an_event_on_both_sides(plan: str) -> None:
     """`member-conflict` is published even at nodes that had declared the returning member failed."""
     assert violations_of(plan) == ()
 
 
+@pytest.mark.slow
 def test_rotation_reaches_a_member_that_gossip_missed() -> None:
     """The view hash does not reveal a missed key change, so ordinary gossip is not enough."""
     assert violations_of("key_rotation-496") == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plan", ["stalled_process-30", "stalled_process-1021", "slow_member-7", "slow_member-1031"])
 def test_stalls_cause_no_accusations_and_starve_no_timers(plan: str) -> None:
     """A stall must not cut a probe short, and repeated stalls must not keep timers from firing."""

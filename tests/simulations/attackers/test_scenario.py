@@ -21,6 +21,7 @@ def carry_out(name: str, seed: int, nodes: int, **options: str) -> Result:
     return Run(scenario.plan(seed, nodes, options), scenario).carry_out("")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, *long_cases(2, 3)])
 def test_liar_harms_nobody(seed: int) -> None:
     """A member lies for 15 s, while some members crash and one joins."""

@@ -7,9 +7,11 @@ import pytest
 from shoal.protocol.swim.effects import Effect
 from shoal.simulations.behaviour import KINDS, BehaviourCase, cases, hash_run, read_kept
 from shoal.simulations.scenarios import SCENARIOS
-from tests.support.effort import long_cases
+from tests.support.effort import long_cases, slow_cases
 
 EXPENSIVE = ("crowd", "event_flood", "flip_flop", "forger", "liar", "user_events")
+QUICK = ("crash", "graceful_leave", "key_rotation", "mass_crash", "partition_heal", "rolling_restart")
+OTHERS = tuple(name for name in SCENARIOS if name not in (*QUICK, *EXPENSIVE))
 
 
 def test_behaviour_has_a_number_for_each_kind_of_effect() -> None:
@@ -21,7 +23,7 @@ def test_every_scenario_profile_and_mode_has_hashes() -> None:
     assert read_kept().keys() == {case.row for case in cases(SCENARIOS.values(), [1])}
 
 
-@pytest.mark.parametrize("name", [*(name for name in SCENARIOS if name not in EXPENSIVE), *long_cases(*EXPENSIVE)])
+@pytest.mark.parametrize("name", [*QUICK, *slow_cases(*OTHERS), *long_cases(*EXPENSIVE)])
 def test_behaviour_is_unchanged(name: str) -> None:
     """Checks one seed. `python -m shoal.simulations behaviour` checks 20 in each profile."""
     case = BehaviourCase(name, "local", encode=True, seed=1)

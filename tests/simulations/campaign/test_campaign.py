@@ -39,6 +39,7 @@ def alone() -> tuple[list[Result], str]:
         return carry_out(pool)
 
 
+@pytest.mark.slow
 def test_campaign_has_the_same_results_with_two_jobs(alone: tuple[list[Result], str]) -> None:
     with open_pool(2) as pool:
         assert carry_out(pool) == alone
@@ -63,6 +64,7 @@ def test_campaign_without_dask_names_what_to_install(monkeypatch: pytest.MonkeyP
         open_pool(0, "tcp://127.0.0.1:8786")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("address", ["nowhere", "tcp://", "tcp://host", "udp://127.0.0.1:8786", "127.0.0.1:8786"])
 def test_invalid_scheduler_address_is_rejected_without_connecting(address: str) -> None:
     pytest.importorskip("distributed", reason="dask.distributed is an optional extra")
@@ -104,6 +106,7 @@ def test_only_the_run_that_kills_its_worker_is_lost() -> None:
     assert list(results.values()) == [replace(run_trial(trial), wall_s=0.0) for trial in trials]
 
 
+@pytest.mark.slow
 def test_run_is_retried_after_its_worker_is_killed() -> None:
     with ProcessPool(1) as pool:
         pool.submit(0, Trial("steady", 1, 5))

@@ -33,12 +33,14 @@ def trace(seed: int) -> str:
     return blake2b("\n".join([*lines, str(world.schedule.events)]).encode()).hexdigest()
 
 
+@pytest.mark.slow
 def test_determinism_same_seed_same_trace() -> None:
     """A different seed must give a different trace, or the digest would prove nothing."""
     assert trace(7) == trace(7)
     assert trace(7) != trace(8)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hash_seed", ["1", *long_cases("4242")])
 def test_determinism_does_not_depend_on_the_hash_seed(hash_seed: str) -> None:
     code = "from tests.simulations.campaign.test_determinism import trace; print(trace(7))"

@@ -9,6 +9,7 @@ from tools.pages.simulations_page import PAGE, Example, read_examples, run_examp
 EXAMPLES = list(read_examples(PAGE.read_text()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("example", EXAMPLES, ids=lambda example: example.command)
 def test_simulations_page_shows_what_is_printed(
     example: Example, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -13,11 +13,13 @@ def double(number: int) -> int:
     return 2 * number
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("jobs", [1, 2])
 def test_pool_returns_results_in_the_order_of_the_items(jobs: int) -> None:
     assert compute_all(double, list(range(40)), "doubling", jobs) == [2 * number for number in range(40)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("jobs", [1, 2])
 def test_pool_propagates_worker_exceptions(jobs: int) -> None:
     with pytest.raises(ValueError, match="below 0"):

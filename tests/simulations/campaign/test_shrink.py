@@ -1,5 +1,6 @@
 """Shrinking a failing plan to a minimal one."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -39,6 +40,7 @@ def needs_crash_and_cut(plan: Plan) -> bool:
     return False
 
 
+@pytest.mark.slow
 def test_shrink_removes_irrelevant_faults_and_minimizes_the_rest() -> None:
     shrunk = shrink(PLAN, needs_crash_and_cut)
     plan = shrunk.plan

@@ -36,6 +36,7 @@ def held(harness: CheckerHarness, subject: Node) -> list[dict[bytes, bytes]]:
     return [{key: fact.value for key, fact in of.items() if fact.value} for of in facts]
 
 
+@pytest.mark.slow
 def test_adding_changing_and_removing_facts_breaks_no_law() -> None:
     """Covers a crash, restarts with and without the disk, and a watermark."""
     harness = CheckerHarness()
@@ -190,6 +191,7 @@ def test_bounds_reports_an_oversized_fact_queue(monkeypatch: pytest.MonkeyPatch)
     assert "bounds" in harness.complainers()
 
 
+@pytest.mark.slow
 def test_bounds_reports_an_owner_with_too_many_facts(monkeypatch: pytest.MonkeyPatch) -> None:
     """The engine enforces a different limit from the one that the checker uses."""
     monkeypatch.setattr("shoal.simulations.checkers.bound.FACTS_MAX", 20)

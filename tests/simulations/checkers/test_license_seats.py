@@ -56,6 +56,7 @@ def test_seats_reports_reuse_of_a_failed_members_seat(monkeypatch: pytest.Monkey
     assert "seats" in harness.complainers()
 
 
+@pytest.mark.slow
 def test_seats_accepts_excess_members_after_a_partition_heals() -> None:
     """One side reassigned the other's seats, so together they exceed the limit."""
     harness = full()

@@ -91,6 +91,7 @@ def test_engine_that_overstates_a_loss_is_caught(monkeypatch):
     assert "events-in-order" in broken_laws(EVENTS)
 
 
+@pytest.mark.slow
 def test_engine_that_does_not_repair_is_caught(monkeypatch):
     monkeypatch.setattr(EventRepair, "serve", lambda *_: None)
     assert broken_laws(EVENTS) == {"convergence"}
@@ -102,6 +103,7 @@ def test_newcomer_that_delivers_old_events_is_caught(monkeypatch):
     assert broken_laws(EVENTS) == {"no-old-events"}
 
 
+@pytest.mark.slow
 def test_engine_that_ignores_capabilities_is_caught(monkeypatch):
     monkeypatch.setattr(Context, "is_capable", lambda *_: True)
     assert broken_laws(EVENTS) == {"capability-respected"}

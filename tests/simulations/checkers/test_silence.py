@@ -56,6 +56,7 @@ def test_silent_after_leave_accepts_a_join_that_was_asked_for_before_a_revocatio
     assert harness.complainers() == set()
 
 
+@pytest.mark.slow
 def test_quiet_about_the_dead_reports_retries_without_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(address_book, "RETRY_LONGEST_ON_LIST_INTERVALS", 1)
     harness = CheckerHarness()
@@ -63,6 +64,7 @@ def test_quiet_about_the_dead_reports_retries_without_backoff(monkeypatch: pytes
     assert harness.complainers() == {"quiet-about-the-dead"}
 
 
+@pytest.mark.slow
 def test_quiet_about_the_dead_accepts_retries_with_backoff() -> None:
     harness = CheckerHarness()
     harness.crash(harness.nodes[4], 600.0)

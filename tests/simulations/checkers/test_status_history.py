@@ -68,6 +68,7 @@ def test_no_resurrection_reports_a_pruned_member_back_at_the_same_incarnation(mo
     assert harness.complainers() == {"no-resurrection"}
 
 
+@pytest.mark.slow
 def test_legal_states_reports_a_suspicion_cleared_without_refutation(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def acquit(self: SuspicionTable, now: float, id: MemberId) -> None:

@@ -38,6 +38,7 @@ def test_verdict_in_time_reports_a_silent_host_that_gets_only_the_grace_period(m
     assert harness.complainers() == {"verdict-in-time"}
 
 
+@pytest.mark.slow
 def test_verdict_in_time_reports_a_paused_process_that_gets_the_host_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Engine, "handle_stream_connected", lambda self, now, stream: [])
     harness = CheckerHarness(20)

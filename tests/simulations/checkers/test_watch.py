@@ -31,6 +31,7 @@ def test_each_checker_has_a_unique_name_and_a_law() -> None:
     assert all(checker.__doc__ and checker.name for checker in ALL_CHECKERS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [*range(1, 8), *long_cases(*range(8, 31))])
 def test_checkers_accept_the_production_engine_under_faults(seed: int) -> None:
     """Crashes, pauses, cuts, leaves, restarts, prunes, tags, jumps: eight within twenty seconds."""
@@ -39,12 +40,14 @@ def test_checkers_accept_the_production_engine_under_faults(seed: int) -> None:
     assert [violation for violation in run.watch.violations if violation.checker in LAWS] == []
 
 
+@pytest.mark.slow
 def test_checkers_do_not_change_the_digest() -> None:
     plan = TROUBLE.plan(3, 7)
     runs = [Run(plan, TROUBLE, checkers=checkers) for checkers in (ALL_CHECKERS, ())]
     assert len({run.carry_out("").digest for run in runs}) == 1
 
 
+@pytest.mark.slow
 def test_watch_exempts_only_attackers() -> None:
     harness = CheckerHarness()
     own = harness.nodes[4].id

@@ -26,6 +26,7 @@ COMMAND = re.compile(r"^    python -m shoal.simulations (run .*)$", re.MULTILINE
 DEADLINE_S = 60.0
 
 
+@pytest.mark.slow
 def test_campaign_prints_a_table_and_writes_results(tmp_path: Path) -> None:
     """The table has totals per scenario and message mode. The file has one line per run."""
     file = tmp_path / "results.jsonl"
@@ -43,6 +44,7 @@ def test_campaign_prints_a_table_and_writes_results(tmp_path: Path) -> None:
     assert not any(one.timeline or one.views for one in results)
 
 
+@pytest.mark.slow
 def test_timelines_option_keeps_the_timelines_of_passing_runs(tmp_path: Path) -> None:
     file = tmp_path / "results.jsonl"
     assert invoke(f"campaign --scenarios crash --seeds 2 --no-encode --jobs 0 --timelines --out {file}").exit_code == 0
@@ -51,6 +53,7 @@ def test_timelines_option_keeps_the_timelines_of_passing_runs(tmp_path: Path) ->
     assert result.views
 
 
+@pytest.mark.slow
 def test_campaign_json_has_totals_and_a_reproducible_digest() -> None:
     line = "campaign --scenarios crash --nodes 6 --no-encode --jobs 0 --json --seeds"
     one, same, other = (json.loads(invoke(f"{line} {seeds}").output) for seeds in ("1..2", "1..2", "2..3"))
@@ -59,6 +62,7 @@ def test_campaign_json_has_totals_and_a_reproducible_digest() -> None:
     assert one["digest"] == same["digest"] != other["digest"]
 
 
+@pytest.mark.slow
 def test_campaign_with_a_vacuous_run_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     counts = {seed: run_trial(Trial("crash", seed, 4)).counts for seed in range(1, 9)}
     rare = next(name for name in sorted(counts[1]) if 0 < sum(bool(each.get(name)) for each in counts.values()) < 8)
@@ -70,6 +74,7 @@ def test_campaign_with_a_vacuous_run_fails(monkeypatch: pytest.MonkeyPatch) -> N
     assert COMMAND.findall(result.output) == [f"run crash --nodes 4 --seed {seed}" for seed in without]
 
 
+@pytest.mark.slow
 def test_campaign_resumes_after_the_last_complete_line(tmp_path: Path) -> None:
     """The final file matches that of an uninterrupted campaign."""
     whole, cut = tmp_path / "whole", tmp_path / "cut"
@@ -104,6 +109,7 @@ def test_resume_rejects_results_of_another_campaign_or_engine(
     assert wrong in result.output
 
 
+@pytest.mark.slow
 def test_failed_campaign_prints_violations_and_replay_commands(monkeypatch: pytest.MonkeyPatch) -> None:
     break_engine(monkeypatch, "n1")
     result = invoke("campaign --scenarios mass_crash --seeds 1..12 --nodes 6 --no-encode --jobs 0")
@@ -118,6 +124,7 @@ def test_failed_campaign_prints_violations_and_replay_commands(monkeypatch: pyte
     assert reasons[0] in again.output
 
 
+@pytest.mark.slow
 def test_campaign_shrink_and_replay_lead_to_a_small_plan(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """A failing run shrinks to the one relevant fault, and still fails in the same way."""
     break_engine(monkeypatch, "n1")
@@ -169,6 +176,7 @@ def test_campaign_and_report_print_one_line_usage_errors(line: str, sentence: st
     assert (result.exit_code, result.output) == (2, f"simulations: {sentence}\n")
 
 
+@pytest.mark.slow
 def test_report_reads_saved_results_or_runs_a_campaign(tmp_path: Path) -> None:
     pytest.importorskip("matplotlib", reason="the report draws with matplotlib, an optional extra")
     results, page = tmp_path / "results.jsonl", tmp_path / "page.html"
@@ -182,6 +190,7 @@ def test_report_reads_saved_results_or_runs_a_campaign(tmp_path: Path) -> None:
     assert "<h1>Crashes</h1>" in page.read_text()
 
 
+@pytest.mark.slow
 def test_interrupted_campaign_prints_partial_results(tmp_path: Path) -> None:
     """Ctrl-C stops the workers, leaves only complete lines in the file, and exits with 130."""
     file = tmp_path / "results.jsonl"

@@ -32,6 +32,7 @@ def test_run_prints_a_command_that_gives_the_same_digest(line: str) -> None:
     assert replayed(again.output) == replayed(first.output)
 
 
+@pytest.mark.slow
 def test_run_replays_in_another_process_under_another_hash_seed() -> None:
     """The command works from a shell, and hash seeds change nothing."""
     first = invoke("run crash --nodes 6 --seed 2")
@@ -40,6 +41,7 @@ def test_run_replays_in_another_process_under_another_hash_seed() -> None:
     assert digest(done.stdout) == digest(first.output)
 
 
+@pytest.mark.slow
 def test_replay_command_of_a_saved_plan_includes_the_file_and_overrides(tmp_path: Path) -> None:
     file = tmp_path / "a plan.json"
     file.write_bytes(encode_plan(SCENARIOS["crash"].plan(4, 5)))
@@ -59,6 +61,7 @@ def test_run_as_json_is_one_object_on_one_line() -> None:
     assert output.count("\n") == 1
 
 
+@pytest.mark.slow
 def test_run_without_checkers_is_the_same_run() -> None:
     line = "run crash --nodes 6 --seed 2"
     assert digest(invoke(f"{line} --no-check").output) == digest(invoke(line).output)
@@ -136,6 +139,7 @@ def test_run_rejects_set_combined_with_plan(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.slow
 def test_scenario_may_use_fewer_nodes_than_requested() -> None:
     """An hour-long partition uses five nodes. With nine, four would be on neither side."""
     result = invoke("run partition_heal --nodes 9 --seed 4 --json")

@@ -39,6 +39,7 @@ def test_trace_shows_inputs_outputs_and_changes(tmp_path: Path) -> None:
     assert re.search(r"dial n\d ping", text)
 
 
+@pytest.mark.slow
 def test_trace_decodes_sealed_messages(tmp_path: Path) -> None:
     lines = _trace(tmp_path / "trace", "run crash --nodes 5 --seed 1 --encode")
     came = [line for line in lines if LINE.match(line) and re.search(r" <\S+ (ping|ack)", line)]
@@ -46,6 +47,7 @@ def test_trace_decodes_sealed_messages(tmp_path: Path) -> None:
     assert [line for line in came if " <? " in line] == []
 
 
+@pytest.mark.slow
 def test_trace_is_deterministic(tmp_path: Path) -> None:
     line = "run lossy_links --nodes 5 --seed 3 --duration 5"
     assert _trace(tmp_path / "one", line) == _trace(tmp_path / "other", line)

@@ -2,6 +2,7 @@
 
 import json
 
+import pytest
 from click.testing import CliRunner
 
 from shoal.simulations.cli.root import simulations
@@ -13,6 +14,7 @@ def no_lines() -> list[str]:
     return []
 
 
+@pytest.mark.slow
 def test_catalog_measures_every_step() -> None:
     """Every figure is measured, and the same for the same seed."""
     reported = no_lines()
@@ -55,6 +57,7 @@ def test_propagation_is_incomplete_while_a_node_is_partitioned() -> None:
     assert not catalog._is_known()
 
 
+@pytest.mark.slow
 def test_catalog_command_prints_a_table_and_json() -> None:
     arguments = ["catalog", "--nodes", "4", "--facts", "3", "--changes", "5"]
     table = CliRunner().invoke(simulations, arguments)

@@ -46,6 +46,7 @@ def isolate(settings: Settings) -> tuple[World, list[Node]]:
     return world, nodes
 
 
+@pytest.mark.slow
 def test_local_health_slows_an_isolated_nodes_probes() -> None:
     """The node therefore declares fewer healthy members failed."""
     _, doubting = isolate(Settings.lan())
@@ -82,6 +83,7 @@ def test_member_with_blocked_udp_fails_without_stream_fallback() -> None:
     assert world.run_until(lambda: status(nodes[0], nodes[3]) is Status.FAILED, 60.0) is not None
 
 
+@pytest.mark.slow
 def test_lifeguard_fails_fewer_healthy_members_than_swim_under_stress() -> None:
     """A small version of the paper's experiment: three of ten nodes are repeatedly isolated for 8 s out of 9."""
     counts = []

@@ -77,11 +77,13 @@ def test_experiment_is_deterministic() -> None:
     assert outcome("SWIM") == outcome.__wrapped__("SWIM")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("configuration", ["Shoal", *long_cases("SWIM")])
 def test_stalled_processes_accuse_no_healthy_member(configuration: str) -> None:
     assert outcome(configuration, "stalled").false_alarms == 0
 
 
+@pytest.mark.slow
 def test_short_anomalies_cause_no_false_positives() -> None:
     calm = outcome("SWIM", cell=Cell(1, 128, 16_384))
     assert (calm.false_alarms, calm.true_alarms) == (0, 0)

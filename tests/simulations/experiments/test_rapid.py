@@ -9,6 +9,7 @@ from shoal.simulations.experiments import rapid_command as cli
 from shoal.simulations.experiments.rapid_experiment import SETUPS, run_setup
 
 
+@pytest.mark.slow
 def test_bootstrap_converges_without_removing_members() -> None:
     found = run_setup(SETUPS["bootstrap"], 40, 1, 60.0)
     assert found.complete_s is not None
@@ -16,6 +17,7 @@ def test_bootstrap_converges_without_removing_members() -> None:
     assert found.healthy_removed == 0
 
 
+@pytest.mark.slow
 def test_crash_is_detected_by_all() -> None:
     """1% of nodes crash. All others detect it after the restart grace period, and remove no other member."""
     found = run_setup(SETUPS["crash"], 100, 1, 40.0)

@@ -6,6 +6,7 @@ import trio
 from shoal.simulations.operations import simulate, simulated
 
 
+@pytest.mark.slow
 @simulated(nodes=3)
 async def test_every_front_end_responds(cluster):
     n1 = cluster["n1"]
@@ -18,6 +19,7 @@ async def test_every_front_end_responds(cluster):
     assert (await n1.status())["verdict"] == "healthy"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ending", "status"), [("stop", "failed"), ("crash", "failed"), ("lose", "failed"), ("leave", "left")]
 )
@@ -44,6 +46,7 @@ async def test_closed_port_refuses_and_lost_host_is_silent(cluster):
     assert "refused" not in (await n1.node.dialer.try_seed(n2.address)).reason
 
 
+@pytest.mark.slow
 @simulated(nodes=3)
 async def test_paused_node_does_nothing_until_it_resumes(cluster):
     n1, _, n3 = cluster.machines
@@ -54,6 +57,7 @@ async def test_paused_node_does_nothing_until_it_resumes(cluster):
     await cluster.converge(10)
 
 
+@pytest.mark.slow
 @simulated(nodes=4)
 async def test_split_heals(cluster):
     cluster.links.split("n1", "n2")
@@ -62,6 +66,7 @@ async def test_split_heals(cluster):
     await cluster.converge()
 
 
+@pytest.mark.slow
 @simulated(nodes=3)
 async def test_blocked_udp_leaves_tcp_open(cluster):
     cluster.links.block("n3", "udp")
@@ -69,6 +74,7 @@ async def test_blocked_udp_leaves_tcp_open(cluster):
     assert [finding["kind"] for finding in (await cluster["n1"].status())["findings"]] == ["udp-blocked"]
 
 
+@pytest.mark.slow
 def test_same_seed_gives_the_same_journal():
     async def script(cluster):
         await trio.sleep(5)

@@ -3,6 +3,7 @@
 import os
 from collections import Counter
 
+import pytest
 import trio
 
 from shoal.node.journal.file import JournalFile
@@ -43,6 +44,7 @@ def count_costs(monkeypatch, machines):
     return counts
 
 
+@pytest.mark.slow
 @simulated(nodes=1)
 async def test_rack_failure_has_a_bounded_cost(cluster, monkeypatch):
     for _ in range(19):

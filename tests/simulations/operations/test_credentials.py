@@ -238,6 +238,7 @@ LOST = {(kind, "valid", lost_database) for kind in LOCAL}
 REVIVED = {(kind, "revoked", older_restore) for kind in [AdminToken, *LOCAL]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mishap", MISHAPS)
 @pytest.mark.parametrize(("kind", "state"), STATES)
 @simulated()

@@ -7,6 +7,8 @@ from shoal.node.journal.recorder import SETTLE_S
 from shoal.node.transport.path_check import PEERS_MAX
 from shoal.simulations.operations import simulated
 
+pytestmark = pytest.mark.slow
+
 
 async def findings(machine):
     return (await machine.status())["findings"]

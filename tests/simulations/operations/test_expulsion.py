@@ -52,6 +52,7 @@ def full_disk(machine):
         yield
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mishap", ["none", "down", "cut off", "restored", "key file", "clock ahead", "reinstated"])
 @simulated(nodes=3)
 async def test_expulsion_ends_earlier_tokens_on_every_issuer(cluster, mishap, tmp_path):
@@ -89,6 +90,7 @@ async def test_expulsion_ends_earlier_tokens_on_every_issuer(cluster, mishap, tm
     assert keys(n1)[0] in keys(await redeem(cluster, await create(issuer)))
 
 
+@pytest.mark.slow
 @simulated(nodes=2)
 async def test_routine_rotation_and_revocation_alone_keep_tokens(cluster):
     n1, issuer = cluster.machines

@@ -1,5 +1,6 @@
 """What the others conclude about a node that is restarted or paused for an exact time."""
 
+import pytest
 import trio
 
 from shoal.protocol.swim.effects import ChangeKind
@@ -23,6 +24,7 @@ def all_alive(cluster):
     return all(machine.statuses() == wanted for machine in cluster.machines)
 
 
+@pytest.mark.slow
 @simulated(nodes=4, profile="lan")
 async def test_systemd_style_restart_is_not_a_failure(cluster):
     """With default settings, a node that is killed and started again after RestartSec is not declared failed."""
@@ -42,6 +44,7 @@ async def test_systemd_style_restart_is_not_a_failure(cluster):
         assert verdicts == []
 
 
+@pytest.mark.slow
 @simulated(nodes=5, profile="local")
 async def test_long_pause_accuses_nobody_and_returns(cluster):
     """A process stopped for 20 s is failed meanwhile, accuses no member afterwards, and is alive within 5 s."""

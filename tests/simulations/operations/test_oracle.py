@@ -28,6 +28,7 @@ def doubt_every_failure(view):
     return replace(view, is_partial=len(view.live) < len(view.members))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("defect", "history", "rule"),
     [
@@ -47,11 +48,13 @@ def test_distorted_view_is_caught(monkeypatch, defect, history, rule):
     assert rule in broken_rules(history)
 
 
+@pytest.mark.slow
 def test_ring_that_keeps_failed_members_is_caught(monkeypatch):
     monkeypatch.setattr(Ring, "members", lambda self: self._members())
     assert broken_rules("lan 2; crash n2") == {"one-story/members"}
 
 
+@pytest.mark.slow
 def test_force_leave_without_effect_is_caught(monkeypatch):
     async def ignore(*_):
         return HttpReply(200, {}, b"")
@@ -65,6 +68,7 @@ def test_false_alarm_is_caught(monkeypatch):
     assert broken_rules("lan 1") == {"true-status/unhealthy"}
 
 
+@pytest.mark.slow
 def test_command_prints_a_shrunk_history_that_replays(monkeypatch):
     arguments = ["operations", "--history", "lan 2; wait 1; crash n2; heal", "--attempts", "10"]
     assert CliRunner().invoke(simulations, arguments).exit_code == 0
@@ -77,6 +81,7 @@ def test_command_prints_a_shrunk_history_that_replays(monkeypatch):
     assert violation in CliRunner().invoke(simulations, shlex.split(command)[3:]).output
 
 
+@pytest.mark.slow
 def test_run_is_repeatable():
     trial = HistoryTrial.of(3, History.parse("lan 3; pause n1; reboot n2; wait 4; resume n1"))
     assert replace(trial.run(), wall_s=0) == replace(trial.run(), wall_s=0)

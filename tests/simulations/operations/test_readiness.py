@@ -1,10 +1,12 @@
 """When a restarted node is ready."""
 
+import pytest
 import trio
 
 from shoal.simulations.operations import simulated
 
 
+@pytest.mark.slow
 @simulated()
 async def test_node_is_ready_at_once_in_a_quick_rolling_restart(cluster):
     for _ in range(4):

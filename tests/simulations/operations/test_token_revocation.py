@@ -17,6 +17,8 @@ from shoal.protocol.swim.keys.key_file import parse_key_file
 from shoal.simulations.operations import host, simulated
 from tests.node.token_fixture import refuse_commit
 
+pytestmark = pytest.mark.slow
+
 OPERATOR = SigningKey.generate(lambda size: b"\3" * size)
 SETTINGS = {"profile": "lan", "cluster_tokens": True, "revocation_operator_key": format_public_key(OPERATOR.public_key)}
 DAY_S = 86_400

@@ -11,6 +11,7 @@ BEFALLS = {"attack", "calm", "crash", "leave", "pause", "renew", "restart", "twi
 """Events emitted by the simulated world itself."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["revocation", "last_seat", "key_rotation", "lossy_links"])
 def test_counts_of_a_run_are_explained(name: str) -> None:
     """Only world events may fall back to the generic description."""

@@ -18,6 +18,7 @@ from tests.simulations.report.invented import invent_result
 values = st.lists(st.floats(min_value=-1e6, max_value=1e6), min_size=2, max_size=300)
 
 
+@pytest.mark.slow
 @given(values)
 def test_percentiles_are_actual_samples(values: list[float]) -> None:
     spread = measure_spread(values)
@@ -137,6 +138,7 @@ def test_clock_turns_from_seconds_to_hours() -> None:
     assert [clock(at) for at in (0.5, 599, 600, 90_061)] == ["0.5 s", "599 s", "0:10:00", "25:01:01"]
 
 
+@pytest.mark.slow
 @given(st.text(max_size=40), st.text(max_size=40))
 def test_natural_order_accepts_any_name(one: str, other: str) -> None:
     assert (natural(one) < natural(other)) or (natural(one) >= natural(other))

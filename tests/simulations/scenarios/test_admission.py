@@ -29,6 +29,7 @@ def is_out(run: Run, fault: AnyFault) -> bool:
     return run.world.revocations.is_revoked(run.nodes[fault.concerns[0]].id)
 
 
+@pytest.mark.slow
 def test_revocation_judge_reports_a_listed_revoked_member(monkeypatch: pytest.MonkeyPatch) -> None:
     run = carry_out("revocation", seed_with("revocation", 8, "Revoke"), 8)
     assert verdict(run) == ""
@@ -40,6 +41,7 @@ def test_revocation_judge_reports_a_listed_revoked_member(monkeypatch: pytest.Mo
     assert "counts as a member although it is revoked" in verdict(run)
 
 
+@pytest.mark.slow
 def test_revocation_judge_reports_a_revoked_node_that_stays_active() -> None:
     for seed in range(1, 60):
         run = carry_out("revocation", seed, 8)
@@ -53,6 +55,7 @@ def test_revocation_judge_reports_a_revoked_node_that_stays_active() -> None:
     raise LookupError("no id is revoked")
 
 
+@pytest.mark.slow
 def test_revocation_judge_reports_a_missing_invited_member(monkeypatch: pytest.MonkeyPatch) -> None:
     run = carry_out("revocation", seed_with("revocation", 8, "Revoke", "Reinstate", "Invite"), 8)
     assert verdict(run) == ""
@@ -126,6 +129,7 @@ def test_seat_judges_report_wrong_admissions_and_rejections(name: str, doctor: D
     assert wrong in verdict(run)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("expired", "wrong"), [(True, "although the license had expired"), (False, "but there are 8 seats")]
 )

@@ -31,6 +31,7 @@ def forge(run: Run, observer: Node, subject: Node, key: bytes, value: bytes) -> 
     return fact
 
 
+@pytest.mark.slow
 def test_judge_reports_removed_altered_and_missing_facts() -> None:
     for key, value, wrong in (
         (b"old", b"v", "which n1 removed"),
@@ -81,6 +82,7 @@ def test_many_facts_are_put_and_removed_at_once() -> None:
     assert {len(value) for value in run.nodes[1].disk.facts.values()} == {50}
 
 
+@pytest.mark.slow
 def test_restart_publishes_the_facts_on_disk() -> None:
     """A node that restarts publishes the facts on its disk, and none without it."""
     for keep, expected in ((True, {b"web"}), (False, set())):

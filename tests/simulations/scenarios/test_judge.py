@@ -208,6 +208,7 @@ NAME_CASES: list[tuple[Doctor, str]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("doctor", "wrong"), NAME_CASES)
 def test_name_reuse_judge_reports_a_false_event_in_each_case(doctor: Doctor, wrong: str) -> None:
     run = carry_out("name_reuse", 1, 6)
@@ -216,17 +217,20 @@ def test_name_reuse_judge_reports_a_false_event_in_each_case(doctor: Doctor, wro
     assert wrong in verdict(run)
 
 
+@pytest.mark.slow
 def test_name_reuse_judge_reports_a_predecessor_that_stays_listed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Membership, "successor", lambda self, member: None)
     assert "lists the former" in verdict(carry_out("name_reuse", 1, 6))
 
 
+@pytest.mark.slow
 def test_name_reuse_judge_reports_the_younger_id_keeping_the_name(monkeypatch: pytest.MonkeyPatch) -> None:
     run = carry_out("name_reuse", 1, 6)
     monkeypatch.setattr(Membership, "shown_name", lambda self, member: member.record.name)
     assert "shows the other" in verdict(run)
 
 
+@pytest.mark.slow
 def test_name_reuse_judge_reports_admission_under_a_used_name(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def let_in(self: JoinCheck, now: float, stream: int, candidate: Candidate, *, dialled: bool) -> None:
@@ -274,6 +278,7 @@ def test_rolling_restart_judge_reports_a_missing_leave_event() -> None:
     assert "published no leave event" in verdict(run)
 
 
+@pytest.mark.slow
 def test_partition_heal_judge_reports_a_failure_on_the_same_side() -> None:
     run = carry_out("partition_heal", 1, 5, CUT_HOUR)
     side = sorted(sides(run)[0])
@@ -281,6 +286,7 @@ def test_partition_heal_judge_reports_a_failure_on_the_same_side() -> None:
     assert "both were on the same side" in verdict(run)
 
 
+@pytest.mark.slow
 def test_partition_heal_judge_reports_an_unreaped_member() -> None:
     run = carry_out("partition_heal", 1, 4, CUT_HOUR)
     run.settings = replace(run.settings, reap_after_s=1_000.0)
@@ -303,6 +309,7 @@ def test_judge_reports_an_engine_that_ignores_its_own_stalls(name: str, monkeypa
     assert [judge(seed) for seed in range(1, caught + 1)] == [""] * caught
 
 
+@pytest.mark.slow
 def test_slow_member_judge_reports_a_missing_verdict() -> None:
     run = carry_out("slow_member", seed_of("slow_member", 8, "Crash", "Stutter"), 8)
     slow = {f"n{fault.concerns[0]}" for _, fault in faults_of(run, Stutter)}

@@ -14,6 +14,7 @@ def violated(name):
     return {violation.checker for violation in run.carry_out("").violations}
 
 
+@pytest.mark.slow
 def test_query_that_waits_for_declining_members_is_caught(monkeypatch):
     respond = Queries.respond
 

@@ -69,6 +69,7 @@ def test_plan_targets_existing_nodes(name: str) -> None:
             assert all(0 <= index < known for index in planned.fault.concerns), (seed, planned)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", long_except(OWN, "crash", "facts", "key_rotation", "partition_heal"))
 def test_same_plan_has_the_same_digest(name: str) -> None:
     plan = SCENARIOS[name].plan(2, 6 if name in ("user_events", "process_exit") else 5)

@@ -21,6 +21,7 @@ CAMPAIGN = [(False, 5), *long_cases((True, 5_000_005))]
 """A small sample of the release campaign, as (encrypted, seed)."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("encode", "seed"), CAMPAIGN)
 @pytest.mark.parametrize("name", [*(name for name in SCENARIOS if name not in EXPENSIVE), *long_cases(*EXPENSIVE)])
 def test_scenario_passes_and_meets_its_coverage_goals(name: str, encode: bool, seed: int) -> None:
@@ -49,6 +50,7 @@ def test_scenario_has_promises(name: str) -> None:
     assert scenario.judge is not None or scenario.false_positives is not FalsePositivePolicy.NOBODY
 
 
+@pytest.mark.slow
 def test_partition_longer_than_the_reap_time_heals() -> None:
     """Both sides reap each other and still reconnect."""
     plan = SCENARIOS["partition_heal"].plan(1, 4, {"cut_s": "3600"})
@@ -74,6 +76,7 @@ def test_partition_heal_generates_every_duration() -> None:
     assert all(plan.nodes <= 5 and plan.profile == "wan" for plan in plans if plan.faults[0].fault.lasts_s > 300.0)
 
 
+@pytest.mark.slow
 def test_key_rotation_seals_its_messages() -> None:
     """Except for a newcomer with an old disk, all nodes end up with the same new key."""
     run = carry_out("key_rotation", 4, 4)

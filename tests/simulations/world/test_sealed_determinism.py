@@ -30,12 +30,14 @@ def trace(seed: int) -> str:
     return f"{world.digest.hexdigest()} {wire.hexdigest()} {world.schedule.events}"
 
 
+@pytest.mark.slow
 def test_sealed_trace_is_determined_by_the_seed() -> None:
     """A different seed must give a different trace, or the digest would prove nothing."""
     assert trace(7) == trace(7)
     assert trace(7) != trace(8)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hash_seed", ["1", *long_cases("4242")])
 def test_sealed_determinism_does_not_depend_on_the_hash_seed(hash_seed: str) -> None:
     code = "from tests.simulations.world.test_sealed_determinism import trace; print(trace(7))"

@@ -23,6 +23,7 @@ def rotate(world: World, transport: SealedTransport, node: Node) -> bytes:
     return former
 
 
+@pytest.mark.slow
 def test_sealed_key_rotation_reaches_all_under_loss() -> None:
     """Adds, activates and retires under 20% loss. No member drops out, and the old key is gone everywhere."""
     world, transport, nodes = sealed_cluster()
@@ -76,6 +77,7 @@ def test_keys_survive_a_restart() -> None:
     assert nodes[4].engine.keys.digest == keyring.digest
 
 
+@pytest.mark.slow
 def test_added_key_is_confirmed_promptly() -> None:
     """The adding node asks for confirmations instead of waiting for probes."""
     world = World(1, Settings.lan(), transport=SealedTransport)
@@ -87,6 +89,7 @@ def test_added_key_is_confirmed_promptly() -> None:
     assert world.run_until(lambda: not transport.keys.not_shown_by(nodes[0], key_id), 3.0) is not None
 
 
+@pytest.mark.slow
 def test_absent_member_returns_with_a_retired_key_after_the_others_restart() -> None:
     """The members that may still use the old key are stored on disk. The returning member gets the new key."""
     world, transport, nodes = sealed_cluster()
@@ -117,6 +120,7 @@ def test_key_changes_apply_despite_clock_skew() -> None:
     assert all_alive(nodes)
 
 
+@pytest.mark.slow
 def test_sealed_rotation_leaves_one_key_and_lets_an_absent_member_return() -> None:
     world, transport, nodes = sealed_cluster()
     world.run(70.0)

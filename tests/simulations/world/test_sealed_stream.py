@@ -31,6 +31,7 @@ def stranger(world: World, keyring: Keyring) -> Node:
     return node
 
 
+@pytest.mark.slow
 def test_join_and_sync_streams_close_cleanly_at_both_ends() -> None:
     world, transport, nodes = sealed_cluster()
     world.run(600.0)

@@ -90,6 +90,7 @@ def test_sealed_leave_is_shown_as_left() -> None:
     assert world.run_until(lambda: all_alive(nodes), 10.0) is not None
 
 
+@pytest.mark.slow
 def test_sealed_partition_heals() -> None:
     world, _, nodes = sealed_cluster(6)
     world.network.cut(nodes[:3], nodes[3:])
@@ -108,6 +109,7 @@ def test_paused_node_stays_a_member_and_reads_its_backlog() -> None:
     assert not transport.drops
 
 
+@pytest.mark.slow
 def test_loss_duplication_and_reordering_are_harmless() -> None:
     world, transport, nodes = sealed_cluster()
     world.network.loss = 0.1
@@ -119,6 +121,7 @@ def test_loss_duplication_and_reordering_are_harmless() -> None:
     assert transport.drops["replayed"] >= world.network.counts["duplicated"] // 2 > 0
 
 
+@pytest.mark.slow
 def test_sealed_false_statement_mutes_its_sender_for_a_minute() -> None:
     """Nothing from the packet is merged."""
     world, transport, nodes = sealed_cluster()
@@ -186,6 +189,7 @@ def test_sealed_noise_is_dropped_and_counted() -> None:
     assert all_alive(nodes)
 
 
+@pytest.mark.slow
 def test_sealed_datagrams_reach_the_holder_of_the_address() -> None:
     """Datagrams for a dead member reach the node that has its address now, which cannot decrypt them."""
     world, transport, nodes = sealed_cluster()
@@ -219,6 +223,7 @@ def views(world: World) -> dict[tuple[int, int], Status | None]:
     return {(one.index, other.index): status(one, other) for one in running for other in world.nodes}
 
 
+@pytest.mark.slow
 def test_both_transports_converge_on_the_same_views() -> None:
     """Of five nodes, one crashes, one leaves and one restarts."""
     ends = []

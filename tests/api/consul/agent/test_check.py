@@ -161,6 +161,7 @@ async def test_malformed_check_is_rejected(body: object, sentence: str) -> None:
     assert snapshot(view) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", ["ServiceID", "serviceid", "service_id"])
 async def test_service_check_requires_a_registered_service(key: str) -> None:
     view = MemoryNode()

@@ -49,6 +49,7 @@ async def test_query_or_accept_header_selects_plain_text(path: str, how: dict[st
     assert (answer.status, answer.text, answer.headers["content-type"]) == (429, "warning", "text/plain")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", ["?format=json", "?format=", "?format=TEXT", "?format", ""])
 async def test_service_health_defaults_to_json(query: str) -> None:
     answer = await fetch_consul(await _view(w1="passing"), "GET", f"{BY_ID}/w1{query}")

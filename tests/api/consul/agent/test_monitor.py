@@ -41,6 +41,7 @@ async def _open(address: object, query: str = "") -> RawClient:
     return client
 
 
+@pytest.mark.slow
 async def test_monitor_streams_from_its_level_upwards() -> None:
     """Each record above the level is one line of the stream, and the log handler is removed with the client."""
     shutdown = trio.Event()
@@ -65,6 +66,7 @@ async def test_monitor_ends_when_its_token_is_revoked() -> None:
             assert b"secret" not in await client.read_until(b"0\r\n\r\n")
 
 
+@pytest.mark.slow
 async def test_monitor_streams_over_the_limit_get_429() -> None:
     with trio.fail_after(10):
         async with serving(make_consul_app(MemoryNode())) as address:
@@ -97,6 +99,7 @@ JOIN = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", ["?logjson", "?logjson=false&loglevel=warn"])
 async def test_monitor_shows_the_fields_of_an_event_as_json(query: str) -> None:
     """With `logjson` each line is an object with Consul's keys and the event's fields, the first line too."""
@@ -111,6 +114,7 @@ async def test_monitor_shows_the_fields_of_an_event_as_json(query: str) -> None:
     assert entry == {"@level": "warn", "@message": "member-join", "@module": "shoal.test", **fields}
 
 
+@pytest.mark.slow
 async def test_monitor_shows_the_fields_of_an_event_as_text() -> None:
     """As text the event's name is followed by name, ID, address and incarnation."""
     with trio.fail_after(10):
@@ -151,6 +155,7 @@ def test_line_uses_consul_level_names(level: int, mark: str, word: str) -> None:
     assert json.loads(JsonLine().format(record))["@level"] == word
 
 
+@pytest.mark.slow
 @given(st.text(), st.dictionaries(st.text(min_size=1), st.text() | st.integers() | st.floats() | st.none()))
 def test_record_is_always_one_line(message: str, fields: dict[str, Any]) -> None:
     """The JSON form must also survive a strict parser."""

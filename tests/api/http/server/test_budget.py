@@ -103,6 +103,7 @@ async def test_chunks_are_read_within_the_budget(monkeypatch: pytest.MonkeyPatch
     assert (most <= CHUNKS_PER_ITERATION) == (round_s < inf)
 
 
+@pytest.mark.slow
 @with_and_without_budget
 async def test_tls_handshakes_are_scheduled(tmp_path: Path, round_s: float) -> None:
     """Each costs a signature, and needs no token."""

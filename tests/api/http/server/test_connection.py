@@ -51,6 +51,7 @@ async def test_connection_ignores_upgrade() -> None:
         assert (await client.fetch("GET", "/livez", extra)).status == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("member_count", [3, 1_000])
 async def test_response_is_sent_in_one_piece(member_count: int) -> None:
     """Small answers, and those sent separately from their heads, arrive complete and in order."""
@@ -108,6 +109,7 @@ async def test_connection_half_closed_is_answered() -> None:
             assert (await client.read_until(b"never")).count(b"HTTP/1.1 200") == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("behind", [b"", b"G", b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n", b"x" * 1_000_000])
 async def test_connection_client_gone_ends_its_blocking_query(monkeypatch: pytest.MonkeyPatch, behind: bytes) -> None:
     """A client that disconnects ends its blocking query, whatever it sent behind the request."""

@@ -121,6 +121,7 @@ async def ask_all(address: Address, heads: list[bytes], times: int) -> dict[byte
     return got
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("acl", [False, True], ids=["open", "acl"])
 @pytest.mark.parametrize("name", APPS)
 async def test_replay_sends_the_same_bytes_as_the_route(name: str, acl: bool, monkeypatch, replays, mock_clock):

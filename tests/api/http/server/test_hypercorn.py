@@ -85,6 +85,7 @@ async def connect(address):
         yield Http2Client(stream)
 
 
+@pytest.mark.slow
 async def test_blocking_queries_share_a_connection_with_the_write_that_wakes_them():
     async with serving(make_consul_app(MemoryNode())) as address, connect(address) as client:
         index = (await client.fetch("GET", "/v1/catalog/services")).headers["x-consul-index"]
@@ -104,6 +105,7 @@ async def test_tokens_hosts_and_body_sizes_are_checked():
         assert (await client.fetch("PUT", "/v1/agent/service/register", oversized, headers=token)).status == 413
 
 
+@pytest.mark.slow
 async def test_early_response_to_an_upload_leaves_other_streams_open():
     async with serving(make_consul_app(MemoryNode())) as address, connect(address) as client:
         index = (await client.fetch("GET", "/v1/catalog/services")).headers["x-consul-index"]
@@ -114,6 +116,7 @@ async def test_early_response_to_an_upload_leaves_other_streams_open():
             assert "web" in (await client.response(waiting)).json
 
 
+@pytest.mark.slow
 async def test_stalled_reader_gets_backpressure_and_then_a_reset(monkeypatch):
     monkeypatch.setattr("shoal.api.http.server.hypercorn_connection.SEND_S", 1.0)
     app, sizes, ended = make_app(MemoryNode()), [], trio.Event()
@@ -173,6 +176,7 @@ async def test_abandoned_download_does_not_delay_the_next_one(is_canceled):
             assert (await client.fetch("GET", "/large")).body == body
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("activity", ["write", "download"])
 async def test_disconnect_releases_the_connection(activity):
     """A write still completes, but nothing waits to send a response that nobody will read."""
@@ -199,6 +203,7 @@ async def test_request_that_hypercorn_cannot_decode_closes_only_its_connection()
         assert (await good.fetch("GET", "/livez")).status == 200
 
 
+@pytest.mark.slow
 async def test_tls_negotiates_http2_and_requires_the_client_certificate(tmp_path):
     authority = Authority.make(tmp_path / "ca")
     files = [str(path) for path in authority.issue("agent")]

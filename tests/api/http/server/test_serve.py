@@ -72,6 +72,7 @@ async def test_serve_address_of_another_machine() -> None:
         await serve(make_app(MemoryNode()), ListenConfig(Address("192.0.2.1", 0), beyond_loopback=True))
 
 
+@pytest.mark.slow
 @both_servers
 async def test_shutdown_finishes_requests_in_progress() -> None:
     """At an orderly stop a request in service gets its answer, and no new connection is accepted."""
@@ -97,6 +98,7 @@ async def test_shutdown_finishes_requests_in_progress() -> None:
         assert (await client.read_answer()).body == b"done"
 
 
+@pytest.mark.slow
 @both_servers
 async def test_serve_ends_streams_and_idle_connections() -> None:
     """An orderly stop waits neither for a stream of events nor for an idle connection."""
@@ -138,6 +140,7 @@ async def test_serve_survives_garbage() -> None:
         assert (await other.fetch("GET", "/livez")).status == 200
 
 
+@pytest.mark.slow
 @both_servers
 async def test_serve_cuts_off_client_that_does_not_read(monkeypatch: pytest.MonkeyPatch) -> None:
     """A client that reads nothing for SEND_S loses its connection."""
@@ -157,6 +160,7 @@ async def test_serve_cuts_off_client_that_does_not_read(monkeypatch: pytest.Monk
         assert received < 20 * 1_000_000
 
 
+@pytest.mark.slow
 @both_servers
 async def test_serve_bounds_connections() -> None:
     """Beyond the limit the connection idle for longest is closed, and the new one is answered at once."""
@@ -171,6 +175,7 @@ async def test_serve_bounds_connections() -> None:
         assert (await first.fetch("GET", "/livez")).status == 200
 
 
+@pytest.mark.slow
 @both_servers
 async def test_silent_connections_do_not_block_other_clients() -> None:
     """However many silent connections are opened, a supervisor is answered at once."""
@@ -231,6 +236,7 @@ async def test_serve_reserves_connections_for_supervisors() -> None:
             await stream.aclose()
 
 
+@pytest.mark.slow
 @both_servers_slowly
 async def test_serve_pipelining_reader_that_never_reads_delays_nobody() -> None:
     """Twice as many clients as slots request long lists and read nothing: others are served at once."""

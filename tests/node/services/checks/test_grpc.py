@@ -96,6 +96,7 @@ async def test_grpc_unprocessed_call_is_retried_once(
         assert (await check_grpc(definition(grpc=f"127.0.0.1:{port}"))).status is status
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "server",
     [Server([*HEAD, ("large", "a" * 70_000)], SERVING, OK), Server(HEAD, b"\0\0\0\0\6\x12\2hi\x08\1", OK)],

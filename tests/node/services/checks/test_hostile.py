@@ -62,6 +62,7 @@ async def test_grpc_frames_are_throttled_and_bounded(monkeypatch: pytest.MonkeyP
     assert rounds.counts.total() < 2 * grpc.EVENTS_MAX
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("round_s", [-1.0, inf], ids=["turns", "none"])
 @pytest.mark.parametrize("kind", ["tcp", "http", "grpc"])
 async def test_tls_handshakes_are_throttled(

@@ -32,6 +32,7 @@ def _fields(address: str, odd: str) -> list[dict[str, Any]]:
     ]
 
 
+@pytest.mark.slow
 async def test_odd_text_raises_nothing(certificate: tuple[Path, Path], caplog: pytest.LogCaptureFixture) -> None:
     """The checks reach a server with TLS, so each gets as far as its text lets it."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)

@@ -75,6 +75,7 @@ async def test_runner_that_is_stopped_reports_nothing(autojump_clock: MockClock,
     assert all(later - earlier == pytest.approx(51.0) for earlier, later in pairwise(times))
 
 
+@pytest.mark.slow
 async def test_runner_limits_concurrency(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
     """Hung programs block only other programs, not the checks over the network."""
     house = SlowRuns()

@@ -85,6 +85,7 @@ async def test_script_keeps_the_tail_of_long_output() -> None:
     assert len(tail) == 4_096
 
 
+@pytest.mark.slow
 async def test_script_timeout_kills_the_process_group(tmp_path: Path) -> None:
     """At the timeout the whole process group is killed, even if it ignores SIGTERM; the output is kept."""
     ids = tmp_path / "ids"
@@ -104,6 +105,7 @@ async def test_script_that_is_stopped_is_killed(tmp_path: Path) -> None:
         await _wait_gone(int(id))
 
 
+@pytest.mark.slow
 async def test_script_finishes_even_if_a_child_keeps_its_output_open(tmp_path: Path) -> None:
     begun = trio.current_time()
     result = await _sh("sleep 15 & echo $!; exit 1")
@@ -112,6 +114,7 @@ async def test_script_finishes_even_if_a_child_keeps_its_output_open(tmp_path: P
     os.kill(int(result.output), 9)
 
 
+@pytest.mark.slow
 async def test_script_that_floods_costs_the_node_little() -> None:
     """A program that writes without end blocks on its pipe: the node stays idle most of the time."""
     late: list[float] = []

@@ -213,6 +213,7 @@ def test_own_probe_with_a_refused_connection_shortens_the_suspicion() -> None:
     assert verdict_at(engine) == pytest.approx(GONE_S)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("refuted", [False, True])
 def test_most_of_a_large_cluster_corroborates_later_unless_refuted(refuted: bool) -> None:
     """Each member of a large cluster asks a suspect for itself, most of them later; a refuted accusation is dropped."""

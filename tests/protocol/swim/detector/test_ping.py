@@ -1,5 +1,7 @@
 """Pings for other members: what a relay does, and how much it does for one asker."""
 
+import pytest
+
 from shoal.protocol.swim.detector.ping import PINGS_MAX, RELAYS_BURST, RELAYS_EACH_MAX, RELAYS_PERIOD
 from shoal.protocol.swim.effects import LeaveEnded
 from shoal.protocol.swim.leave import LEAVE_FANOUT
@@ -102,6 +104,7 @@ def test_relay_never_waits_longer_than_a_probe_timeout() -> None:
     assert Nack(7) in messages_to(advance(engine, 0.5), PEER.id)
 
 
+@pytest.mark.slow
 def test_relaying_for_many_leaves_room_for_own_pings() -> None:
     """Relaying for hundreds of identities leaves room for the pings with which this node leaves."""
     askers = [author(index) for index in range(20, 20 + PINGS_MAX)]

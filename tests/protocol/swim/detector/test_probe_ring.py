@@ -73,6 +73,7 @@ members = st.sampled_from(IDS)
 faults = st.lists(st.tuples(st.sampled_from(["next", "next", "next", "come", "go"]), members), max_size=150)
 
 
+@pytest.mark.slow
 @given(st.integers(0, 20), faults, st.integers(0, 1 << 30))
 def test_ring_reaches_a_member_in_time_while_others_come_and_go(
     counted: int, plan: list[tuple[str, MemberId]], seed: int
@@ -102,6 +103,7 @@ def test_ring_reaches_a_member_in_time_while_others_come_and_go(
     assert len(ring) <= len(there) + sum(id in ring for id in set(IDS) - there)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("counted", [0, 2, 3])
 def test_ring_orders_are_equally_likely(counted: int) -> None:
     """All six orders of three members are equally likely, in the first round and in later ones."""
@@ -115,6 +117,7 @@ def test_ring_orders_are_equally_likely(counted: int) -> None:
         assert all(880 < count < 1_120 for count in orders.values())  # 1,000 expected, deviation 29
 
 
+@pytest.mark.slow
 def test_member_added_mid_round_gets_a_random_position() -> None:
     """A member that is added within a round may get each remaining turn with the same chance.
 

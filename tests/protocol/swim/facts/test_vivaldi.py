@@ -129,6 +129,7 @@ PLACES = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.slow
 @PLACES
 @pytest.mark.parametrize("seed", range(3))
 def test_coordinates_converge(count: int, round_trip: RoundTrip, seed: int) -> None:
@@ -141,6 +142,7 @@ def test_coordinates_converge(count: int, round_trip: RoundTrip, seed: int) -> N
     assert median(point.error for point in cloud.points) < 0.2
 
 
+@pytest.mark.slow
 @PLACES
 def test_coordinates_converge_by_published_ones_only(count: int, round_trip: RoundTrip) -> None:
     """Coordinates converge also where members know only the published coordinates of others."""
@@ -149,6 +151,7 @@ def test_coordinates_converge_by_published_ones_only(count: int, round_trip: Rou
     assert cloud.median_error(cloud.published_points) < 0.25
 
 
+@pytest.mark.slow
 def test_published_coordinates_separate_two_data_centers() -> None:
     """By published coordinates each member is nearer to all of its data center than to any of the other."""
     cloud = Cloud(20, in_two_centres, 7, knows_all=False)
@@ -159,6 +162,7 @@ def test_published_coordinates_separate_two_data_centers() -> None:
         assert max(map(point.distance_s, own)) < min(map(point.distance_s, other))
 
 
+@pytest.mark.slow
 @PLACES
 def test_idle_cluster_stops_publishing_coordinates(count: int, round_trip: RoundTrip) -> None:
     """Each member publishes a few times until its place is found, and hardly ever afterwards."""
@@ -170,6 +174,7 @@ def test_idle_cluster_stops_publishing_coordinates(count: int, round_trip: Round
     assert cloud.publish_count <= count // 2
 
 
+@pytest.mark.slow
 def test_local_network_publishes_no_coordinates() -> None:
     """Members of a local network with round trips of 0.4 ms publish nothing: all stay near the origin."""
     cloud = Cloud(12, lambda a, b: 0.0004, 3, knows_all=False)
@@ -284,6 +289,7 @@ def test_two_long_round_trips_of_three_move_nobody() -> None:
     assert busy.own.distance_s(ORIGIN) > NEAR_S
 
 
+@pytest.mark.slow
 def test_busy_hosts_publish_rarely() -> None:
     """Where one round trip in four waits for a busy host, members publish rarely after the first minutes."""
     noise = Random(8)
@@ -326,6 +332,7 @@ def test_gravity_pulls_towards_the_origin() -> None:
     assert settled - 0.1 < math.hypot(*member.own.vec) < settled
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(0, 5), any_floats, st.none() | any_coordinates), max_size=60), st.integers())
 def test_own_coordinate_stays_valid(measurements: list[tuple[int, float, Coordinate | None]], seed: int) -> None:
     member = Member(Random(seed))

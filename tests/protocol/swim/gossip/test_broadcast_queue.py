@@ -127,6 +127,7 @@ def test_broadcasts_about_one_member_can_be_dropped() -> None:
     assert queue.take(ROOM, 6) == [Claim(C.record())]
 
 
+@pytest.mark.slow
 def test_broadcast_queue_is_bounded_and_drops_the_most_sent() -> None:
     queue = BroadcastQueue()
     sent = Claim(A.record())

@@ -53,6 +53,7 @@ def content(held: Facts) -> set[bytes]:
     return {fact.raw for fact in held}
 
 
+@pytest.mark.slow
 @given(histories, st.randoms(use_true_random=False))
 def test_fact_merge_is_order_independent(history: list[Fact], random: object) -> None:
     """The merge is commutative and associative, also with watermarks and equivocation; hash and listing agree."""
@@ -64,6 +65,7 @@ def test_fact_merge_is_order_independent(history: list[Fact], random: object) ->
     assert lines(one) == lines(other)
 
 
+@pytest.mark.slow
 @given(histories, histories)
 def test_store_merge_is_commutative(left: list[Fact], right: list[Fact]) -> None:
     one, other = make(left), make(right)
@@ -75,6 +77,7 @@ def test_store_merge_is_commutative(left: list[Fact], right: list[Fact]) -> None
     assert content(one) == content(other) == content(make([*left, *right]))
 
 
+@pytest.mark.slow
 @given(histories)
 def test_merge_of_held_facts_changes_nothing(history: list[Fact]) -> None:
     """The merge is idempotent: each fact is known or outdated the second time, and the hash stays."""
@@ -86,6 +89,7 @@ def test_merge_of_held_facts_changes_nothing(history: list[Fact]) -> None:
     assert (content(held), held._hash.digest) == (before, root)
 
 
+@pytest.mark.slow
 @given(histories)
 def test_merge_is_monotonic(history: list[Fact]) -> None:
     """A key's version never falls, and a removed fact never returns."""
@@ -106,6 +110,7 @@ def test_merge_is_monotonic(history: list[Fact]) -> None:
         assert not gone & content(held)
 
 
+@pytest.mark.slow
 @given(histories)
 def test_no_stored_fact_is_below_its_owners_watermark(history: list[Fact]) -> None:
     held = make(history)
@@ -129,6 +134,7 @@ def test_no_fact_returns_below_a_watermark(history: list[Fact]) -> None:
     assert set(held.of(ONE.id)) == {WATERMARK_KEY}
 
 
+@pytest.mark.slow
 @given(histories, histories)
 def test_hashes_match_exactly_when_contents_match(left: list[Fact], right: list[Fact]) -> None:
     one, other = make(left), make(right)
@@ -136,6 +142,7 @@ def test_hashes_match_exactly_when_contents_match(left: list[Fact], right: list[
     assert (one._hash.encode_buckets() == other._hash.encode_buckets()) == (content(one) == content(other))
 
 
+@pytest.mark.slow
 @given(histories)
 def test_stale_fact_has_a_stored_replacement(history: list[Fact]) -> None:
     held = make()
@@ -149,6 +156,7 @@ def test_stale_fact_has_a_stored_replacement(history: list[Fact]) -> None:
             assert make([better]).merge(fact) is FactOutcome.STALE
 
 
+@pytest.mark.slow
 @given(histories)
 def test_listing_lookup_and_count_agree(history: list[Fact]) -> None:
     held = make(history)
@@ -165,6 +173,7 @@ def test_listing_lookup_and_count_agree(history: list[Fact]) -> None:
     assert lines(held, some) == [line for line in listed if line.id[-1] in some]
 
 
+@pytest.mark.slow
 @given(histories)
 def test_drop_removes_only_that_owners_facts(history: list[Fact]) -> None:
     """Dropping an owner removes all its facts and no others; they can be merged again."""
@@ -264,6 +273,7 @@ crowded_histories = st.lists(
 """Facts of owners with few and with many."""
 
 
+@pytest.mark.slow
 @given(crowded_histories, st.randoms(use_true_random=False))
 def test_owners_beyond_the_total_bound_have_one_result_in_any_order(every: list[Fact], random: object) -> None:
     """Facts of many owners beyond the bound of all leave the same store in any order, also at one of the owners."""

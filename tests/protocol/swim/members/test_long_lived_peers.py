@@ -73,6 +73,7 @@ def test_gossip_has_a_long_lived_peer_among_its_targets() -> None:
     assert all(len(set(targets)) == engine.context.settings.gossip_fanout for targets in rounds)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [500, 1_000])
 def test_load_is_even_when_all_members_are_long_lived(size: int) -> None:
     engine = started(ME, None, *(author(2_000 + number).record(FIRST) for number in range(size)))

@@ -98,6 +98,7 @@ def test_membership_result_of_each_claim_in_each_state(state: str, name: str, ou
         assert members.hash.digest == root
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from([A, B, C]), st.sampled_from(list(CLAIMS.values()))), max_size=20), st.data())
 def test_membership_hash_and_live_list_follow_every_claim(
     statements: list[tuple[Author, Claim]], data: st.DataObject

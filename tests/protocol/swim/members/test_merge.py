@@ -4,6 +4,7 @@ from functools import reduce
 from itertools import permutations
 from random import Random
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -47,22 +48,26 @@ entries = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(entries, entries)
 def test_merge_is_commutative(one: MemberState, other: MemberState) -> None:
     assert merge(one, other) == merge(other, one)
 
 
+@pytest.mark.slow
 @given(entries, entries, entries)
 def test_merge_is_associative(one: MemberState, two: MemberState, three: MemberState) -> None:
     assert merge(merge(one, two), three) == merge(one, merge(two, three))
 
 
+@pytest.mark.slow
 @given(entries, entries)
 def test_merge_is_idempotent(one: MemberState, other: MemberState) -> None:
     assert merge(one, one) == one
     assert merge(merge(one, other), other) == merge(one, other)
 
 
+@pytest.mark.slow
 @given(entries, entries)
 def test_merge_is_monotonic(one: MemberState, other: MemberState) -> None:
     """A merge never lowers the record's rank, and loses no accusation or eviction of the same incarnation."""
@@ -73,6 +78,7 @@ def test_merge_is_monotonic(one: MemberState, other: MemberState) -> None:
         assert merged.eviction is not None or one.eviction is None
 
 
+@pytest.mark.slow
 @given(entries, statements)
 def test_add_statement_is_monotonic_and_idempotent(entry: MemberState, statement: MemberStatement) -> None:
     """Adding a statement never lowers the record's rank; a repeated one returns the same object."""
@@ -86,11 +92,13 @@ def statements_of(entry: MemberState) -> list[MemberStatement]:
     return [entry.record, *entry.accusations, *([entry.eviction] if entry.eviction else [])]
 
 
+@pytest.mark.slow
 @given(entries, entries)
 def test_adding_statements_individually_equals_a_merge(one: MemberState, other: MemberState) -> None:
     assert add_all(one, statements_of(other)) == merge(one, other)
 
 
+@pytest.mark.slow
 @given(st.lists(records, min_size=1, max_size=4), st.lists(st.one_of(accusations, evictions), max_size=6), st.randoms())
 def test_accusations_in_any_order_have_one_result(
     held: list[Record], accusations_against: list[MemberStatement], rng: Random

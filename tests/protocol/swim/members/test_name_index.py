@@ -150,6 +150,7 @@ def test_name_index_finds_the_exact_name_first() -> None:
 NAMES = ("a", "A", "ab", "aB", "AB")
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from((OLDER, YOUNGER, author(4))), st.sampled_from(NAMES), st.booleans())))
 def test_case_insensitive_lookup_matches_a_scan_after_any_changes(acts: list[tuple[Author, str, bool]]) -> None:
     held = Membership(ME.id, Settings.lan())

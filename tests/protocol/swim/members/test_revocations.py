@@ -51,6 +51,7 @@ def join(one: list[Revocation], other: list[Revocation]) -> list[Revocation]:
     return store_of([*one, *other]).listing()
 
 
+@pytest.mark.slow
 @given(histories, st.randoms(use_true_random=False))
 def test_revocations_order_does_not_matter(history: list[Revocation], rng: Random) -> None:
     shuffled = history + history[: len(history) // 2]
@@ -59,12 +60,14 @@ def test_revocations_order_does_not_matter(history: list[Revocation], rng: Rando
     assert root(store_of(shuffled)) == root(store_of(history))
 
 
+@pytest.mark.slow
 @given(histories, histories)
 def test_revocations_merge_is_commutative(one: list[Revocation], other: list[Revocation]) -> None:
     here, there = store_of(one).listing(), store_of(other).listing()
     assert join(here, there) == join(there, here)
 
 
+@pytest.mark.slow
 @given(histories, histories, histories)
 def test_revocations_merge_is_associative(
     one: list[Revocation], two: list[Revocation], three: list[Revocation]
@@ -73,6 +76,7 @@ def test_revocations_merge_is_associative(
     assert join(join(held[0], held[1]), held[2]) == join(held[0], join(held[1], held[2]))
 
 
+@pytest.mark.slow
 @given(histories)
 def test_revocations_merge_is_idempotent(history: list[Revocation]) -> None:
     held = store_of(history)
@@ -94,6 +98,7 @@ def test_revocation_merge_is_monotonic(history: list[Revocation], decision: Revo
     assert news == (after is decision)
 
 
+@pytest.mark.slow
 @given(histories, histories)
 def test_hashes_match_exactly_when_revocations_match(one: list[Revocation], other: list[Revocation]) -> None:
     here, there = store_of(one), store_of(other)
@@ -178,6 +183,7 @@ once = st.lists(
 """One revocation of each id."""
 
 
+@pytest.mark.slow
 @given(history=once, rng=st.randoms(use_true_random=False))
 @pytest.mark.usefixtures("four_shared")
 def test_shared_revocations_are_the_same_on_every_side(history: list[Revocation], rng: Random) -> None:
@@ -192,6 +198,7 @@ def test_shared_revocations_are_the_same_on_every_side(history: list[Revocation]
         assert root(held) == root(store_of(expected))
 
 
+@pytest.mark.slow
 @given(one=histories, other=histories)
 @pytest.mark.usefixtures("four_shared")
 def test_shared_revocations_converge_by_syncs(one: list[Revocation], other: list[Revocation]) -> None:

@@ -174,6 +174,7 @@ def test_shared_view_members_on_disk_are_not_contacted() -> None:
 # --- sharing ------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_shared_view_is_copy_on_write() -> None:
     """An engine copies a member's entry when it first changes it; the shared view and other engines keep theirs."""
     shared_view = shared_view_of(*MANY)
@@ -247,6 +248,7 @@ def test_shared_view_member_that_failed_returns() -> None:
     assert engine.round_trip_s(SUBJECT.id) is not None
 
 
+@pytest.mark.slow
 def test_shared_view_member_is_reaped() -> None:
     """A failed member of a shared view is reaped by one engine, and stays in the others."""
     shared_view = shared_view_of(*MANY)

@@ -3,6 +3,7 @@
 from hashlib import blake2b
 from random import Random
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -33,6 +34,7 @@ def test_view_hash_does_not_depend_on_order(view: dict[MemberId, bytes], rng: Ra
     assert one.encode_buckets() == other.encode_buckets()
 
 
+@pytest.mark.slow
 @given(marks, marks, st.booleans())
 def test_incremental_view_hash_matches_a_rebuild(
     before: dict[MemberId, bytes], after: dict[MemberId, bytes], is_asked: bool
@@ -48,6 +50,7 @@ def test_incremental_view_hash_matches_a_rebuild(
     assert view_hash.encode_buckets() == hash_of(after).encode_buckets()
 
 
+@pytest.mark.slow
 @given(marks, marks)
 def test_view_hash_leaves_its_shared_base_unchanged(shared: dict[MemberId, bytes], more: dict[MemberId, bytes]) -> None:
     base = hash_of(shared).share()
@@ -58,6 +61,7 @@ def test_view_hash_leaves_its_shared_base_unchanged(shared: dict[MemberId, bytes
     assert other.digest == hash_of(shared).digest
 
 
+@pytest.mark.slow
 @given(marks, marks)
 def test_view_hash_finds_exactly_the_buckets_that_differ(
     one: dict[MemberId, bytes], other: dict[MemberId, bytes]

@@ -64,6 +64,7 @@ def test_candidate_with_the_responders_own_name_is_refused_immediately() -> None
     assert verdict(started(), candidate("n1")) == [StreamVerdict(7, Refusal.NAME_IN_USE)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("answers", [True, False])
 def test_candidate_with_a_used_name_waits_for_the_holders_answer(answers: bool) -> None:
     """A candidate with a used name waits for the holder: an ack refuses it, silence admits it.

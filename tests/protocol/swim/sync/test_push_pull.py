@@ -49,6 +49,7 @@ def crowd(count: int) -> list[Statement]:
     return [author(1_000 + index).record(1_700_000_000_000, tags=tags) for index in range(count)]
 
 
+@pytest.mark.slow
 def test_sync_of_equal_views_is_short() -> None:
     """A sync of two equal views of 1,000 members takes two messages and 64 bytes at most."""
     one, other = pair(*crowd(1_000))
@@ -57,6 +58,7 @@ def test_sync_of_equal_views_is_short() -> None:
     assert conversation.size < 64
 
 
+@pytest.mark.slow
 def test_sync_of_ten_differences_in_a_thousand_moves_only_those() -> None:
     """Ten differing members among a thousand cost ten claims and less than 16 KiB."""
     people = crowd(1_000)
@@ -87,6 +89,7 @@ def test_sync_removes_every_kind_of_difference(forward: bool) -> None:
         assert member.entry.eviction
 
 
+@pytest.mark.slow
 def test_sync_of_two_thousand_unknown_members_has_bounded_frames() -> None:
     one, other = pair()
     one.handle_packet(0.0, PEER.id, packet(*crowd(2_000)))
@@ -267,6 +270,7 @@ def test_sync_sends_a_member_requested_twice_once() -> None:
     assert [len(m.claims) for m in answer if isinstance(m, SyncClaims)] == [1]
 
 
+@pytest.mark.slow
 def test_sync_frame_is_composed_when_it_is_sent(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each frame is composed when it is sent: for 2,000 requested members about a hundred are looked up at a time."""
     looked_up: list[SyncKey] = []
@@ -287,6 +291,7 @@ def test_sync_frame_is_composed_when_it_is_sent(monkeypatch: pytest.MonkeyPatch)
     assert len(looked_up) == 2_002  # the two of the pair, too
 
 
+@pytest.mark.slow
 def test_sync_with_a_slow_reader_holds_no_listing() -> None:
     """A sync with a slow reader holds no whole listing, so a peer that opens many streams does not fill the memory."""
     one, other = pair(*(author(3_000 + index).record() for index in range(2_000)))

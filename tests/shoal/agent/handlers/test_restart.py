@@ -41,6 +41,7 @@ async def agent(handler, **changes):
         node.ending.set()
 
 
+@pytest.mark.slow
 async def test_unsent_and_held_events_run_before_the_exit():
     async with agent("user=cat >> out") as node:
         await node.fire("held", b"held", coalesce=True)
@@ -51,6 +52,7 @@ async def test_unsent_and_held_events_run_before_the_exit():
     assert sorted(handled()) == [*"01234567", "held"]
 
 
+@pytest.mark.slow
 async def test_running_script_finishes_and_its_queue_runs_once_after_the_restart(monkeypatch):
     monkeypatch.setattr(dispatch, "DRAIN_S", 0.01)
     monkeypatch.setattr(dispatch, "FINISH_S", 0.01, raising=False)
@@ -84,6 +86,7 @@ async def test_webhook_request_in_flight_is_not_repeated(monkeypatch):
     assert names == ["a", "b"]
 
 
+@pytest.mark.slow
 async def test_steady_events_survive_a_restart(monkeypatch):
     monkeypatch.setattr(dispatch, "DRAIN_S", 0.01)
     fired = []
@@ -108,6 +111,7 @@ async def test_steady_events_survive_a_restart(monkeypatch):
     assert handled() == fired
 
 
+@pytest.mark.slow
 def test_sighup_during_startup_reloads_once_the_agent_is_up():
     Path("a.toml").touch()
     program = """

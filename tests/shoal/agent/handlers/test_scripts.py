@@ -177,6 +177,7 @@ async def test_member_events_of_serf_style_scripts_share_one_order(tmp_path):
     assert (tmp_path / "out").read_text().split() == ["leave", "join"]
 
 
+@pytest.mark.slow
 async def test_daemon_keeps_its_priority_and_can_write_after_the_agent_stops(tmp_path):
     node = MemoryNode()
     daemon = "for i in $(seq 400); do test -e go || sleep 0.05; done; head -c 200000 /dev/zero && nice > n; mv n out"
