@@ -88,7 +88,8 @@ class _Scheduler(trio.abc.Instrument):
         self._now = trio.lowlevel.current_clock().current_time
         self._iteration_start = self._now()
         self._polling_slots = trio.Semaphore(POLLING_MAX)
-        self._polling: list[trio.lowlevel.Task] = []
+        self._waiting: OrderedDict[trio.lowlevel.Task, None] = OrderedDict()
+        """The tasks that wait for budget, in arrival order. Trio may wake those that get a slot in another order."""
         self._has_head_run = False
         """The head of the queue runs in every iteration, even one that is over budget, so nobody starves."""
         self._jobs: OrderedDict[_QueuedJob, None] = OrderedDict()
@@ -106,18 +107,21 @@ class _Scheduler(trio.abc.Instrument):
 
     async def wait_for_budget(self, *, may_overtake: bool) -> None:
         task = trio.lowlevel.current_task()
-        async with self._polling_slots:
-            self._polling.append(task)
-            try:
+        self._waiting[task] = None
+        try:
+            async with self._polling_slots:
                 await trio.lowlevel.checkpoint()
                 while not self._may_run(task, may_overtake):
                     await trio.lowlevel.checkpoint()
-                self._has_head_run |= self._polling[0] is task
-            finally:
-                self._polling.remove(task)
+                self._has_head_run |= self._is_head(task)
+        finally:
+            del self._waiting[task]
+
+    def _is_head(self, task: trio.lowlevel.Task) -> bool:
+        return next(iter(self._waiting)) is task
 
     def _may_run(self, task: trio.lowlevel.Task, may_overtake: bool) -> bool:
-        if self._polling[0] is task:
+        if self._is_head(task):
             return not (self.is_over_budget() and self._has_head_run)
         return may_overtake and not self.is_over_budget()
 
