@@ -25,6 +25,7 @@
 # interpreter.
 
 NODES ?= 5
+FAST_WORKERS ?= 2
 WORKERS ?= 3
 PROCESS_WORKERS ?= 6
 VENV := .venv
@@ -95,9 +96,9 @@ style: setup
 lint: style
 	$(BIN)/mypy
 
-# The three selections are disjoint. Tests that start processes wait more than they compute, so they get more workers,
-# and the tests of one file share a cluster and stay on one worker.
-DEFAULT_TESTS := -n $(WORKERS) --dist worksteal -m "not slow and not long"
+# The three selections are disjoint. Each worker collects every test, so the fast tests get few. Tests that start
+# processes wait more than they compute, so they get many; those of one file share a cluster and stay on one worker.
+DEFAULT_TESTS := -n $(FAST_WORKERS) --dist worksteal -m "not slow and not long"
 SLOW_TESTS := -n $(WORKERS) --dist worksteal -m "slow and not end_to_end and not long"
 PROCESS_TESTS := -n $(PROCESS_WORKERS) --dist loadfile --no-loadscope-reorder -m "slow and end_to_end and not long"
 

@@ -61,6 +61,7 @@ def test_protocol_takes_randomness_as_an_argument(modules):
     assert [(name, node.lineno) for name, nodes in pure.items() for node in nodes if _creates_randomness(node)] == []
 
 
+@pytest.mark.slow
 def test_packages_are_imported_through_shoal(modules):
     """Importing both `shoal.node` and `node` would define every class twice."""
     imports = [(name, imported) for name, nodes in modules.items() for imported in _imported(nodes, modules)]

@@ -101,6 +101,7 @@ async def test_method_is_checked_before_the_scope(name: str, rule: str, acl: boo
         assert set(routes[rule]) <= set(re.split(", *", answer.headers["allow"]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("acl", [False, True], ids=["open", "acl"])
 @pytest.mark.parametrize(("name", "rule"), CASES)
 async def test_each_route_requires_its_scope_or_admin(name: str, rule: str, acl: bool) -> None:

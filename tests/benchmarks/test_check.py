@@ -313,6 +313,7 @@ def test_kernel_labels_are_unique() -> None:
     assert len(BY_LABEL) == len(KERNELS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kernel", KERNELS, ids=lambda kernel: kernel.label)
 def test_kernel_can_be_repeated(kernel: Kernel) -> None:
     calls = kernel.prepare()

@@ -110,6 +110,7 @@ ACTS: dict[str, Callable[[Crowd], None]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("act", ACTS.values(), ids=ACTS.keys())
 def test_change_cost_is_independent_of_cluster_size(act: Callable[[Crowd], None]) -> None:
     few, many = (count_lines(partial(act, crowd(size))) for size in (FEW, MANY))

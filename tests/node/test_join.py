@@ -27,6 +27,7 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
         yield node
 
 
+@pytest.mark.slow
 async def test_join_limits_concurrent_attempts(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     """Eight addresses are tried at a time. Untried and silent addresses get different reasons."""
     tried: list[Address] = []

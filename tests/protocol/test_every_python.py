@@ -67,6 +67,7 @@ def test_characters_are_the_same_under_every_python(python: str) -> None:
     assert letters["taken though not printable"] == ["Cn", "Co", "Zs"]  # unassigned, private, and spaces
 
 
+@pytest.mark.slow
 def test_golden_bytes_are_the_same_under_every_python(python: str) -> None:
     """Golden bytes decode and encode to themselves under every Python, and tags may have the same characters."""
     wire = ask(python, SEEDS[0])["wire"]

@@ -30,6 +30,7 @@ def replace(world: World, old: Node, seed: Node, *, same_address: bool = False) 
     return new
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seats", [None, 5])
 @pytest.mark.parametrize("same_address", [True, False])
 @pytest.mark.parametrize("old_is", ["undetected", "restarting", "failed", "left"])

@@ -310,6 +310,7 @@ def _assert_answered(found: tuple[int, str, MemoryNode], status: int, words: str
     assert "\n" not in found[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("fields", "status", "words"), CHECKS, ids=str)
 async def test_check_validation_matches_consul(fields: dict[str, Any], status: int, words: str) -> None:
     _assert_answered(await _register("check", {"ID": "c", "Name": "c", **fields}), status, words)

@@ -50,6 +50,7 @@ PROGRAMS: tuple[dict[str, str], ...] = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("headers", PAGES)
 @pytest.mark.parametrize("path", CHANGING_GETS)
 async def test_web_page_cannot_write_with_get(path: str, headers: dict[str, str]) -> None:

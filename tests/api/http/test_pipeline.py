@@ -158,6 +158,7 @@ def test_no_url_builders_are_compiled(make, monkeypatch) -> None:
     assert len(list(make(MemoryNode()).url_map.iter_rules())) > 40
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_replayed", [False, True])
 async def test_queued_read_is_dropped_only_if_its_client_disconnects(monkeypatch, is_replayed: bool) -> None:
     """A request that is pipelined behind a queued one is served too."""

@@ -37,6 +37,7 @@ CASES = [
 PYTHON_WORD = re.compile(r"\b(str|int|float|bool|dict|list|None|NoneType|tuple|True|False|Struct|msgspec)\b")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("method", "path", "body"), CASES)
 async def test_body_errors_use_json_type_names(method: str, path: str, body: Any) -> None:
     """No value of a wrong type puts a Python type into the response, or causes an internal error."""

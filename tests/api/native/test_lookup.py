@@ -39,6 +39,7 @@ async def test_bad_requests(target, status):
     assert (await fetch(view, "GET", f"/v1/cluster/{target}")).status == status
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("query", "options"),
     [("", {}), ("&tag=role=db", {"tags": {"role": "db"}}), ("&weight_tag=w", {"weight_tag": "w"})],

@@ -134,6 +134,7 @@ async def test_peeked_message_stays_until_it_is_acknowledged() -> None:
     assert [(await anext(view.messaging.inbox)).payload for _ in "ab"] == [b"a", b"b"]
 
 
+@pytest.mark.slow
 async def test_message_is_not_given_to_a_reader_that_has_disconnected() -> None:
     """The server waits a second after the end of the input, in case the client has only closed its sending half."""
     view = MemoryNode()
@@ -162,6 +163,7 @@ async def test_hypercorn_disconnects_a_half_closed_reader_and_keeps_the_message(
     assert view.messaging.inbox.waiting_count == 1
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("direct_asgi")
 async def test_half_closed_reader_gets_its_messages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("shoal.api.http.server.connection.HALF_CLOSED_S", 20.0)

@@ -159,6 +159,7 @@ def test_every_route_is_documented_with_its_scope(name: str) -> None:
     assert stated == {(path, method): scope for path, methods in routes.items() for method, scope in methods.items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "path", "method"), CASES)
 async def test_handlers_have_exactly_the_documented_inputs_and_responses(
     name: str, path: str, method: str, monkeypatch: pytest.MonkeyPatch

@@ -191,6 +191,7 @@ async def test_rejected_invitation_leaves_the_peer_revoked(node: Node) -> None:
     assert _is_revoked(node)
 
 
+@pytest.mark.slow
 async def test_timed_out_invitation_leaves_the_peer_revoked(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(invitation_module, "INVITE_LONGEST_S", 0.3)
     await node.revoker.revoke(SOMEBODY, revoked=True)

@@ -96,6 +96,7 @@ async def test_children_are_killed_on_timeout_or_cancellation(tmp_path, mock_clo
     await until(lambda: has_exited(int(file.read_text())), 20)
 
 
+@pytest.mark.slow
 async def test_command_is_retried_and_its_arguments_stay_private(tmp_path, caplog):
     file = tmp_path / "seeds"
     seed = f"exec:true hunter2, && cat {file}"

@@ -89,6 +89,7 @@ def test_host_named_file_is_still_a_host():
     assert parse_source("file:7946") is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["file", "srv"])
 async def test_source_is_read_again_until_it_lists_a_member(tmp_path, server, kind):
     (file := tmp_path / "my seeds").write_text("")

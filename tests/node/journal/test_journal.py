@@ -167,6 +167,7 @@ async def test_an_idle_node_marks_the_file_without_writing_and_records_its_stop(
     assert any("shutdown" in text for text in await read(journal, "agent", "text"))
 
 
+@pytest.mark.slow
 async def test_a_suspension_is_downtime(path, monkeypatch):
     monkeypatch.setattr(module, "TOUCH_S", 0.02)
     monkeypatch.setattr(module, "PAUSE_MIN_S", 0.0)

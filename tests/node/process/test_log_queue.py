@@ -93,6 +93,7 @@ async def test_overflow_is_counted_and_reported_at_the_gap(
         assert gated.drain() == ["first", "0", "1", "2", log_queue.DROPPED % 7, "last"]
 
 
+@pytest.mark.slow
 async def test_stopping_a_node_flushes_its_log(tmp_path: Path, gated: Gated) -> None:
     """A program may close its handlers, or call os._exit, right after the block."""
     async with trio.open_nursery() as nursery:

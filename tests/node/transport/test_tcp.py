@@ -190,6 +190,7 @@ async def open_and_hold(parts: NodeHarness, address: Address) -> trio.SocketStre
     return stream
 
 
+@pytest.mark.slow
 async def test_stream_keeps_its_slot_until_the_peer_closes(
     served: Served, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -56,6 +56,7 @@ async def open_peer(config, name, *others):
         yield node
 
 
+@pytest.mark.slow
 async def test_watch_outlives_the_limits_of_other_streams(config, mock_clock):
     mock_clock.rate = 1
     async with open_node(config("a")) as a, open_peer(config, "b", a) as b:
@@ -126,6 +127,7 @@ async def test_lost_watch_accuses_nobody_and_is_reopened(config, end):
         assert (events(a, b), events(b, a)) == (["watch-closed"], [])
 
 
+@pytest.mark.slow
 async def test_reload_keeps_the_watches(config):
     async with open_node(config("a")) as a, open_peer(config, "b", a) as b:
         before = watches(a), watches(b)
@@ -143,6 +145,7 @@ async def test_leave_causes_no_suspicion(config):
         assert events(a, c) == events(b, c) == ["member-leave"]
 
 
+@pytest.mark.slow
 async def test_shutdown_closes_the_watches_on_both_sides(config):
     async with open_node(config("a")) as a:
         before = open_files()

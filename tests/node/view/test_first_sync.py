@@ -117,6 +117,7 @@ async def test_alias_of_another_node_has_no_result_before_the_sync(start):
         assert a.node.services.check("b").output
 
 
+@pytest.mark.slow
 async def test_embedded_read_outlasts_seeds_that_are_down(start, monkeypatch):
     monkeypatch.setattr(peer_table, "GIVE_UP_S", 0.5)
     async with start("a", "b") as a:

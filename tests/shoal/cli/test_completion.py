@@ -105,6 +105,7 @@ def silent_server() -> Iterator[str]:
         yield f"http://127.0.0.1:{server.getsockname()[1]}"
 
 
+@pytest.mark.slow
 def test_completion_times_out_on_an_unresponsive_agent(complete, silent_server, monkeypatch):
     monkeypatch.setattr(completion, "TIMEOUT_S", 0.3)
     begun = time.monotonic()

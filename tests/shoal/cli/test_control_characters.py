@@ -130,6 +130,7 @@ def test_error_response_is_printed_on_one_line(agent: FakeAgent, run: Run, argum
     assert line.startswith("shoal: ")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("answer", [SPITE.encode(), b'"' + SPITE.encode("unicode_escape") + b'"', b"[]", b"{}", b"5"])
 @pytest.mark.parametrize("arguments", COMMANDS)
 def test_invalid_response_is_rejected_on_one_line(agent: FakeAgent, run: Run, arguments: str, answer: bytes) -> None:

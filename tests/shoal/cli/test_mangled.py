@@ -267,6 +267,7 @@ COMMANDS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", MANGLED)
 @pytest.mark.parametrize("line", COMMANDS)
 def test_command_rejects_a_damaged_file(

@@ -15,6 +15,8 @@ from shoal.simulations.report.page import PER_RUN_MAX
 from shoal.simulations.result import Moment, Result, Violation
 from tests.simulations.report.invented import invent_campaign, invent_long_partition, invent_result
 
+pytestmark = pytest.mark.slow
+
 pytest.importorskip("matplotlib", reason="the plots need matplotlib")
 
 VOID = {"meta", "br", "link", "img", "hr", "input"}
@@ -84,7 +86,6 @@ def whole(tmp_path_factory: pytest.TempPathFactory) -> str:
     return write(tmp_path_factory.mktemp("whole"), invent_campaign(12))
 
 
-@pytest.mark.slow
 def test_page_is_self_contained(broken: str) -> None:
     """Nothing in the page is fetched from anywhere, and nothing in it runs."""
     page = broken
@@ -112,7 +113,6 @@ def test_page_is_well_formed_with_valid_anchors(broken: str) -> None:
     assert {"summary", "violations", "detection", "traffic", "run"} <= pointed
 
 
-@pytest.mark.slow
 def test_each_plot_has_a_screen_reader_label(whole: str) -> None:
     labels = re.findall(r'<svg class="plot[^>]*role="img" aria-label="([^"]*)"', whole)
     assert len(labels) == whole.count('<svg class="plot') == 4
@@ -134,7 +134,6 @@ def test_page_lists_the_replay_command_of_every_failing_run(tmp_path: Path) -> N
     assert [command for command in broken if f"{command}" not in text] == []
 
 
-@pytest.mark.slow
 def test_page_limits_the_violations_shown_per_run(tmp_path: Path) -> None:
     many = tuple(Violation("order", 1.0, f"n{number}", f"seen {number}") for number in range(PER_RUN_MAX + 3))
     page = write(tmp_path, [replace(invent_result("crash", 1), violations=many)])
@@ -148,7 +147,6 @@ def test_page_states_that_nothing_was_violated(whole: str) -> None:
     assert "No violation in 12 runs." in whole
 
 
-@pytest.mark.slow
 def test_page_escapes_all_text_from_results(tmp_path: Path) -> None:
     """Markup in any text of a result, or in the page's title, arrives as text."""
     run = invent_result("crash", 1)
@@ -222,7 +220,6 @@ def test_page_of_many_scenarios_is_bounded(tmp_path: Path) -> None:
     assert "further runs with a violation not listed" in page
 
 
-@pytest.mark.slow
 def test_traffic_axis_is_logarithmic_with_a_flooder(tmp_path: Path) -> None:
     run = invent_result("liar", 1)
     flooded = replace(run, traffic=(*run.traffic[:-1], replace(run.traffic[-1], datagrams=900_000)))
@@ -231,7 +228,6 @@ def test_traffic_axis_is_logarithmic_with_a_flooder(tmp_path: Path) -> None:
     assert {">10<", ">100<", ">1,000<"} <= set(re.findall(r">[0-9,]+<", section))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "bare",
     [
@@ -253,7 +249,6 @@ def test_report_without_results_is_rejected(tmp_path: Path) -> None:
     assert not path.exists()
 
 
-@pytest.mark.slow
 def test_unwritable_report_path_is_named_in_the_error(tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest, match=r"cannot write .*missing"):
         write_report(tmp_path / "missing" / "a.html", [invent_result("crash", 1)], title="Simulations", about={})

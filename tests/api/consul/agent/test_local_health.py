@@ -143,6 +143,7 @@ async def test_service_health_prefix_is_redirected() -> None:
     assert (answer.status, answer.headers["location"]) == (301, f"{BY_ID}/")
 
 
+@pytest.mark.slow
 async def test_maintenance_check_has_its_type() -> None:
     """The check of a maintenance has the type `maintenance`, and does not count as run by the agent."""
     view = await _view(w1="passing")

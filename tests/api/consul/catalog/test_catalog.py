@@ -239,6 +239,7 @@ def shared_app():
     return make_consul_app(MemoryNode())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", LISTINGS)
 @pytest.mark.parametrize(
     ("query", "sentence"),

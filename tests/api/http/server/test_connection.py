@@ -27,6 +27,7 @@ async def test_connection_idle_is_closed(monkeypatch: pytest.MonkeyPatch) -> Non
             assert await slow.read_until(b"never") == b""
 
 
+@pytest.mark.slow
 async def test_busy_connection_is_not_idle(monkeypatch: pytest.MonkeyPatch) -> None:
     """A request in service may take longer than a connection may be idle."""
     monkeypatch.setattr(connection_limit, "KEEP_ALIVE_S", 0.1)

@@ -198,6 +198,7 @@ async def test_silent_connections_do_not_block_other_clients() -> None:
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 @both_servers
 async def test_serve_reserves_connections_for_supervisors() -> None:
     """While all connections are busy, only /livez and /readyz are answered."""

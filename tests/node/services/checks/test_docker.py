@@ -72,6 +72,7 @@ async def test_docker_keeps_the_tail_of_long_output(path: str) -> None:
     assert result.output == "Captured 4096 of 9000 bytes\n...\n" + "a" * 96 + "b" * 4_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("answers", "words"),
     [

@@ -136,6 +136,7 @@ async def _drip(stream: trio.abc.Stream, head: bytes) -> None:
         await stream.send_all(b".")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fields", "timeout_s"),
     [

@@ -33,6 +33,7 @@ async def test_tcp_connection_passes(host: str, asked: str) -> None:
         assert result == CheckResult(CheckStatus.PASSING, f"TCP connect {text}: Success")
 
 
+@pytest.mark.slow
 async def test_tcp_use_tls_needs_a_handshake_and_a_matching_certificate(
     certificate: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:

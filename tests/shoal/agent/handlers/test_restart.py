@@ -70,6 +70,7 @@ async def test_running_script_finishes_and_its_queue_runs_once_after_the_restart
     assert handled() == [*"01234"]
 
 
+@pytest.mark.slow
 async def test_webhook_request_in_flight_is_not_repeated(monkeypatch):
     names = []
 

@@ -232,6 +232,7 @@ async def test_retry_after_delays_the_retry_within_bounds(receiver, tmp_path, mo
     assert low_s <= delay_s <= high_s
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("format", "status", "is_final"),
     [
