@@ -8,7 +8,7 @@
 #               the tests that are too slow for CI: seed sweeps, whole benchmarks, mixed-version clusters, the
 #               lowest and newest dependencies on each installed Python, and package builds (those need root, lintian,
 #               buildah and debootstrap)
-# make coverage branch coverage of protocol, node and api under `make test`, and then with `make test-slow` added
+# make coverage branch coverage of the product under `make test`, and then with `make test-slow` added
 # make setup    install the development environment in .venv
 # make format   fix what ruff can fix
 # make clients  fetch Serf, Consul, Prometheus, Alertmanager, VictoriaMetrics, Traefik, Nomad, HAProxy, Unbound, npm's
@@ -21,8 +21,8 @@
 # make deb      build dist/shoal_VERSION_ARCH.deb; see deploy/README.md
 # make release  run every test, a campaign and the benchmark limits, then build dist/; takes about an hour
 #
-# `make up` and `make test` need only make and Python 3.11 or later with venv. PYTHON=/path/to/python selects the
-# interpreter.
+# `make up`, `make test` and `make test-slow` need only make and Python 3.11 or later with venv. PYTHON=/path/to/python
+# selects the interpreter.
 
 NODES ?= 5
 FAST_WORKERS ?= 2

@@ -68,6 +68,7 @@ def test_packages_are_imported_through_shoal(modules):
     assert [(name, imported) for name, imported in imports if imported.partition(".")[0] in PACKAGES] == []
 
 
+@pytest.mark.slow
 def test_no_import_cycles(modules):
     """No module imports itself through others."""
     graph = {name: {*_imported(nodes, modules)} & modules.keys() - {name} for name, nodes in modules.items()}

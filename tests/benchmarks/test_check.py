@@ -197,6 +197,7 @@ def test_startup_counts_detect_a_heavy_import(tmp_path: Path, monkeypatch: pytes
     assert any(row.is_loss for row in compare(before, measure_start()))
 
 
+@pytest.mark.end_to_end
 def test_failed_startup_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "shoal.py").write_text("raise SystemExit('broken on purpose')\n")
     monkeypatch.chdir(tmp_path)

@@ -123,6 +123,7 @@ def test_agent_serves_what_the_released_member_stored(tmp_path, release, source)
             agent.kill()
 
 
+@pytest.mark.smoke
 @pytest.mark.parametrize("release", ["e2c9dfd5"])
 def test_spooled_entries_join_the_journal_once(tmp_path, release):
     """They follow the entries of the database, and a second start does not repeat them."""

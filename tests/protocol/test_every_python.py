@@ -77,6 +77,7 @@ def test_golden_bytes_are_the_same_under_every_python(python: str) -> None:
     assert wire["taken"] == ask(sys.executable, SEEDS[0])["wire"]["taken"]
 
 
+@pytest.mark.slow
 def test_coordinates_are_the_same_under_every_python(python: str) -> None:
     """Coordinates are bit-identical, so a simulated run can be replayed under another Python."""
     coordinate = ask(python, SEEDS[0])["coordinate"]

@@ -277,6 +277,7 @@ async def test_slack_messages_escape_the_text_of_users(receiver, tmp_path, kind)
     assert len(message["text"]) < 3_000
 
 
+@pytest.mark.slow
 async def test_slack_gets_every_event_at_one_request_a_second(tmp_path, monkeypatch, autojump_clock):
     times, names, done = [], [], trio.Event()
 
