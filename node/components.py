@@ -137,8 +137,8 @@ class Components:
         self.streams = StreamServer(driver, state.identity, self.join_tokens.secrets, self.join_tokens.redeem)
         self.caller = Caller(driver, self.streams)
         join = renew_keys_on_rejection(config, state, driver, self.caller.join)
-        self.dialer = self.dialler = Dialer(self.resolve, join)
-        self.presence = Presence(driver, state, config, self.dialer, self.completeness)
+        self.dialer = self.dialler = Dialer(self.resolve, join, self.caller.is_own_address)
+        self.presence = Presence(driver, state, config, self.dialer, self.completeness, self.streams.refusals)
         self.seeds = self.presence.seeds
         self._tags = Tags(driver, state, self.record_lock)
         self.address_watch = AddressWatch(driver, config.advertise, self.record_lock)
@@ -172,6 +172,7 @@ class Components:
         self.catalog.nodes.update_member(engine.context.own_id)
         self.services.publish_all()
         self.external.publish_all()
+        self.completeness.publish_count()
         self.member_list.restore()
         if state.left and config.stay_out:
             self.seeds.pause()
@@ -248,6 +249,7 @@ class Components:
         """Invalidate cached responses and wake blocking queries: the known-leader header may have changed."""
         self._changes += 1
         self.catalog.topics.touch_all()
+        self.presence.update_readiness()
 
     def _live_ids(self) -> tuple[MemberId, ...]:
         return () if self.driver.engine.local.has_left else self.driver.engine.membership.live_ids()

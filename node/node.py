@@ -103,7 +103,7 @@ class Node(Components):
             InvalidRequest: if a status is unknown.
         """
         wanted = as_statuses(statuses)
-        return sorted((m for m in self.membership if not wanted or m.status in wanted), key=lambda m: m.id)
+        return [member for member in self.member_list.members() if not wanted or member.status in wanted]
 
     async def changes(
         self, after: int | None = None, *, kinds: str | Iterable[str] = "member"
@@ -168,16 +168,15 @@ class Node(Components):
 
     @property
     def unjoined_reason(self) -> str:
-        """Why this node has failed to join so far, or an empty string if it has joined or has nobody to join."""
-        refusals = "" if self.membership.live_count > 1 else self.streams.refusals.reason
-        return "; ".join(filter(None, (self.presence.unjoined_reason, refusals)))
+        """Why this node has failed to join so far, or an empty string once it has joined or started a cluster."""
+        return self.presence.unjoined_reason
 
     @property
     def alone_note(self) -> str:
         """Why this node is alone, if that is not an error. Otherwise an empty string."""
         if self.is_waiting:
             return "this node has been alone since it left: run `shoal join ADDRESS` to rejoin its former peers"
-        return self.seeds.alone_note or ("" if self.presence.unjoined_reason else self.seeds.unjoined_reason)
+        return self.seeds.alone_note or ("" if self.unjoined_reason else self.presence.join_failure)
 
     @property
     def storage_failure(self) -> str:
@@ -298,12 +297,19 @@ class Node(Components):
         Returns:
             False if there is no such member.
         """
-        if (member := self.member_list.find(node)) is None:
+        if (member := self.member_list.find(node)) is not None:
+            id, name = member.id, member.name
+            self.member_list.force_leave(member, prune=prune)
+        elif (reaped := self.completeness.find_missing(node)) is not None:
+            id, name = reaped, self.completeness.name_of(reaped)
+            self.completeness.dismiss(id)
+            if prune:
+                self.driver.perform(self.engine.forget_contact(self.driver.now, id))
+        else:
             return False
-        self.member_list.force_leave(member, prune=prune)
         await self._state.flush("the member was removed from the list" if prune else "the member was marked as left")
         text = "was pruned" if prune else "was forced to leave"
-        self.history.record_action("force-leave", member.name, text, id=format_ulid(member.id))
+        self.history.record_action("force-leave", name, text, id=format_ulid(id))
         return True
 
     # --- tags and published values --------------------------------------------------------------

@@ -40,6 +40,7 @@ from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.admission import Terms
 from shoal.protocol.swim.own_record import Profile, first_incarnation
 from shoal.protocol.version import PROTOCOL
+from shoal.protocol.wire.statement import CAPABILITIES, COUNTS_FACTS
 
 N = TypeVar("N", bound=Node)
 
@@ -181,4 +182,5 @@ def _compose_profile(config: Config, state: State, advertised: Address, license_
         license_id=license_id,
         display_name=config.display_name if changed_name is None else changed_name,
         tags=config.replace(tags=state.changed_tags(config.tags)).record_tags(),
+        capabilities=CAPABILITIES | COUNTS_FACTS,
     )

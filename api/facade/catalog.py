@@ -258,8 +258,7 @@ class CatalogView:
 
     def missing(self) -> dict[str, str]:
         """Return the names of the members that this node has yet to hear from, by ID."""
-        members = filter(None, map(self._node.member_list.find, map(format_ulid, self.sync.missing())))
-        return {format_ulid(member.id): self._node.member_list.shown_name(member) for member in members}
+        return {format_ulid(id): self.sync.name_of(id) for id in self.sync.missing()}
 
     def alive_addresses(self, datacenter: str) -> Sequence[str]:
         """Return the addresses of all alive members in a datacenter, sorted."""

@@ -61,7 +61,7 @@ class ClusterOperations:
             while node.membership.live_count <= 1:
                 await node.event_log.wait_above(node.event_log.index)
         if scope.cancelled_caught:
-            raise TimeoutError(node.unjoined_reason or f"no other member is alive after {timeout_s:g} s")
+            raise TimeoutError(node.presence.join_failure or f"no other member is alive after {timeout_s:g} s")
 
     async def leave(self, stay: bool, by: str = "requested by the application") -> None:
         """Announce a leave and wait for it to spread; unless `stay`, the node then stops. `by` goes to the log."""

@@ -113,9 +113,9 @@ class Facade:
         return self._node.engine.context.awareness.score
 
     def health(self) -> Health:
-        """Check readiness: the node has joined if it has seeds, has not left, has synced and can write to its disk."""
+        """Check readiness: the node has joined or started a cluster, has not left, and can write to its disk."""
         node = self._node
-        reasons = (node.away_reason or node.unjoined_reason or node.completeness.unready_reason, node.storage_failure)
+        reasons = (node.away_reason or node.presence.unready_reason, node.storage_failure)
         reason = "; ".join(filter(None, reasons))
         return Health(not reason, reason, tuple(filter(None, (node.alone_note, *self.licensing.warnings()))))
 

@@ -33,7 +33,7 @@ class MemberView:
     """The gossip address."""
     status: Status
     serf_status: Status
-    """The status as Serf reports it, never suspect. A member that was suspect when first seen counts as failed."""
+    """The status as Serf reports it: a suspect counts as alive."""
     tags: Mapping[str, str]
     """The user's tags, without `region` and `dc`."""
     incarnation: int
@@ -112,8 +112,9 @@ class Members:
         return None if member is None else self.get(member.id)
 
     def is_awaited(self, text: str) -> bool:
-        """Return whether a name or ID is that of a member of the previous run that is not shown yet."""
-        return self._list.find(text) is not None and self.find(text) is None
+        """Return whether a name or ID is that of a missing member that is not shown yet, or has been reaped."""
+        is_known = self._list.find(text) is not None or self._node.completeness.find_missing(text) is not None
+        return is_known and self.find(text) is None
 
     def namesakes(self, id: str) -> list[MemberView]:
         """Return up to `NAMESAKES_MAX` other listed members that have the same name as this one, live ones first."""

@@ -43,7 +43,7 @@ class Peers:
 
     def list(self) -> Iterator[PeerAnswer]:
         """Yield the peers in ID order, reading each when it is reached."""
-        members = map(self._node.membership.get, [member.id for member in self._node.members()])
+        members = map(self._node.membership.get, sorted(member.id for member in self._node.membership))
         return (self._peer(member) for member in members if member is not None and self._is_peer(member))
 
     def get(self, id: str) -> PeerAnswer | None:

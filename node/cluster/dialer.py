@@ -106,11 +106,23 @@ class Caller:
 class Dialer:
     """Joins through names, and remembers when it last tried each address."""
 
-    def __init__(self, resolve: Callable[[str], Awaitable[list[Address]]], join: Join) -> None:
+    def __init__(
+        self,
+        resolve: Callable[[str], Awaitable[list[Address]]],
+        join: Join,
+        is_own_address: Callable[[Address], bool] = lambda _: False,
+    ) -> None:
         self.resolve = resolve
         self.join = join
+        self._is_own_address = is_own_address
+        self._echoed: OrderedDict[Address, None] = OrderedDict()
+        """The addresses at which a join has reached this node itself."""
         self._tried_at: OrderedDict[Address, float] = OrderedDict()
         """Least recently tried first."""
+
+    def is_self(self, address: Address) -> bool:
+        """Return whether an address is known to lead to this node."""
+        return self._is_own_address(address) or address in self._echoed
 
     def choose(self, addresses: Sequence[Address]) -> list[Address]:
         """Return the addresses to try next: those never tried, then those tried longest ago."""
@@ -148,6 +160,8 @@ class Dialer:
         async def run(address: Address, ended: trio.Event) -> None:
             attempts.append(attempt := await self.join(address))
             ended.set()
+            if attempt.is_self:
+                put_bounded(self._echoed, address, None, ADDRESSES_MAX)
             if attempt.joined:
                 nursery.cancel_scope.cancel()
 

@@ -2,6 +2,9 @@
 
 Presence controls two other components. The seeds are only retried while the node wants to be a member, and catalog
 reads only wait for a sync while one can be expected.
+
+Readiness is a latch. Until a node has joined or started a cluster, it depends on seeds and former peers. After that
+only the node's own condition counts, because a name server or a stranger must not take a serving node out of rotation.
 """
 
 import logging
@@ -17,8 +20,9 @@ from shoal.node.cluster.seeds import Seeds
 from shoal.node.config.config import Config
 from shoal.node.config.seed_source import parse_source
 from shoal.node.storage.state import State
+from shoal.node.transport.contact_refusals import ContactRefusals
 from shoal.node.transport.driver import Driver
-from shoal.node.view.completeness import Completeness
+from shoal.node.view.completeness import STOPPING, Completeness
 from shoal.protocol.address import Address
 from shoal.protocol.swim.effects import Expelled, LeaveEnded, PersistPresence, RestartAnnounced, SteppedDown, Synced
 from shoal.protocol.swim.peer_table import FirstSync
@@ -34,7 +38,13 @@ class Presence:
     """Joins and leaves on behalf of a `Node`, whose methods document the contract."""
 
     def __init__(
-        self, driver: Driver, state: State, config: Config, dialer: Dialer, completeness: Completeness
+        self,
+        driver: Driver,
+        state: State,
+        config: Config,
+        dialer: Dialer,
+        completeness: Completeness,
+        refusals: ContactRefusals,
     ) -> None:
         self._driver = driver
         self._engine = driver.engine
@@ -44,6 +54,8 @@ class Presence:
         self._configured_seeds = config.join
         self._dialer = dialer
         self._completeness = completeness
+        self._refusals = refusals
+        self._was_ready = False
         self._leave_ended = trio.Event()
         self._restart_announced = trio.Event()
         # A failed member counts as known, so that a node keeps running through a network outage.
@@ -54,6 +66,7 @@ class Presence:
             self._resolve_seed,
             self._on_only_own_seeds,
             lambda: self.discovery.restart() if self.discovery else None,
+            lambda: self._was_ready,
         )
         self.discovery: Discovery | None = None
         if config.discover is not None:
@@ -79,10 +92,32 @@ class Presence:
         return "this node has left its cluster" if self._engine.local.has_left else ""
 
     @property
+    def join_failure(self) -> str:
+        """Why neither the seeds nor the former peers have led to a cluster, or an empty string."""
+        return _join_reasons(self.seeds.unjoined_reason, self._rejection)
+
+    @property
+    def _rejection(self) -> str:
+        return "" if self._membership.live_count > 1 else self._refusals.reason
+
+    @property
     def unjoined_reason(self) -> str:
-        """Why the seeds have not led to a cluster. The last survivor of a cluster expects no response from them."""
-        is_survivor = self._peers.first_sync is FirstSync.RESTARTED and not self._completeness.is_partial
-        return "" if is_survivor and not self.seeds.is_rejected else self.seeds.unjoined_reason
+        """The `join_failure` if it keeps this node from being ready. A restarted node does not need silent seeds."""
+        if self._was_ready:
+            return ""
+        needs_seeds = self._peers.first_sync is FirstSync.JOINING or not self._completeness.is_readable
+        return self.join_failure if needs_seeds or self.seeds.is_rejected else self._rejection
+
+    @property
+    def unready_reason(self) -> str:
+        """Why clients should be sent elsewhere, or an empty string."""
+        if self._completeness.is_stopping:
+            return STOPPING
+        return "" if self._was_ready else self.unjoined_reason or self._completeness.unready_reason
+
+    def update_readiness(self) -> None:
+        """Close the latch if the node is ready. Call this whenever its view changes."""
+        self._was_ready = self._was_ready or not (self.away_reason or self.unready_reason)
 
     def choose_seeds(self) -> tuple[str, ...]:
         """Return the configured seeds, or else the stored ones unless the node has left."""
@@ -93,8 +128,15 @@ class Presence:
         """Delay cluster-wide reads until the first sync, unless this node is meant to be alone."""
         is_out = self.away_reason or self.seeds.is_paused
         expects_cluster = self.choose_seeds() or self.discovery or self._seeks_former_members
-        if expects_cluster and not is_out and self._peers.first_sync is not FirstSync.RESTARTED:
-            self._completeness.start(FirstSync.JOINING)
+        if expects_cluster and not is_out and not self._completeness.is_restored:
+            self._start_joining()
+        self.update_readiness()
+
+    def _start_joining(self) -> None:
+        self._was_ready = False
+        self._completeness.start(FirstSync.JOINING)
+        if not (self.choose_seeds() or self.discovery):
+            self._completeness.stop_joining(seeks_former_members=True)
 
     async def join(self, addresses: Sequence[str], timeout_s: float) -> list[Attempt]:
         """Join through each address, and return the results in the same order."""
@@ -147,14 +189,12 @@ class Presence:
     async def _resolve_seed(self, seed: str) -> list[Address]:
         """Resolve a seed. Stored seeds come from the API, so only configured ones may name a file or SRV records."""
         if seed in self._configured_seeds and (source := parse_source(seed)) is not None:
-            own = (self._engine.local.profile.address, self._driver.datagrams.address)
-            return await resolve_source(source, self._dialer.resolve, own)
+            return await resolve_source(source, self._dialer.resolve)
         return await self._dialer.resolve(seed)
 
     def _on_only_own_seeds(self) -> None:
-        is_searching = self._seeks_former_members or (self.discovery and self.discovery.is_searching)
-        if self._peers.first_sync is FirstSync.JOINING and not is_searching:
-            self._completeness.start(FirstSync.DONE)
+        if not (self.discovery and self.discovery.is_searching):
+            self._completeness.stop_joining(seeks_former_members=self._seeks_former_members)
 
     def _on_nobody_discovered(self) -> None:
         if not self.seeds.seeds or self.seeds.is_first:
@@ -169,7 +209,7 @@ class Presence:
             self._stay_alone()
         else:
             self.seeds.resume()
-            self._completeness.start(FirstSync.JOINING)
+            self._start_joining()
 
     def _on_excluded(self, effect: Expelled | SteppedDown) -> None:
         self._stay_alone()
@@ -179,3 +219,7 @@ class Presence:
     def _stay_alone(self) -> None:
         self.seeds.pause()
         self._completeness.start(FirstSync.DONE)
+
+
+def _join_reasons(*reasons: str) -> str:
+    return "; ".join(filter(None, reasons))

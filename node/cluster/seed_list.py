@@ -5,7 +5,7 @@ request or a stored seed.
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Container, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from pathlib import Path
 
 import trio
@@ -25,14 +25,8 @@ FILE_BYTES_MAX = 256 * 1_024
 _log = logging.getLogger("shoal.join")
 
 
-async def resolve_source(
-    source: SeedSource, resolve: Callable[[str], Awaitable[list[Address]]], own: Container[Address]
-) -> list[Address]:
+async def resolve_source(source: SeedSource, resolve: Callable[[str], Awaitable[list[Address]]]) -> list[Address]:
     """Read a source and resolve its entries. An entry that fails is logged and skipped.
-
-    Args:
-        own: This node's addresses. If only they remain after a failure, the lookup fails too. Otherwise the node would
-            take itself for the first member, and report that it is ready.
 
     Raises:
         NoSuchName: the source does not exist or is empty.
@@ -61,7 +55,7 @@ async def resolve_source(
             nursery.start_soon(resolve_entry, entry)
     addresses = list(dict.fromkeys(address for some in found.values() for address in some))
     failures = [error for error in errors if not isinstance(error, NoSuchName)]
-    if failures and all(address in own for address in addresses):
+    if failures and not addresses:
         raise InvalidRequest(f"{label}: {failures[0]}")
     if not addresses:
         raise NoSuchName(f"{label}: {errors[0]}" if errors else f"{label} lists no seeds")

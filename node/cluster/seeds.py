@@ -4,9 +4,12 @@ A seed is a name with any number of addresses, which include this node's own if 
 settled once each of its addresses belongs to a member or was tried recently. Checking every address merges two halves
 of a cluster that formed around different ones.
 
+A new node whose seeds include itself is the first member if the others fail: it starts the cluster, and keeps trying
+them. Only an authenticated rejection prevents that, because it shows that the cluster exists.
+
 An authenticated rejection that would only repeat, such as a wrong cluster or license, is final for that seed. A name
-conflict or a full cluster becomes final after 30 s. If every seed's rejection is final and no member is known, the node
-stops.
+conflict or a full cluster becomes final after 30 s. If every seed's rejection is final, a node that knows no member
+and has never been ready stops.
 
 A cleartext rejection (unknown key, unsupported version) is never final, because anyone at the seed's address can forge
 it. The exception is an interactive start, where a person probably chose the wrong key file: the node then stops after
@@ -16,7 +19,6 @@ three such rejections from every seed.
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Container, Sequence
-from enum import Enum, auto
 
 import trio
 
@@ -24,11 +26,11 @@ from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.dialer import CLEAR_REFUSALS_MAX, RETRY_FIRST_S, Dialer
 from shoal.node.config.seed_source import mask_seed
 from shoal.node.process.periodic import until_due_s
-from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.address import Address
 from shoal.protocol.bounded import back_off
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.refusal import Finality, Refusal
+from shoal.protocol.refusal import IN_CLEAR, Finality, Refusal
+from shoal.protocol.swim.peer_table import SEED_WAIT_S
 
 RETRY_LONGEST_S = 30.0
 """The upper limit of the backoff."""
@@ -36,6 +38,8 @@ PASSING_REFUSALS_S = 30.0
 """How long to retry after a name conflict or a full cluster."""
 REASONS_SHOWN_MAX = 3
 """Rejections quoted in one message."""
+FIRST_MEMBER_WAIT_S = SEED_WAIT_S - 1
+"""How long a node that is among its seeds waits for the silent ones. Its reads are still held at that time."""
 WATCH_INTERVAL_S = 30.0
 """How often a joined node resolves its seeds again and checks that they are members."""
 
@@ -44,19 +48,6 @@ _log = logging.getLogger("shoal.join")
 
 class JoinRefused(Exception):
     """Raised when every seed has permanently rejected this node and it knows no other member."""
-
-
-class SeedState(Enum):
-    """What a seed's name is known to point to."""
-
-    UNKNOWN = auto()
-    """Not resolved yet, not responding, or rejecting us."""
-    OTHERS = auto()
-    """A member of this node's cluster."""
-    ONLY_SELF = auto()
-    """This node alone."""
-    NOBODY = auto()
-    """The name does not exist, or not yet."""
 
 
 class Seeds:
@@ -70,6 +61,7 @@ class Seeds:
         resolve: Callable[[str], Awaitable[list[Address]]] | None = None,
         on_first: Callable[[], None] = lambda: None,
         on_pause_change: Callable[[], None] = lambda: None,
+        was_ready: Callable[[], bool] = lambda: False,
     ) -> None:
         """`live_addresses` returns the addresses of the other live members. `resolve` defaults to the dialer's."""
         self._dialer = dialer
@@ -79,7 +71,10 @@ class Seeds:
         self.answered = False
         """Whether any join has succeeded since the start."""
         self._on_first = on_first
-        """Called when the seeds turn out to point only to this node."""
+        """Called when this node turns out to be the first member."""
+        self._was_ready = was_ready
+        self.is_first = False
+        """Whether the seeds include this node and the others have failed, so that it has started the cluster."""
         self._on_pause_change = on_pause_change
         """Called by `pause` and `resume`."""
         self.started = trio.Event()
@@ -89,7 +84,10 @@ class Seeds:
         self.seeds: tuple[str, ...] = ()
         self.is_paused = False
         """Set after a leave: the node returns only on request."""
-        self._states: dict[str, SeedState] = {}
+        self._addresses: dict[str, list[Address]] = {}
+        """What each seed last resolved to."""
+        self._only_self: set[str] = set()
+        """The seeds that last led to this node alone."""
         self._refused: dict[str, Attempt] = {}
         """The last result of each seed that rejected us."""
         self._final: set[str] = set()
@@ -104,12 +102,6 @@ class Seeds:
     def joined(self) -> bool:
         """Whether another member is listed or a join has succeeded. The list shows a join first."""
         return self.answered or self._knows_members()
-
-    @property
-    def is_first(self) -> bool:
-        """Whether the seeds point only to this node, which makes it the first member."""
-        states = {self._states.get(seed, SeedState.UNKNOWN) for seed in self.seeds}
-        return SeedState.ONLY_SELF in states and states <= {SeedState.ONLY_SELF, SeedState.NOBODY}
 
     @property
     def is_rejected(self) -> bool:
@@ -136,19 +128,25 @@ class Seeds:
     def alone_note(self) -> str:
         """A note for the operator if this is the first member and nobody has joined, otherwise empty."""
         shown = ", ".join(map(mask_seed, self.seeds))
-        return f"found only this node at {shown}" if self.is_first and not self.joined else ""
+        if not self.is_first or self.joined:
+            return ""
+        rejections = [attempt.reason for attempt in self._refused.values()]
+        return "; ".join((f"found only this node at {shown}", *rejections[:REASONS_SHOWN_MAX]))
 
     def replace(self, seeds: Sequence[str]) -> None:
         """Replace the seeds; the new ones are tried at once."""
         self.seeds = tuple(dict.fromkeys(seeds))
-        self._states.clear()
+        self.is_first = False
+        self._addresses.clear()
+        self._only_self.clear()
         self._forget_refusals()
         self._changed.set()
         self._changed = trio.Event()
 
     def pause(self) -> None:
         """Stop trying seeds until `resume`. Cancels attempts in progress, which would undo a leave."""
-        self.is_paused, self.answered = True, False
+        self.is_paused = True
+        self.answered = self.is_first = False
         self._attempts.cancel()
         self._on_pause_change()
 
@@ -179,7 +177,7 @@ class Seeds:
                 await changed.wait()
                 continue
             known = frozenset(self._final)
-            is_settled = await self._round() and changed is self._changed
+            is_settled = await self._round(is_interactive=is_interactive) and changed is self._changed
             if self._is_refused_by_all(is_interactive=is_interactive):
                 reasons = [self._refused[seed].reason for seed in self.seeds if seed in self._refused]
                 raise JoinRefused("; ".join(dict.fromkeys(reasons)))
@@ -193,12 +191,14 @@ class Seeds:
                 pause_s = RETRY_FIRST_S
 
     def _is_refused_by_all(self, *, is_interactive: bool) -> bool:
-        """Return whether all seeds but this node itself refused for good, and no member is known."""
-        others = [seed for seed in self.seeds if self._states.get(seed) is not SeedState.ONLY_SELF]
+        """Return whether all seeds but this node itself refused for good, and the node has nothing to keep serving."""
+        if self.is_paused or self._knows_members() or self._was_ready():
+            return False
+        others = [seed for seed in self.seeds if seed not in self._only_self]
         ended = set(self._final)
         if is_interactive:
             ended |= {seed for seed in self._refused if self._clear_counts[seed] >= CLEAR_REFUSALS_MAX}
-        return bool(others) and ended.issuperset(others) and not self.is_paused and not self._knows_members()
+        return bool(others) and ended.issuperset(others)
 
     def _until_final_s(self) -> float:
         """Return the seconds until the next temporary refusal becomes final: the next attempt is made then."""
@@ -206,19 +206,40 @@ class Seeds:
         ends = (at + PASSING_REFUSALS_S - now for seed, at in self._first_refused_at.items() if seed not in self._final)
         return min((left_s for left_s in ends if left_s > 0), default=RETRY_LONGEST_S)
 
-    async def _round(self) -> bool:
+    async def _round(self, *, is_interactive: bool) -> bool:
         """Try each seed that is not settled; return whether all are."""
         results: dict[str, bool] = {}
+        has_ended = trio.Event()
 
         async def settle(seed: str) -> None:
             results[seed] = await self._settle(seed)
 
-        with trio.CancelScope() as self._attempts:
-            async with trio.open_nursery() as nursery:
+        async def settle_all() -> None:
+            async with trio.open_nursery() as attempts:
                 for seed in self.seeds:
                     if seed not in self._final:
-                        nursery.start_soon(settle, seed)
+                        attempts.start_soon(settle, seed)
+            has_ended.set()
+
+        with trio.CancelScope() as self._attempts:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(settle_all)
+                with trio.move_on_after(FIRST_MEMBER_WAIT_S):
+                    await has_ended.wait()
+                self._start_cluster_if_first(is_interactive=is_interactive)
         return all(results.values())
+
+    def _start_cluster_if_first(self, *, is_interactive: bool) -> None:
+        if self.is_first or self.is_paused or self.joined:
+            return
+        refusals = {attempt.refusal for attempt in self._refused.values()} - {Refusal.LEFT}
+        if not is_interactive:  # anyone can forge these, but a person has probably chosen the wrong key file
+            refusals -= IN_CLEAR
+        includes_self = any(self._dialer.is_self(one) for found in self._addresses.values() for one in found)
+        if includes_self and not refusals:
+            self.is_first = True
+            _log.info("found only this node at %s: waiting for others to join", ", ".join(map(mask_seed, self.seeds)))
+            self._on_first()
 
     async def _settle(self, seed: str) -> bool:
         """Resolve a seed and try the addresses that are not members. Returns whether the seed is settled."""
@@ -227,14 +248,14 @@ class Seeds:
         try:
             addresses = await self._resolve(seed)
         except InvalidRequest as error:
-            self._set_state(seed, SeedState.NOBODY if isinstance(error, NoSuchName) else SeedState.UNKNOWN)
             _warn(seed, str(error))
             return False
+        if seed in self.seeds:
+            self._addresses[seed] = addresses
         members = self._live_addresses()
         unknown = [address for address in addresses if address not in members]
         has_member = len(unknown) < len(addresses)
         if has_member:
-            self._set_state(seed, SeedState.OTHERS)
             unknown = self._dialer.not_tried_for(WATCH_INTERVAL_S, unknown)
             if not unknown:
                 return True
@@ -247,6 +268,7 @@ class Seeds:
 
     def _record_result(self, seed: str, attempt: Attempt) -> bool:
         """Record the result for a seed. Returns False if it should be retried soon."""
+        self._only_self.discard(seed)
         if attempt.refusal is None:
             self._refused.pop(seed, None)
             self._first_refused_at.pop(seed, None)
@@ -254,13 +276,11 @@ class Seeds:
             self._refused[seed] = attempt
         if attempt.joined:
             self.answered = True
-            self._set_state(seed, SeedState.OTHERS)
             self._clear_counts.pop(seed, None)
             return True
         if attempt.is_self:
-            self._set_state(seed, SeedState.ONLY_SELF)
+            self._only_self.add(seed)
             return False  # others may be about to start, so keep resolving the name, with backoff
-        self._set_state(seed, SeedState.UNKNOWN)
         if attempt.refusal is Refusal.LEFT and self._knows_members():  # this node need not join through it
             return True
         if attempt.refusal is not None and self._is_final(seed, attempt.refusal):
@@ -268,13 +288,6 @@ class Seeds:
             return True
         _warn(seed, attempt.reason)
         return False
-
-    def _set_state(self, seed: str, state: SeedState) -> None:
-        if state is SeedState.ONLY_SELF and self._states.get(seed) is not state:
-            _log.info("found only this node at %s: waiting for others to join", mask_seed(seed))
-        self._states[seed] = state
-        if self.is_first:
-            self._on_first()
 
     def _is_final(self, seed: str, refusal: Refusal) -> bool:
         match refusal.finality:

@@ -6,31 +6,22 @@ set, they serve what they have, and return an error in place of an empty result.
 """
 
 import logging
-from collections.abc import Callable
-from contextlib import suppress
-from math import inf
+from collections.abc import Callable, Iterator
 from typing import Final
 
 import trio
 
-from shoal.node.runtime.host import wall_time
 from shoal.node.transport.driver import Driver, MembersChanged
+from shoal.node.view.fact_count import Doubt, FactCounts, counts_facts
 from shoal.node.view.member_list import MemberList
-from shoal.protocol.error import InvalidRequest
+from shoal.protocol.purpose import Purpose
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.suspicion import host_timeout_s
-from shoal.protocol.swim.effects import Changed, ChangeKind, Synced
+from shoal.protocol.swim.detector.probe import ANSWERED_INTERVALS
+from shoal.protocol.swim.effects import Changed, ChangeKind, Dial, FactMerged, JoinEnded, RevocationMerged, Synced
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.peer_table import AWAITED, LIVE, SILENT, STRAGGLER_WAIT_S, FirstSync, Input, View
+from shoal.protocol.swim.peer_table import ARRIVING, AWAITED, GONE, LIVE, SILENT, FirstSync, Input, PeerState, View
 from shoal.protocol.swim.values.evidence import PathResult, dial_result
-from shoal.protocol.ulid import MemberId, ulid_time_ms
-
-SPREAD_S: Final = 1.0
-"""How long a member's facts take to follow its record through the cluster."""
-ESTABLISHED_S: Final = 60.0
-"""How much older than this node's doubt an unfamiliar peer's identity must be to settle it."""
-IN_DOUBT_KEY: Final = b"i"
-"""The fact that tells peers not to take this node's view as complete. Its metadata counts the node's other facts."""
+from shoal.protocol.ulid import MemberId, format_ulid
 
 NOT_SYNCED: Final = "this node has not synced its catalog with the cluster yet"
 STOPPING: Final = "this node is leaving its cluster and shutting down"
@@ -57,14 +48,19 @@ class Completeness:
         self._membership = driver.engine.membership
         self._peers = driver.engine.context.peers
         self._members = members
-        self._on_change = on_change
-        self._reported = (self.view, 0, False)
         self._is_stopping = False
+        self._counts = FactCounts(driver)
+        self._on_change = on_change
+        self._reported = self._summarize()
         self._changed = trio.Event()
         self._timer = trio.CancelScope()
         driver.subscribe(self._on_changed, Changed)
         driver.subscribe(self._on_members_changed, MembersChanged)
         driver.subscribe(lambda effect: self.handle_synced(effect.peer), Synced)
+        driver.subscribe(self._on_dial, Dial)
+        driver.subscribe(self._on_join_ended, JoinEnded)
+        driver.subscribe(self._on_fact, FactMerged)
+        driver.subscribe(self._on_revocation, RevocationMerged)
 
     @property
     def is_readable(self) -> bool:
@@ -93,20 +89,44 @@ class Completeness:
 
     @property
     def unready_reason(self) -> str:
-        """Why clients should be sent elsewhere. Isolation is no reason, since the clients may be cut off too."""
-        peers = self._peers
-        is_joining = peers.first_sync is FirstSync.JOINING and self._membership.live_count > 1
-        has_everyone = peers.first_sync is FirstSync.DONE and all(map(self._membership.is_live, peers.ids(AWAITED)))
-        if self.view is View.WAITING and (is_joining or has_everyone) and not self._is_stopping:
-            return ""  # the remaining facts are on their way, and reads wait for them
-        awaited = filter(None, map(self._membership.get, peers.ids(AWAITED)))
-        unsynced = [one for one in awaited if one.first_seen > peers.doubted_since - SPREAD_S]
-        is_behind = is_joining or (unsynced and len(unsynced) >= len(peers.ids(LIVE)))
-        return self.unreadable_reason or (NOT_SYNCED if is_behind else "")
+        """Why a starting node is not ready yet. Doubt is no reason, since its clients may be cut off too."""
+        first_sync = self._peers.first_sync
+        has_peers = self._membership.live_count > 1
+        if self.view is not View.WAITING:
+            return NOT_SYNCED if has_peers and first_sync is not FirstSync.DONE else ""
+        # If only facts are outstanding, they are on their way, and reads wait for them.
+        if first_sync is FirstSync.JOINING:
+            knows_members = has_peers
+        else:
+            knows_members = first_sync is FirstSync.DONE and all(map(self._membership.is_live, self.missing()))
+        return "" if knows_members else NOT_SYNCED
+
+    @property
+    def is_restored(self) -> bool:
+        """Whether the view began with the members of an earlier run."""
+        return self._members.is_restored
+
+    @property
+    def is_stopping(self) -> bool:
+        """Whether the node is leaving before it exits."""
+        return self._is_stopping
 
     def missing(self) -> list[MemberId]:
-        """Return the peers in doubt."""
-        return self._peers.ids(AWAITED, SILENT)
+        """Return the peers in doubt. Those of a large loss may have been reaped."""
+        return self._peers.ids(*self._peers.doubted_states)
+
+    def find_missing(self, text: str) -> MemberId | None:
+        """Find a peer in doubt by name, "name.region" or ID."""
+        spellings = {text, text.rpartition(".")[0]}
+        matches = (id for id in self.missing() if format_ulid(id) == text.upper() or self.name_of(id) in spellings)
+        return next(matches, None)
+
+    def name_of(self, id: MemberId) -> str:
+        """Return the name of a peer in doubt."""
+        if (member := self._members.find(format_ulid(id))) is not None:
+            return self._members.shown_name(member)
+        contact = self._context.book.get(id)
+        return format_ulid(id) if contact is None else contact.name
 
     def is_unconfirmed(self, id: MemberId) -> bool:
         """Return whether a member may only seem failed, because this node is cut off or has not synced yet."""
@@ -138,95 +158,144 @@ class Completeness:
         self._peers.start(self._driver.now, {}, first_sync)
         self._on_members_changed(MembersChanged(None))
 
+    def stop_joining(self, *, seeks_former_members: bool) -> None:
+        """Stop expecting a cluster, because no seed leads to one. Former members get as long as in a large loss."""
+        wait_s = self._peers.doubt_s if seeks_former_members else 0.0
+        self._peers.stop_joining_at(self._driver.now + wait_s)
+        self._update()
+
     def stop(self) -> None:
         """Fail all reads from now on, because the leave before an exit empties the catalog."""
         self._is_stopping = True
         self._update()
 
-    def _on_changed(self, effect: Changed) -> None:
-        change, now = effect.change, self._driver.now
-        if change.kind is not ChangeKind.FAILED or (member := self._membership.get(change.id)) is None:
-            return
-        if member.record.stop_grace_s or (change.evidence and dial_result(change.evidence.paths) is PathResult.REFUSED):
-            self._peers.apply(now, Input.ENDED, [member.id])
-        else:
-            is_witnessed = self._context.answered_at > max(member.gone_at, member.first_seen)
-            self._peers.handle_timeout(now, member.id, is_witnessed=is_witnessed)
-
-    def _on_members_changed(self, effect: MembersChanged) -> None:
-        now, ids = self._driver.now, self._members.follow(effect.ids)
-        for id in ids:
-            member = self._membership.get(id)
-            if member is not None and member.serf_status is Status.ALIVE:
-                self._peers.apply(now, Input.APPEARED if self._has_lost_facts(member) else Input.JOINED, [id])
-            elif not self._members.is_remembered(id) and (member is None or member.serf_status is Status.LEFT):
-                self._peers.apply(now, Input.ENDED, [id])
-        self._members.store(ids)
+    def dismiss(self, id: MemberId) -> None:
+        """Stop missing a member, because it is known to be gone."""
+        self._peers.apply(self._driver.now, Input.ENDED, [id])
         self._update()
 
-    def _has_lost_facts(self, member: Member) -> bool:
-        """Return whether only a sync can bring a member's facts. A process gossips them once, when it starts."""
-        if self._peers.first_sync is not FirstSync.DONE:
-            return self._peers.first_sync is FirstSync.RESTARTED
-        if member.record_at != member.first_seen:  # it has been listed all along
-            return False
+    def _on_revocation(self, effect: RevocationMerged) -> None:
+        if effect.revocation.revoked:
+            self.dismiss(effect.revocation.subject)
+
+    def _on_fact(self, effect: FactMerged) -> None:
+        if self._counts.handle_fact(effect):
+            self._timer.deadline = min(self._timer.deadline, self._counts.next_deadline)
+
+    # --- failures and returns -------------------------------------------------------------------
+
+    def _on_changed(self, effect: Changed) -> None:
+        """Record a verdict before the event's subscribers ask whether it is in doubt."""
+        change, now = effect.change, self._driver.now
+        if change.status is Status.LEFT:
+            self._peers.apply(now, Input.ENDED, [change.id])
+        if change.kind is not ChangeKind.FAILED or (member := self._membership.get(change.id)) is None:
+            return
+        is_refused = change.evidence is not None and dial_result(change.evidence.paths) is PathResult.REFUSED
+        if is_refused or member.record.stop_grace_s:
+            self._peers.apply(now, Input.ENDED, [member.id])
+        else:
+            self._peers.handle_timeout(now, member.id, hears_nobody=self._hears_nobody(member))
+
+    def _hears_nobody(self, failed: Member) -> bool:
+        """Return whether every probe has gone unanswered since a member was accused."""
+        context = self._context
+        silence_s = self._driver.now - context.answered_at
+        is_long = silence_s >= ANSWERED_INTERVALS * context.settings.probe_interval_s
+        expects_responses = not self._membership.restarting
+        return expects_responses and is_long and context.answered_at < failed.gone_at
+
+    def _on_members_changed(self, effect: MembersChanged) -> None:
+        ids = self._members.follow(effect.ids)
+        for id in ids:
+            member = self._membership.get(id)
+            if (input := self._classify(id, member)) is not None:
+                self._peers.apply(self._driver.now, input, [id])
+            is_suspected = member is not None and member.status is Status.SUSPECT and not member.record.stop_grace_s
+            self._peers.set_suspected(id, is_suspected=is_suspected)
+        self._update()
+        self._members.store(ids)
+        self._arm()
+
+    def _classify(self, id: MemberId, member: Member | None) -> Input | None:
+        """Return what a change to the member list means for a peer's state, if anything."""
+        state = self._peers.state(id)
+        if member is not None and member.serf_status is Status.ALIVE:
+            if state in (GONE, SILENT):
+                return Input.APPEARED if self._has_missed_facts(member) else Input.JOINED
+            return None
+        if member is None and self._members.is_remembered(id):
+            return None
+        has_left = member is not None and member.serf_status is Status.LEFT
+        stays_lost = state is SILENT and not has_left  # even after it is reaped
+        return None if stays_lost else Input.ENDED
+
+    def _has_missed_facts(self, member: Member) -> bool:
+        """Return whether gossip may not bring a member's facts. It spreads them only when the member joins."""
+        if self.view is not View.COMPLETE or self._driver.engine.streams.is_joining:
+            return True
         contact = self._context.book.get(member.id)
-        was_member = (contact is not None and contact.member_s > 0) or self._members.known_since(member.id) == -inf
-        if wall_time() - member.record.begun / 1_000 < STRAGGLER_WAIT_S:
-            return was_member and not self._peers.ids(LIVE)  # no third member would relay them
-        # This node may have joined through a peer that had not found all members yet.
-        return was_member or self._driver.now - self._peers.doubted_since < STRAGGLER_WAIT_S
+        had_failed = contact is not None and contact.member_s > 0
+        was_listed = member.first_seen < member.record_at or self._members.is_from_earlier_run(member.id)
+        return (had_failed or was_listed) and self._counts.lacks_some(member)
+
+    # --- syncs ----------------------------------------------------------------------------------
+
+    def _on_dial(self, effect: Dial) -> None:
+        if effect.purpose is Purpose.SYNC:  # the engine has stopped waiting for gossip
+            self._count_arrivals()
+
+    def _on_join_ended(self, effect: JoinEnded) -> None:
+        if effect.peer is not None:
+            self._driver.perform([])  # the members that the join brought come first
+            self._count_arrivals()
+
+    def _count_arrivals(self) -> None:
+        """Await the new members whose facts are not all here."""
+        if self._peers.count(ARRIVING):
+            for member in self._listed(ARRIVING):
+                input = Input.APPEARED if self._counts.lacks_some(member) else Input.SYNCED
+                self._peers.apply(self._driver.now, input, [member.id])
+            self._update()
 
     def handle_synced(self, peer: MemberId) -> None:
         """Record that this node holds every fact that a peer held."""
-        if (source := self._membership.get(peer)) is None or not source.is_live:  # if it left, it knows nobody else
+        source = self._membership.get(peer)
+        if source is None or not source.is_live:  # if it left, it knows nobody else
             return
         self._driver.perform([])  # the members that the sync brought come first
-        now, is_complete = self._driver.now, self._is_complete(peer)
-        if self._peers.first_sync is FirstSync.JOINING and not is_complete:  # the peer may lack their facts too
-            self._peers.apply(now, Input.STARTED, self._peers.ids(LIVE))
-        awaited = filter(None, map(self._membership.get, self._peers.ids(AWAITED)))
-        delivered = [one.id for one in awaited if one.serf_status is Status.ALIVE and self._has_delivered(source, one)]
-        self._weigh_reports(now, is_peer_complete=is_complete)
-        self._peers.handle_synced(now, delivered, is_peer_complete=is_complete and self._predates_doubt(peer))
-        self._members.drop_removed(filter(self._is_complete, self._peers.ids(LIVE)))
+        now = self._driver.now
+        if self._peers.first_sync is not FirstSync.DONE and self._counts.doubts_loss(source):
+            failed = [member.id for member in self._membership if member.serf_status is Status.FAILED]
+            self._peers.share_doubt(now, failed)
+        delivered = [member.id for member in self._listed(ARRIVING, AWAITED) if self._has_delivered(source, member)]
+        self._peers.handle_synced(now, delivered)
+        self._members.drop_removed(member.id for member in self._listed(LIVE) if self._counts.is_complete(member))
         self._update()
+        self._sync_with_older_release()
 
     def _has_delivered(self, peer: Member, member: Member) -> bool:
         """Return whether a sync with a peer has brought the facts of a member."""
-        count, announced = self._count_facts(member.id), self._membership.facts.get(member.id, IN_DOUBT_KEY)
-        if member.id == peer.id or (announced and announced.metadata and count >= int.from_bytes(announced.metadata)):
+        if member.id == peer.id:
             return True
-        if self._driver.now - max(member.first_seen, peer.first_seen) >= SPREAD_S:
-            return self._is_complete(peer.id)
-        # The peer's doubt may have ended during the sync, or it may have only just learned of the member.
-        doubt = self._membership.facts.get(peer.id, IN_DOUBT_KEY)
-        since_ms = peer.record.begun if doubt is None else doubt.version
-        was_complete = self._is_complete(peer.id) and wall_time() - since_ms / 1_000 >= SPREAD_S
-        return was_complete and (self._peers.first_sync is not FirstSync.DONE or count > 0)
+        return self._counts.has_all(member) if counts_facts(member) else self._counts.is_complete(peer)
 
-    def _count_facts(self, id: MemberId) -> int:
-        return sum(bool(fact.value) for key, fact in self._membership.facts.of(id).items() if key != IN_DOUBT_KEY)
+    def _sync_with_older_release(self) -> None:
+        """Sync with one of the awaited members that sign no count. The end of that sync starts the next."""
+        older = [member for member in self._listed(AWAITED) if not counts_facts(member)]
+        if older:
+            member = self._context.rng.choice(older)  # so that an unreachable one does not block the others
+            self._driver.perform(self._driver.engine.sync_with(self._driver.now, member.id))
 
-    def _weigh_reports(self, now: float, *, is_peer_complete: bool) -> None:
-        """Handle the members that arrived accused. That is no verdict if it is recent, or if the peer is in doubt."""
-        timeout_s = host_timeout_s(self._context.settings)
-        is_joining = self._peers.first_sync is FirstSync.JOINING
-        for member in self._membership if is_joining else filter(None, map(self._membership.get, self.missing())):
-            if member.listed_accused_incarnation == member.incarnation and member.serf_status is Status.FAILED:
-                is_verdict = is_peer_complete and now - member.gone_at >= timeout_s
-                self._peers.apply(now, Input.ENDED if is_verdict else Input.REPORTED, [member.id])
-
-    def _is_complete(self, peer: MemberId) -> bool:
-        fact = self._membership.facts.get(peer, IN_DOUBT_KEY)
-        return fact is None or not fact.value
-
-    def _predates_doubt(self, peer: MemberId) -> bool:
-        """Return False if a peer may have joined through this node, and so may never have heard of the others."""
-        created_at = self._driver.now - (wall_time() - ulid_time_ms(peer) / 1_000)
-        return min(self._members.known_since(peer), created_at + ESTABLISHED_S) < self._peers.doubted_since
+    def _listed(self, *states: PeerState) -> Iterator[Member]:
+        """Yield the peers in some states that the engine lists."""
+        yield from filter(None, map(self._membership.get, self._peers.ids(*states)))
 
     # --- results --------------------------------------------------------------------------------
+
+    def publish_count(self) -> None:
+        """Publish the first count of this node's facts. Call it once they are restored."""
+        self._counts.publish_count()
 
     async def run(self) -> None:
         """Serve the timeouts until canceled, and then queue whatever is not stored yet."""
@@ -241,25 +310,41 @@ class Completeness:
 
     def advance(self) -> None:
         """Do what is due."""
+        now = self._driver.now
+        overdue = self._members.fail_overdue()
+        self._peers.apply(now, Input.ENDED, [member.id for member in overdue if member.record.stop_grace_s])
+        self._peers.handle_silence(now, [member.id for member in overdue if not member.record.stop_grace_s])
         self._members.advance()
+        if now >= self._counts.next_deadline:
+            self._counts.publish_count()
         self._update()
 
     def _update(self) -> None:
         now, before = self._driver.now, self.view
-        self.view = view = self._peers.view(now)
-        if (current := (view, self._peers.doubted_count, self._is_stopping)) != self._reported:
-            self._reported = current
-            _log_change(before, view)
-            self._members.store_settled()
+        self._peers.handle_contact(self._context.answered_at)
+        self._members.store(self._peers.advance(now))
+        self.view = self._peers.view(now)
+        if (summary := self._summarize()) != self._reported:
+            self._reported = summary
+            _log_change(before, self.view)
             self._changed.set()
             self._changed = trio.Event()
             self._on_change()
-            own_id, is_in_doubt = self._context.own_id, self._peers.doubted_count > 0
-            if is_in_doubt == self._is_complete(own_id):
-                with suppress(InvalidRequest):  # the quota of facts is used up
-                    count = self._count_facts(own_id).to_bytes(4)
-                    self._driver.publish(IN_DOUBT_KEY, b"\x01" if is_in_doubt else None, count)
-        self._timer.deadline = min(self._peers.next_deadline(now), self._members.next_deadline)
+            self._counts.publish_doubt(self._doubt)
+        self._arm()
+
+    def _summarize(self) -> tuple[object, ...]:
+        return self.view, self._peers.first_sync, self._peers.doubted_count, self._doubt, self._is_stopping
+
+    @property
+    def _doubt(self) -> Doubt:
+        if self._peers.doubts_loss:
+            return Doubt.LARGE_LOSS
+        return Doubt.AWAITING if self._peers.doubted_count else Doubt.NONE
+
+    def _arm(self) -> None:
+        view_deadline = self._peers.next_deadline(self._driver.now)
+        self._timer.deadline = min(view_deadline, self._members.next_deadline, self._counts.next_deadline)
 
 
 def _log_change(before: View, view: View) -> None:

@@ -1,7 +1,7 @@
 """One member as users see it: the engine's row, combined with what this node saw in earlier runs."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from typing import Final, Self
 
 from shoal.node.storage.members import StoredMember
@@ -18,6 +18,18 @@ MISSING: Final = "missing"
 """The evidence for a member that was live when this node stopped, and that it has not heard of since."""
 REPORTED: Final = "reported"
 """The evidence for a failure that this node did not witness. It has the time of the cluster's first accusation."""
+
+
+@dataclass(slots=True)
+class _ShownMember(Member):
+    """A copy of a member, with a status that does not follow from the engine's statements alone."""
+
+    shown_status: Status = Status.FAILED
+
+    @property
+    def status(self) -> Status:
+        """The status that every interface shows."""
+        return self.shown_status
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +64,11 @@ class ListEntry:
     def serf_status(self) -> Status:
         """The status as Serf reports it."""
         return self.status if self.is_gone else self.member.serf_status
+
+    def to_member(self) -> Member:
+        """Return a copy of the member that has this entry's status and time."""
+        values = {field.name: getattr(self.member, field.name) for field in fields(Member)}
+        return _ShownMember(**values | {"since": self.since}, shown_status=self.status)
 
     def after(self, evidence: Evidence) -> Self:
         """Return the entry after a failure."""

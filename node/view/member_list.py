@@ -2,7 +2,7 @@
 
 The engine starts with an empty list, because stored statements may be stale and must not be gossiped. A stored member
 that the engine does not list is *remembered*. One that had failed or left is shown at once. One that was live is shown
-as failed when it has had time to respond. It stays until it is reaped, pruned, revoked or replaced, or until a sync
+as failed when its timeouts have passed. It stays until it is reaped, pruned, revoked or replaced, or until a sync
 shows that the cluster has removed it.
 """
 
@@ -17,10 +17,11 @@ from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.node.view.entry import MISSING, REPORTED, ListEntry, combine
 from shoal.protocol.status import Status
+from shoal.protocol.swim.detector.suspicion import configured_timeout_s
 from shoal.protocol.swim.effects import Change, Changed, ChangeKind, RevocationMerged
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.name_index import NameIndex, suffixed_name
-from shoal.protocol.swim.peer_table import AWAITED, GONE, LIVE, SILENT, FirstSync, Input, PeerState
+from shoal.protocol.swim.peer_table import AWAITED, GONE, LIVE, PRESENT, FirstSync, PeerState
 from shoal.protocol.swim.reconnect import ALONE_PACE
 from shoal.protocol.swim.values.evidence import NOTES, Cause, Evidence
 from shoal.protocol.ulid import MemberId, format_ulid
@@ -49,6 +50,8 @@ class MemberList:
         """The failures of listed members that this run only heard of. The engine drops their time when they end."""
         self._saved: dict[MemberId, tuple[Status, PeerState]] = {}
         self._unsaved: set[MemberId] = set()
+        self.is_restored = False
+        """Whether this node was a member of a cluster when it last stopped."""
         self._offset_s = 0.0
         """How far the clock of the stored members is ahead of the engine's."""
         self._respond_by = self._save_at = self._expire_at = inf
@@ -73,6 +76,18 @@ class MemberList:
         found.update((one.member.id, (one.member, one.status)) for one in filter(None, map(self.get, self._remembered)))
         return [found[id] for id in sorted(found)]
 
+    def members(self) -> list[Member]:
+        """Return the members with the status that users see, oldest first."""
+        return list(filter(None, map(self.member, self.ids())))
+
+    def member(self, id: MemberId) -> Member | None:
+        """Return a member with the status that users see."""
+        member = self._membership.get(id)
+        if member is not None and not member.listed_accused:
+            return member
+        entry = self.get(id)
+        return None if entry is None else entry.to_member()
+
     def find(self, text: str) -> Member | None:
         """Find a member by shown name, name, "name.region" or ID, even a remembered one that is not shown yet."""
         return self._membership.find(text) or self._names.find(
@@ -83,10 +98,9 @@ class MemberList:
         """Return whether a member is known only from an earlier run."""
         return id in self._remembered
 
-    def known_since(self, id: MemberId) -> float:
-        """Return when this node learned of a listed member: minus infinity if that was in an earlier run."""
-        member = self._membership.get(id)
-        return -inf if member is None or id in self._past else member.first_seen
+    def is_from_earlier_run(self, id: MemberId) -> bool:
+        """Return whether this node knew a member before it started."""
+        return id in self._past
 
     def shown_name(self, member: Member) -> str:
         """Return a member's name, with a suffix if another member owns it."""
@@ -115,8 +129,9 @@ class MemberList:
         now, (clock, rows), settings = self._driver.now, self._state.pop_members(), self._context.settings
         stopped_at, down_s = (0.0, 0.0) if clock is None else (clock.at, clock.age_s())
         self._offset_s = stopped_at + down_s - now
-        intervals = 1 + settings.suspicion_alpha + ALONE_PACE * len(self._context.book)  # a probe, and a suspicion
-        self._respond_by, self._expire_at = now + intervals * settings.probe_interval_s, now
+        probing_s = (1 + ALONE_PACE * len(self._context.book)) * settings.probe_interval_s
+        self._respond_by = now + probing_s + configured_timeout_s(settings, len(rows) + 1, is_host_silent=False)
+        self._expire_at = now
         is_member, states = not (self._state.left or self._context.silent), {}
         for id, row in rows.items():
             entry = None if row is None else ListEntry.from_stored(row, self._offset_s, stopped_at, now)
@@ -130,7 +145,8 @@ class MemberList:
                 self._names.add(entry.member.name, id, live=False)
                 self._membership.record_change(id)
             self._saved[id] = (Status.LEFT, GONE)
-        if is_member and clock is not None:
+        self.is_restored = is_member and clock is not None
+        if self.is_restored:
             self._peers.start(now, states, FirstSync.RESTARTED)
         self._unsaved.update(rows)
         self.flush()
@@ -154,15 +170,6 @@ class MemberList:
         elif not all(map(self._is_under_suspicion, ids)):
             self._save_at = min(self._save_at, self._driver.now + SAVE_DELAY_S)
 
-    def store_settled(self) -> None:
-        """Store the members that are no longer in doubt. They stay listed for at least half of the reap time."""
-        doubted = (id for id, (status, state) in self._saved.items() if status is Status.FAILED and state is not GONE)
-        if settled := [id for id in doubted if self._peers.state(id) is GONE]:
-            self._expire_at = now = self._driver.now
-            for member in (self._past[id].member for id in settled if id in self._remembered):
-                member.gone_at = max(member.gone_at, now - self._context.settings.reap_after_s / 2)
-            self.store(settled)
-
     def _is_urgent(self, id: MemberId) -> bool:
         """Return whether a member has to be stored at once.
 
@@ -180,9 +187,9 @@ class MemberList:
         return member is not None and member.status is Status.SUSPECT and not member.listed_accused
 
     def _summarize(self, id: MemberId) -> tuple[Status, PeerState] | None:
-        """Return what decides how a start treats a member. It makes no difference between LIVE and AWAITED."""
+        """Return what decides how a start treats a member. It makes no difference between the present states."""
         known, state = self._membership.get(id) or self._past.get(id), self._peers.state(id)
-        return None if known is None else (known.serf_status, LIVE if state is AWAITED else state)
+        return None if known is None else (known.serf_status, LIVE if state in PRESENT else state)
 
     def flush(self) -> None:
         """Queue a write of the members that have changed."""
@@ -262,29 +269,39 @@ class MemberList:
         """When to call `advance`."""
         return min(self._save_at, self._expire_at)
 
-    def advance(self) -> None:
-        """Do what is due."""
-        now = self._driver.now
-        for id in sorted(id for id in self._remembered if self._deadline(self._past[id]) <= now):
-            entry, member = self._past[id], self._past[id].member
-            if self._peers.state(id) is GONE and entry.is_gone:
-                self._reap(id, entry.status)
-            elif not entry.is_gone:
+    def fail_overdue(self) -> list[Member]:
+        """Show the remembered members that have not responded in time as failed, and return them."""
+        overdue = [entry for entry in self._due() if self._is_awaited(entry)]
+        for entry in overdue:
+            member = entry.member
+            if not entry.is_gone:
                 _log.warning("%s at %s has not responded since this node started", member.name, member.address)
-                self._past[id] = entry.after(Evidence(member.first_seen, MISSING, member.incarnation, Status.FAILED))
-            self._peers.apply(now, Input.ENDED if member.record.stop_grace_s else Input.LOST, [id])
-            self._membership.record_change(id)
+                evidence = Evidence(member.first_seen, MISSING, member.incarnation, Status.FAILED)
+                self._past[member.id] = entry.after(evidence)
+            self._membership.record_change(member.id)
+        return [entry.member for entry in overdue]
+
+    def advance(self) -> None:
+        """Reap the remembered members that are due, and store the changes. Call `fail_overdue` first."""
+        for entry in self._due():
+            self._reap(entry.member.id, entry.status)
         self._expire_at = min((self._deadline(self._past[id]) for id in self._remembered), default=inf)
         self._driver.perform([])
-        if now >= self._save_at:
+        if self._driver.now >= self._save_at:
             self.flush()
 
+    def _due(self) -> list[ListEntry]:
+        entries = (self._past[id] for id in sorted(self._remembered))
+        return [entry for entry in entries if self._deadline(entry) <= self._driver.now]
+
+    def _is_awaited(self, entry: ListEntry) -> bool:
+        return not entry.is_gone or self._peers.state(entry.member.id) is AWAITED
+
     def _deadline(self, entry: ListEntry) -> float:
-        """Return when a remembered member is lost, if it is awaited, or else reaped."""
-        state = self._peers.state(entry.member.id)
-        if state is AWAITED or not entry.is_gone:
+        """Return when a remembered member fails, if it is awaited, or else when it is reaped."""
+        if self._is_awaited(entry):
             return max(self._respond_by, (entry.listed_until or 0.0) + entry.member.record.stop_grace_s)
-        return inf if state is SILENT else entry.member.gone_at + self._context.settings.reap_after_s
+        return entry.member.gone_at + self._context.settings.reap_after_s
 
     # --- changes to remembered members ----------------------------------------------------------
 

@@ -108,7 +108,7 @@ class Context:
         self.traces = False
         """Whether to emit `Traced` effects. The driver sets this while debug logging is on."""
         self.peers = PeerTable(settings)
-        """The driver maintains it. The engine syncs eagerly with the peers in doubt, and does not reap them."""
+        """The driver maintains it. The engine syncs eagerly with the peers in doubt."""
         self.silent = False
         """True after this node has left. It then neither probes nor gossips."""
         self.stalled_at = float("-inf")

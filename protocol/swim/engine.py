@@ -209,6 +209,12 @@ class Engine(Components):
         self.check_stall(now)
         return self.streams.dial_join(address, Purpose.INVITE), self.context.drain()
 
+    def sync_with(self, now: float, id: MemberId) -> list[Effect]:
+        """Open a sync with a member at once. The caller limits how often."""
+        self.check_stall(now)
+        self.streams.dial_extra_sync(id, "its facts are awaited")
+        return self.context.drain()
+
     def _rejoin(self, now: float, id: MemberId) -> None:
         del id
         lifecycle.rejoin(self, now)
@@ -331,6 +337,12 @@ class Engine(Components):
             claims.append(Claim(self.suspicions.sign_accusation(member, host_silent=True)))
         self.updates.accept_all(now, self.context.own_id, [*claims, self.suspicions.evict(now, member, prune=prune)])
         self.suspicions.declare_failed(now, member.id)
+        return self.context.drain()
+
+    def forget_contact(self, now: float, id: MemberId) -> list[Effect]:
+        """Stop retrying a member that has been reaped, as a prune does for a listed one."""
+        self.check_stall(now)
+        self.reconnector.forget(now, id)
         return self.context.drain()
 
     def spread_key_change(self, now: float, change: KeyChange) -> list[Effect]:

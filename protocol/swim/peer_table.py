@@ -1,38 +1,49 @@
 """What a node knows of each peer, and therefore whether it may say that something does not exist.
 
-A node cannot tell a dead peer from its own broken link, and it starts without the facts of any peer. Each peer is in
-one `PeerState`, which only `TRANSITIONS` changes. The `View` follows from the states: it is complete if no peer is
-*in doubt*, that is, AWAITED or SILENT.
+An error in place of an empty result lets a load balancer keep its routes through a restart or a brief partition. That
+needs no agreement with other nodes. The `View` is complete unless one of these holds:
 
-Doubt about a silent peer is *settled* once this node has been in sync with the cluster for a suspicion timeout in which
-nobody returned. The cluster is a majority of the peers that are not GONE, or any peer whose own view is complete.
+    a peer is AWAITED           until this node has its facts, or the peer fails
+    a large loss is doubted     until `DOUBT_INTERVALS` have passed, or the lost peers have returned
+    the node is cut off         until it hears from a member; the loss is then doubted as above
+    it is new, and not joined   until it joins, or starts the cluster itself
+
+A *loss* is the peers that fail by silence while their suspicions overlap. It is large if it takes more than half of the
+members, and at least two. Each peer is in one `PeerState`, which only `TRANSITIONS` changes.
 """
 
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from math import inf
 from typing import Final
 
-from shoal.protocol.swim.settings import Settings, suspicion_shortest_s
+from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 
+SEED_WAIT_S: Final = 8.0
+"""How long a new node holds reads for its seeds to respond, before it serves its own services."""
 GIVE_UP_S: Final = 30.0
-"""How long a starting node waits for a sync before it serves what it has."""
+"""How long a starting node that knows of members holds reads for its first sync."""
 STRAGGLER_WAIT_S: Final = 5.0
-"""How long it waits after that sync for the remaining peers, which may be starting too."""
-ISOLATION_INTERVALS: Final = 30
-"""Probe intervals of doubt without contact with the cluster that make a node isolated, even if some peers are live."""
+"""How long it holds them after that sync for the remaining peers, which may be starting too."""
+DOUBT_INTERVALS: Final = 45
+"""Probe intervals for which a large loss is doubted: enough for a switch to fail over, or for a rack to reboot."""
+LARGE_LOSS_MIN: Final = 2
+"""If a single peer goes silent, its own failure is the likeliest explanation."""
 
 
 class PeerState(Enum):
-    """What this node knows of a peer. The values are stored."""
+    """What this node knows of a peer. The values are stored, except that ARRIVING and AWAITED are stored as LIVE."""
 
     LIVE = "live"
     """It is alive, and this node has its facts."""
+    ARRIVING = "arriving"
+    """It has just joined, and gossip is still delivering its facts, as it does for any new registration."""
     AWAITED = "awaited"
-    """It is probably alive, but this node may lack its facts."""
+    """It has not failed, and this node may lack its facts."""
     SILENT = "silent"
-    """It does not respond, but the fault may be this node's."""
+    """It has failed as part of the current loss."""
     GONE = "gone"
     """It has failed or left. An unknown peer is in this state too."""
 
@@ -40,48 +51,43 @@ class PeerState(Enum):
 class Input(Enum):
     """Something that this node has learned about a peer."""
 
-    STARTED = auto()
-    """This node has started."""
     JOINED = auto()
-    """The peer is alive, and this node has its facts or is about to get them by gossip."""
+    """It is alive, and this node has its facts or is about to get them by gossip."""
     APPEARED = auto()
-    """The peer is alive, but this node lost its facts in a restart or a reap."""
+    """It is alive, but this node has missed its facts, or lost them in a restart or a reap."""
     SYNCED = auto()
-    """The peer is alive, and a sync has delivered its facts."""
-    ENDED = auto()
-    """It left or was removed, or its failure was witnessed, announced or shown by a closed port."""
+    """This node has its facts."""
     LOST = auto()
-    """It failed without a witness, or did not respond after this node started."""
+    """It failed by silence."""
     REPORTED = auto()
-    """A starting node finds it accused, but the cluster may have no verdict on it."""
-    SETTLED = auto()
-    """The cluster does not hear from it either, or it is the only remaining peer."""
+    """It has failed, but the peer that this node first synced with doubts that."""
+    ENDED = auto()
+    """It left, its port is closed, its announced stop is over, or the loss is no longer doubted."""
 
 
-LIVE, AWAITED, SILENT, GONE = PeerState
+LIVE, ARRIVING, AWAITED, SILENT, GONE = PeerState
+PRESENT: Final = (LIVE, ARRIVING, AWAITED)
 
 TRANSITIONS: Final[Mapping[Input, Mapping[PeerState, PeerState]]] = {
-    Input.STARTED: {LIVE: AWAITED},
-    Input.JOINED: {SILENT: AWAITED, GONE: LIVE},
-    Input.APPEARED: {SILENT: AWAITED, GONE: AWAITED},
-    Input.SYNCED: {AWAITED: LIVE},
-    Input.ENDED: {LIVE: GONE, AWAITED: GONE, SILENT: GONE},
-    Input.LOST: {LIVE: SILENT, AWAITED: SILENT},
-    Input.REPORTED: {AWAITED: SILENT, GONE: SILENT},
-    Input.SETTLED: {SILENT: GONE},
+    Input.JOINED: {SILENT: AWAITED, GONE: ARRIVING},
+    Input.APPEARED: {ARRIVING: AWAITED, SILENT: AWAITED, GONE: AWAITED},
+    Input.SYNCED: {ARRIVING: LIVE, AWAITED: LIVE},
+    Input.LOST: dict.fromkeys(PRESENT, SILENT),
+    Input.REPORTED: {GONE: SILENT},
+    Input.ENDED: dict.fromkeys((*PRESENT, SILENT), GONE),
 }
 """A state that is not listed stays as it is."""
 
 
 class FirstSync(Enum):
-    """Whether this run has synced with any peer, and if not, what it expects."""
+    """Whether this run still expects its first sync."""
 
     JOINING = auto()
     """It expects a cluster, but does not know the members."""
     RESTARTED = auto()
-    """It knows the members from its previous run."""
+    """It awaits members of its previous run."""
     DONE = auto()
-    """It has synced, or is alone by design."""
+    """It has synced, or has nobody to sync with."""
 
 
 class View(Enum):
@@ -92,26 +98,43 @@ class View(Enum):
     UNJOINED = auto()
     """Its seeds have not responded in time. It knows only itself."""
     PARTIAL = auto()
-    """Some peers are in doubt."""
+    """It awaits a peer's facts, or doubts a large loss."""
     ISOLATED = auto()
-    """Some peers are in doubt, and this node is probably cut off from them."""
+    """It has lost all of two or more peers to silence."""
     COMPLETE = auto()
 
 
+@dataclass(slots=True)
+class _Loss:
+    """The current loss, whose peers are SILENT until they return."""
+
+    size: int = 0
+    """How many peers have failed, including those that have returned. One that has ended no longer counts."""
+    seen_alive: set[MemberId] = field(default_factory=set)
+    """The SILENT peers that this run has seen alive. Only those can isolate the node."""
+    doubted_since: float | None = None
+    """None unless the loss is large."""
+    cut_off_at: float | None = None
+    """Set while no member responds."""
+
+
 class PeerTable:
-    """The state of each peer. It has no more rows than the member list. Times are on the engine's clock."""
+    """The state of each peer. It has no more rows than the address book. Times are on the engine's clock."""
 
     def __init__(self, settings: Settings) -> None:
         self.first_sync = FirstSync.DONE
         self.needs_sync = False
-        """Whether a sync can change the view. It is kept up to date because every ack reads it."""
-        self.doubted_since = -inf
-        """When the current doubt began."""
-        self._settings = settings
-        self._ids: dict[PeerState, set[MemberId]] = {LIVE: set(), AWAITED: set(), SILENT: set()}
+        """Whether a sync can change a state. It is kept up to date because every ack reads it."""
+        self.doubt_s = DOUBT_INTERVALS * settings.probe_interval_s
+        self._ids: dict[PeerState, set[MemberId]] = {state: set() for state in (*PRESENT, SILENT)}
+        self._suspects: set[MemberId] = set()
+        """The present peers that are under suspicion."""
+        self._newcomers: set[MemberId] = set()
+        """The peers that have appeared since this node last had no peer suspected, awaited or SILENT."""
+        self._loss = _Loss()
+        self._started_at = -inf
         self._wait_until = -inf
-        self._settle_at = inf
-        """Finite while this node is in doubt, but in contact with the cluster."""
+        self._join_until = inf
 
     # --- queries --------------------------------------------------------------------------------
 
@@ -123,77 +146,196 @@ class PeerTable:
         """Return the peers in the given states, which must not include GONE."""
         return sorted(id for state in states for id in self._ids[state])
 
-    def is_doubted(self, id: MemberId) -> bool:
-        """Return whether a peer is in doubt."""
-        return id in self._ids[AWAITED] or id in self._ids[SILENT]
+    def count(self, *states: PeerState) -> int:
+        """Return the number of peers in the given states, which must not include GONE."""
+        return sum(len(self._ids[state]) for state in states)
+
+    @property
+    def doubts_loss(self) -> bool:
+        """Whether a large loss is in doubt."""
+        return self._loss.doubted_since is not None
+
+    @property
+    def doubted_states(self) -> tuple[PeerState, ...]:
+        """The states whose peers keep the view from being complete."""
+        return (AWAITED, SILENT) if self.doubts_loss else (AWAITED,)
 
     @property
     def doubted_count(self) -> int:
         """The number of peers in doubt."""
-        return len(self._ids[AWAITED]) + len(self._ids[SILENT])
+        return self.count(*self.doubted_states)
+
+    def is_doubted(self, id: MemberId) -> bool:
+        """Return whether a peer is in doubt."""
+        return any(id in self._ids[state] for state in self.doubted_states)
 
     def view(self, now: float) -> View:
-        """Return the view that follows from the states."""
+        """Return the view that follows from the states. Call `advance` first."""
         if now < self._wait_until:
             return View.WAITING
-        if not self.doubted_count:
-            return View.UNJOINED if self.first_sync is FirstSync.JOINING else View.COMPLETE
-        has_lost_all = self.first_sync is FirstSync.DONE and not (self._ids[LIVE] or self._ids[AWAITED])
-        is_cut_off = bool(self._ids[SILENT]) and self._settle_at == inf and now >= self._isolated_at
-        return View.ISOLATED if has_lost_all or is_cut_off else View.PARTIAL
+        # Without responses the detector slows down, so in a large cluster the last verdict can be minutes away.
+        has_lost_all = not self.count(*PRESENT) or now >= self._believe_at
+        if self._loss.cut_off_at is not None and has_lost_all:
+            return View.ISOLATED
+        if self.doubted_count:
+            return View.PARTIAL
+        return View.UNJOINED if self.first_sync is FirstSync.JOINING else View.COMPLETE
 
     def next_deadline(self, now: float) -> float:
         """Return when the view may change without an input."""
-        return min(at for at in (self._wait_until, self._isolated_at, inf) if at > now)
+        return min(at for at in (self._wait_until, self._join_until, self._believe_at, inf) if at > now)
 
     @property
-    def _isolated_at(self) -> float:
-        return self.doubted_since + ISOLATION_INTERVALS * self._settings.probe_interval_s
+    def _believe_at(self) -> float:
+        since = self._loss.doubted_since
+        return inf if since is None else since + self.doubt_s
 
-    # --- inputs ---------------------------------------------------------------------------------
+    # --- starting -------------------------------------------------------------------------------
 
     def start(self, now: float, stored: Mapping[MemberId, PeerState], first_sync: FirstSync) -> None:
         """Start over with the stored states. A node that joins or stays alone has none."""
-        self._ids = {state: {id for id in stored if stored[id] is state} for state in self._ids}
-        self.first_sync, self.doubted_since, self._settle_at = first_sync, now, inf
-        self._wait_until = now + GIVE_UP_S
-        self.apply(now, Input.STARTED, stored)
+        for ids in (*self._ids.values(), self._suspects):
+            ids.clear()
+        self.first_sync = first_sync
+        self._started_at = now
+        self._wait_until = now + (SEED_WAIT_S if first_sync is FirstSync.JOINING else GIVE_UP_S)
+        self._join_until = inf
+        self._loss = _Loss()
+        self.apply(now, Input.APPEARED, (id for id, state in stored.items() if state is not GONE))
+        self._newcomers.clear()
+        self.handle_silence(now, [id for id, state in stored.items() if state is SILENT])
+
+    def stop_joining_at(self, at: float) -> None:
+        """Set a time after which a node that has found no cluster is a cluster of one."""
+        self._join_until = min(self._join_until, at)
+
+    # --- inputs ---------------------------------------------------------------------------------
 
     def apply(self, now: float, input: Input, ids: Iterable[MemberId]) -> None:
         """Apply an input to some peers."""
-        had_doubt = self.doubted_count > 0
         for id in ids:
             before = self.state(id)
-            if (after := TRANSITIONS[input].get(before)) is not None:
-                self._ids.get(before, set()).discard(id)
-                self._ids.get(after, set()).add(id)
-        if len(self._ids[SILENT]) == self.doubted_count == 1 and not self._ids[LIVE]:
-            self.apply(now, Input.SETTLED, self.ids(SILENT))  # its failure is the likeliest explanation
-        if self.doubted_count and not had_doubt:
-            self.doubted_since, self._settle_at = now, inf
-        if not self._ids[AWAITED] and self.first_sync is not FirstSync.JOINING:
-            self._wait_until = -inf
-        self.needs_sync = self.first_sync is not FirstSync.DONE or self.doubted_count > 0
+            after = TRANSITIONS[input].get(before)
+            if after is not None:
+                self._move(id, before, after)
+            if after in PRESENT:
+                self.handle_contact(now)
 
-    def handle_timeout(self, now: float, id: MemberId, *, is_witnessed: bool) -> None:
-        """Handle a failure by silence. It is witnessed if another member responded during the suspicion.
+    def _move(self, id: MemberId, before: PeerState, after: PeerState) -> None:
+        self._ids.get(before, set()).discard(id)
+        self._ids.get(after, set()).add(id)
+        if after not in PRESENT:
+            self._suspects.discard(id)
+        if before is GONE and after in PRESENT:
+            self._newcomers.add(id)
+        elif after is GONE:
+            self._newcomers.discard(id)
+        if after is SILENT:
+            self._loss.size += 1
+        if before is SILENT:
+            self._loss.seen_alive.discard(id)
+            if after is GONE:
+                self._loss.size -= 1
 
-        A witness is not enough while other peers are silent, because this node's link may have only just recovered.
+    def set_suspected(self, id: MemberId, *, is_suspected: bool) -> None:
+        """Record whether a peer is under suspicion, and so may be part of a loss that is still being detected."""
+        if is_suspected and self.state(id) in PRESENT:
+            self._suspects.add(id)
+        else:
+            self._suspects.discard(id)
+
+    def handle_silence(self, now: float, ids: list[MemberId]) -> None:
+        """Handle remembered peers that have not responded since the start."""
+        self.apply(now, Input.LOST, ids)
+        if ids:
+            self._doubt_if_large(now, unresponsive=len(self._suspects))
+
+    def handle_timeout(self, now: float, id: MemberId, *, hears_nobody: bool) -> None:
+        """Handle the detector's verdict on a peer that went silent.
+
+        Verdicts come one at a time, so the suspects count as lost too, and so does every peer if none responds.
         """
-        self.apply(now, Input.ENDED if is_witnessed and not self._ids[SILENT] else Input.LOST, [id])
-        if not is_witnessed:
-            self._settle_at = inf
+        if self.state(id) not in PRESENT:
+            return
+        self.apply(now, Input.LOST, [id])
+        loss = self._loss
+        loss.seen_alive.add(id)
+        present = self.count(*PRESENT)
+        unresponsive = present if hears_nobody else len(self._suspects)
+        self._doubt_if_large(now, unresponsive)
+        if unresponsive == present and self._may_be_isolated and loss.cut_off_at is None:
+            loss.cut_off_at = now
 
-    def handle_synced(self, now: float, delivered: list[MemberId], *, is_peer_complete: bool) -> None:
-        """Handle a sync that has delivered the facts of some awaited peers."""
+    def _doubt_if_large(self, now: float, unresponsive: int) -> None:
+        if self.doubts_loss:
+            return
+        lost = self.count(SILENT) + unresponsive
+        members = self.count(*PRESENT, SILENT) + 1
+        # Replacements may join before the verdicts are in. They must not make the loss look small.
+        lost_newcomers = len(self._newcomers & self._suspects) + len(self._newcomers & self._ids[SILENT])
+        if _is_large(lost, members) or _is_large(lost - lost_newcomers, members - len(self._newcomers)):
+            self._loss.doubted_since = now
+
+    @property
+    def _may_be_isolated(self) -> bool:
+        return len(self._loss.seen_alive) + self.count(*PRESENT) >= LARGE_LOSS_MIN
+
+    def share_doubt(self, now: float, failed: list[MemberId]) -> None:
+        """Doubt the failures that this node has learned from a peer that doubts a large loss."""
+        self.apply(now, Input.REPORTED, failed)
+        if not self.doubts_loss:
+            self._loss.doubted_since = now
+
+    def handle_contact(self, at: float) -> None:
+        """Record that a member was heard from at some time. A node that was cut off starts counting its doubt then."""
+        loss = self._loss
+        if loss.cut_off_at is not None and at > loss.cut_off_at:
+            loss.cut_off_at = None
+            loss.doubted_since = at
+            loss.seen_alive.clear()
+
+    def handle_synced(self, now: float, delivered: list[MemberId]) -> None:
+        """Handle a sync, after which this node has the facts of some peers."""
         self.first_sync = FirstSync.DONE
         self._wait_until = min(self._wait_until, now + STRAGGLER_WAIT_S)
         self.apply(now, Input.SYNCED, delivered)
-        settings, live_count = self._settings, len(self._ids[LIVE]) + 1
-        if not (is_peer_complete or live_count > self.doubted_count):
-            return
-        if delivered or self._settle_at == inf:
-            count = live_count + self.doubted_count
-            self._settle_at = now + suspicion_shortest_s(settings.suspicion_alpha, count, settings.probe_interval_s)
-        elif now >= self._settle_at:
-            self.apply(now, Input.SETTLED, self.ids(SILENT))
+        self.handle_contact(now)
+
+    def advance(self, now: float) -> list[MemberId]:
+        """Draw the conclusions from the inputs and the time. Return the peers whose failure is now believed."""
+        is_awaiting = bool(self._ids[AWAITED])
+        has_nobody_to_sync_with = self.first_sync is FirstSync.RESTARTED or now >= self._join_until
+        if has_nobody_to_sync_with and not is_awaiting:
+            self.first_sync = FirstSync.DONE
+        if self.first_sync is FirstSync.DONE and not is_awaiting:
+            self._wait_until = -inf
+        elif self.first_sync is FirstSync.JOINING and is_awaiting and now < self._wait_until:
+            self._wait_until = self._started_at + GIVE_UP_S  # a seed has responded, and a large catalog takes a while
+
+        if not self._may_be_isolated:  # its peers were forced to leave
+            self._loss.cut_off_at = None
+        believed = []
+        if self._is_loss_over(now):
+            believed = self.ids(SILENT)
+            self.apply(now, Input.ENDED, believed)
+            self._loss = _Loss()
+        if not (self._suspects or self.count(AWAITED, SILENT)):
+            self._newcomers.clear()
+        self.needs_sync = self.first_sync is not FirstSync.DONE or bool(self.count(ARRIVING) or self.doubted_count)
+        return believed
+
+    def _is_loss_over(self, now: float) -> bool:
+        loss = self._loss
+        if not self._ids[SILENT]:
+            return True
+        if loss.cut_off_at is not None:
+            return False
+        if now >= self._believe_at:
+            return True
+        may_grow = bool(self._suspects)
+        is_large = self.doubts_loss and loss.size >= LARGE_LOSS_MIN
+        return not (may_grow or is_large)
+
+
+def _is_large(lost: int, members: int) -> bool:
+    return lost >= LARGE_LOSS_MIN and 2 * lost > members

@@ -16,7 +16,6 @@ from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.peer_table import GONE
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.swim.values.evidence import Cause
 from shoal.protocol.ulid import MemberId
@@ -108,14 +107,11 @@ class Reaper:
         self._keys.forget(id)
 
     def handle_timer(self, now: float, id: MemberId) -> None:
-        """Reap a member whose time on the list is up, unless its failure is still in doubt."""
+        """Reap a member whose time on the list is up."""
         member = self._context.membership.get(id)
         if member is None or member.is_live or id == self._context.own_id:
             return
-        reap_after_s = self._context.settings.reap_after_s
-        if self._context.peers.state(id) is not GONE:  # peers ignore an accusation that is older than the reap time
-            member.gone_at = max(member.gone_at, now - reap_after_s / 2)
-        if now >= member.gone_at + reap_after_s:
+        if now >= member.gone_at + self._context.settings.reap_after_s:
             self.reap(now, member, member.gone_at)
         elif not self._retire_if_replaced(now, member):
             self.schedule(now, member)

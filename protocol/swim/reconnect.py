@@ -157,7 +157,7 @@ class Reconnector:
             self._gossip.request_refutation(now, id)
             self._streams.dial_sync(now, id)
         elif self._context.peers.is_doubted(id) and self._context.membership.live_count > 1:
-            self._streams.dial_extra_sync(id, "in doubt")  # before the doubt is settled, in case UDP is blocked
+            self._streams.dial_extra_sync(id, "in doubt")  # in case UDP is blocked
 
 
 def _content(contact: Contact) -> tuple[object, ...]:

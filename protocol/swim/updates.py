@@ -11,6 +11,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.late_accusations import LateAccusations
 from shoal.protocol.swim.detector.planned_restart import PlannedRestarts
+from shoal.protocol.swim.detector.suspicion import configured_timeout_s
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.effects import ChangeKind, KeyChangeReceived
 from shoal.protocol.swim.facts.publisher import FactPublisher
@@ -20,6 +21,7 @@ from shoal.protocol.swim.members.member import NEVER, Member
 from shoal.protocol.swim.members.membership import MergeOutcome, MergeResult
 from shoal.protocol.swim.members.merge import add_statement
 from shoal.protocol.swim.own_record import OwnRecord
+from shoal.protocol.swim.peer_table import AWAITED
 from shoal.protocol.swim.reaper import Reaper
 from shoal.protocol.swim.revocation_handler import RevocationHandler
 from shoal.protocol.swim.timers import Timer
@@ -84,8 +86,10 @@ class UpdateHandler:
         """The subjects and incarnations that the current message accuses, with the age of the accusation."""
         self._evicted: set[tuple[MemberId, int]] = set()
         """The subjects and incarnations that the current message evicts."""
+        self._presumed_failed: set[tuple[MemberId, int]] = set()
+        """The accused subjects and incarnations that count as failed if this node has not seen them alive."""
         self._unannounced: list[MemberId] = []
-        """New members that arrived in the current message together with accusations, or with a name that is in use."""
+        """New members of the current message that are presumed failed, or whose name is in use."""
         self._is_merging = self._has_newcomers = False
         """Whether a message is being merged, and whether it has added members. Seats are counted at the end of the
         message, because a later claim in it may free one."""
@@ -108,8 +112,8 @@ class UpdateHandler:
     def accept_all(self, now: float, sender: MemberId, claims: Sequence[Claim]) -> list[Claim]:
         """Merge the verified claims of a sync message. Return those whose subjects this node has already reaped.
 
-        A new member that arrives with accusations is not announced yet. It stays suspect until this node's own probe
-        either succeeds (a join) or times out (a failure). Another node's verdict is never adopted.
+        A new member that arrives accused is an ordinary suspect for what remains of its timeout. If nothing remains, it
+        is not announced, and users see it as failed while this node verifies that with its own suspicion.
         """
         self._begin(claims)
         forgotten = [
@@ -151,11 +155,30 @@ class UpdateHandler:
         if Eviction in kinds:
             statements = (claim.statement for claim in claims)
             self._evicted = {(one.subject, one.incarnation) for one in statements if type(one) is Eviction}
+        self._presumed_failed = self._find_presumed_failed(claims) if self._accused else set()
         self._is_merging, self._has_newcomers = True, False
+
+    def _find_presumed_failed(self, claims: Sequence[Claim]) -> set[tuple[MemberId, int]]:
+        """Return the accused that were evicted, that this node had already given up on, or whose time is up."""
+        context = self._context
+        presumed = set(self._accused)
+        for claim in claims:
+            accusation = claim.statement
+            if type(accusation) is not Accusation:
+                continue
+            subject = (accusation.subject, accusation.incarnation)
+            is_contact = context.book.get(accusation.subject) is not None
+            had_failed = is_contact and context.peers.state(accusation.subject) is not AWAITED
+            live_count = context.membership.live_count
+            timeout_s = configured_timeout_s(context.settings, live_count, is_host_silent=accusation.host_silent)
+            if claim.age_s < timeout_s and not had_failed and subject not in self._evicted:
+                presumed.discard(subject)
+        return presumed
 
     def _end(self, now: float) -> None:
         self._is_merging, self._accused = False, {}
         self._evicted.clear()
+        self._presumed_failed.clear()
         self._announce_unaccused(now)
         if self._has_newcomers:
             self._context.publish(now, MemberEvent.SEATS_CHANGED, self._context.own_id)
@@ -278,7 +301,8 @@ class UpdateHandler:
         member = self._context.membership.get(accusation.subject)
         if member is None or add_statement(member.entry, accusation) is member.entry:
             return True
-        if member.id in self._unannounced:  # a joining node receives all accusations of a mass failure at once
+        arrives_accused = member.first_seen == now and (member.id, member.incarnation) in self._accused
+        if arrives_accused or member.id in self._unannounced:  # a joining node receives a whole mass failure at once
             return True
         return self._accusations.take(now, accusation.accuser)
 
@@ -413,14 +437,14 @@ class UpdateHandler:
     def _announce(self, now: float, member: Member, applied: MergeResult) -> None:
         """Emit the changes that a new record causes.
 
-        They are deferred for a new member that arrived accused. They are also deferred if its name is in use, because
-        the rest of the message may evict its predecessor.
+        They are deferred for a new member that is presumed failed. They are also deferred if its name is in use,
+        because the rest of the message may evict its predecessor.
         """
         before, record = applied.record_before, member.record
         was_announced = before is not None and before.incarnation != member.listed_accused_incarnation
         kinds = _record_changes(before, record, applied.status_before) if was_announced else [ChangeKind.JOIN]
         is_disputed = before is None and self._is_merging and self._context.membership.names.is_disputed(record.name)
-        if is_disputed or (kinds == [ChangeKind.JOIN] and (member.id, record.incarnation) in self._accused):
+        if is_disputed or (kinds == [ChangeKind.JOIN] and (member.id, record.incarnation) in self._presumed_failed):
             member.listed_accused_incarnation = record.incarnation
             self._unannounced.append(member.id)
             return

@@ -91,7 +91,9 @@ STREAM_PACKETS = 8
 CAN_LARGE_VALUES = 16
 """The capability bit for reading tags that do not fit in a record, and large services."""
 CAPABILITIES = CAN_EVENTS | CAN_TRANSFERS | CAN_WATCH | STREAM_PACKETS | CAN_LARGE_VALUES
-"""The capabilities of this release."""
+"""The capabilities of this release's engine."""
+COUNTS_FACTS = 32
+"""The capability bit for publishing the number of one's facts. The node adds it, because the engine does not count."""
 STOP_GRACE_MAX_S = 600
 """The longest restart that a record can announce. A larger value is read as this."""
 _RECORD_FIELD_COUNT = 15

@@ -139,7 +139,8 @@ class Node(BaseNode):
 
     def member(self, name: str) -> Member | None:
         """Return the member with this name or ID, or None."""
-        return self.membership.find(identify(name or ""))
+        found = self.member_list.find(identify(name or ""))
+        return None if found is None else self.member_list.member(found.id)
 
     async def joined(self, timeout: float = JOIN_TIMEOUT_S) -> None:  # noqa: ASYNC109  # unlike a cancel, it gives a reason
         """Wait until another member is alive. Returns immediately if the node has no seeds and remembers no peers.

@@ -58,6 +58,18 @@ def host_timeout_s(settings: Settings, live_count: int = 1) -> float:
     return max(settings.suspicion_alpha * settings.probe_interval_s, min(settings.restart_grace_s or 0.0, shortest_s))
 
 
+def configured_timeout_s(settings: Settings, live_count: int, *, is_host_silent: bool) -> float:
+    """Return the least time that an accused member gets from a node that has not probed it.
+
+    Unless its host is silent, it may be paused, or dead behind a proxy, so the longest of the timeouts applies.
+    """
+    host_s = host_timeout_s(settings, live_count)
+    if is_host_silent:
+        return host_s
+    shortest_s = suspicion_shortest_s(settings.suspicion_alpha, live_count, settings.probe_interval_s)
+    return max(shortest_s, host_s, gone_timeout_s(settings))
+
+
 def confirmations_expected(alpha: int, live_count: int) -> int:
     """Return K, the number of further accusers expected if the member is dead. It is 0 in tiny clusters."""
     expected = alpha - 2
@@ -83,7 +95,7 @@ class Finding(IntEnum):
     """Something, first-hand or not, contradicts silence. A paused process looks like a dead host once its accept queue
     is full, but its first accuser dialed before that."""
     ACCEPTED = auto()
-    """The host accepted a connection from this node."""
+    """A connection from this node was accepted. The process may be paused, or a proxy may hide its exit or its host."""
     REFUSED = auto()
     """This node found the port closed."""
     GONE = auto()
@@ -148,8 +160,8 @@ class Suspicion:
         return {
             Finding.UNKNOWN: max(usual_s, self.host_s),
             Finding.SILENT: min(max(usual_s, self.host_s), self.host_s * (self.awareness + 1)),
-            Finding.MAY_BE_UP: max(loaded_s, self.host_s),
-            Finding.ACCEPTED: loaded_s,
+            Finding.MAY_BE_UP: max(loaded_s, self.host_s, self.gone_s),
+            Finding.ACCEPTED: max(loaded_s, self.host_s, self.gone_s),
             Finding.REFUSED: max(usual_s, self.gone_s),
             Finding.GONE: self.gone_s,
         }[self.finding]

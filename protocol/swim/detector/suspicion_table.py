@@ -224,9 +224,12 @@ class SuspicionTable:
         context = self._context
         suspicion = self._suspicions.get(member.id)
         opened = suspicion is None or suspicion.incarnation != accusation.incarnation
+        # A member that arrives as a suspect has had the accusation's age to refute it.
+        arrives_suspect = member.first_seen == now and not member.listed_accused
         if suspicion is None or opened:
             live, is_overdue = context.membership.live_count, member.record.stop_grace_s > 0
-            suspicion = Suspicion.begin(now, accusation.incarnation, live, context.settings, is_overdue=is_overdue)
+            began = now - claim.age_s if arrives_suspect else now
+            suspicion = Suspicion.begin(began, accusation.incarnation, live, context.settings, is_overdue=is_overdue)
             self._suspicions[member.id] = suspicion
         if not accusation.host_silent or self._may_be_up(now, member.id):
             self.raise_finding(now, member.id, Finding.MAY_BE_UP)
@@ -240,9 +243,8 @@ class SuspicionTable:
             context.counters.suspicions += 1
             cause = Cause.LISTED_ACCUSED if member.listed_accused else None
             context.change(now, ChangeKind.SUSPECT, member, by=accusation.accuser, paths=paths, cause=cause)
-            had_time = (
-                claim.age_s >= suspicion.longest_s and now - member.first_seen < context.settings.probe_interval_s
-            )
+            is_new = now - member.first_seen < context.settings.probe_interval_s
+            had_time = is_new and not arrives_suspect and claim.age_s >= suspicion.longest_s
             if had_time or member.listed_accused:
                 self._late.check(now, member.id, partial(self._shorten_if_old, member.id))
             if not had_time and accusation.accuser != context.own_id:

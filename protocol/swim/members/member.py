@@ -60,7 +60,7 @@ class Member(ABC):  # snapshots of a member register as a virtual subclass
     failed_incarnation: int = NEVER
     """The incarnation at which this node's suspicion expired."""
     listed_accused_incarnation: int = NEVER
-    """The incarnation at which the member was added while already accused, and not seen alive by this node."""
+    """The incarnation at which the member was added as presumed failed, without this node seeing it alive."""
     claims_name: bool = True
     """Whether the name index currently ranks the member as live. Maintained by Membership."""
     mark: bytes = b""
@@ -113,15 +113,15 @@ class Member(ABC):  # snapshots of a member register as a virtual subclass
 
     @property
     def listed_accused(self) -> bool:
-        """Whether the member was already a suspect when it was added, and this node has not finished checking it."""
+        """Whether the member was presumed failed when it was added, and this node has not finished checking it."""
         return self.listed_accused_incarnation == self.record.incarnation and self.status is Status.SUSPECT
 
     @property
     def serf_status(self) -> Status:
         """The status as Serf, Nomad and Consul report it: alive, failed or left.
 
-        A suspect counts as alive, unless it was already accused when this node learned of it. Otherwise a newcomer
-        would report every recently failed member as having joined.
+        A suspect counts as alive, unless it was presumed failed when this node learned of it. Otherwise a newcomer
+        would report every failed member as having joined.
         """
         status = self.status
         if status is not Status.SUSPECT:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from shoal.protocol.bounded import back_off, put_bounded
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.peer_table import ARRIVING
 from shoal.protocol.ulid import MemberId
 
 MISMATCH_QUIET_S = 1.0
@@ -109,8 +110,8 @@ class SyncLimiter:
         return now - self._waits_since >= UNQUIET_LONGEST_S
 
     def is_useless(self, now: float, peer: MemberId, pair: Pair) -> bool:
-        """Return whether these views are known to be irreconcilable, or the peer is in backoff and not awaited."""
-        if self._context.peers.is_doubted(peer):
+        """Return whether these views are irreconcilable or the peer is in backoff, unless facts are missing."""
+        if self._context.peers.is_doubted(peer) or self._context.peers.count(ARRIVING):
             return False
         return pair in self.settled or (peer in self.backoffs and now < self.backoffs[peer][1])
 

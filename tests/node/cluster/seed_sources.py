@@ -20,7 +20,7 @@ async def resolve(text):
 
 
 async def addresses(source):
-    return [str(address) for address in await resolve_source(source, resolve, [OWN])]
+    return [str(address) for address in await resolve_source(source, resolve)]
 
 
 def config(tmp_path, name, **settings):

@@ -12,7 +12,8 @@ from shoal import Config, Service, open_node
 from shoal.api.metrics.runtime import serf_group
 from shoal.api.nomad.event_buffer import EventBuffer
 from shoal.embedding.instance import InstanceWatch, list_instances
-from shoal.node.view.completeness import IN_DOUBT_KEY, CatalogUnavailable
+from shoal.node.view.completeness import CatalogUnavailable
+from shoal.node.view.fact_count import IN_DOUBT_KEY
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
 from shoal.protocol.swim.peer_table import GIVE_UP_S, STRAGGLER_WAIT_S

@@ -1,0 +1,111 @@
+"""The two facts from which a peer can tell whether it holds all of a member's facts.
+
+Every member signs how many facts it has, so a node can count its own copy, wherever that came from. Older releases sign
+no such count. Their facts are complete after a sync with the member itself, or with a peer that is not in doubt.
+"""
+
+from contextlib import suppress
+from enum import Enum
+from math import inf
+from typing import Final
+
+from shoal.node.transport.driver import Driver
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.swim.effects import FactMerged
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.statement import COUNTS_FACTS
+
+COUNT_KEY: Final = b"\x00count"
+IN_DOUBT_KEY: Final = b"i"
+COUNT_SIZE: Final = 4
+RELEASES_WITHOUT_DOUBT: Final = ("0.1.", "0.2.")
+"""They never publish `IN_DOUBT_KEY`, so its absence says nothing about their view."""
+
+
+class Doubt(Enum):
+    """Why a member's view is incomplete. The value is that of its fact, which 0.3.0 only tests for being present."""
+
+    NONE = b""
+    AWAITING = b"\x01"
+    LARGE_LOSS = b"\x02"
+
+
+class FactCounts:
+    """Publishes this node's count and doubt, and reads those of other members."""
+
+    def __init__(self, driver: Driver) -> None:
+        self.next_deadline = inf
+        """When to call `publish_count`."""
+        self._driver = driver
+        self._facts = driver.engine.membership.facts
+        self._own_id = driver.engine.context.own_id
+
+    # --- other members --------------------------------------------------------------------------
+
+    def has_all(self, member: Member) -> bool:
+        """Return whether this node holds as many of a member's facts as it has signed for."""
+        signed = self._facts.get(member.id, COUNT_KEY)
+        if signed is None or not signed.value or not counts_facts(member):
+            return False
+        return self._count(member.id) >= int.from_bytes(signed.value[:COUNT_SIZE])
+
+    def lacks_some(self, member: Member) -> bool:
+        """Return whether this node certainly lacks facts of a member. Of an older release, that means all of them."""
+        return not self.has_all(member) if counts_facts(member) else not self._facts.of(member.id)
+
+    def is_complete(self, member: Member) -> bool:
+        """Return whether a member says that its view is complete."""
+        can_say = not member.record.version.startswith(RELEASES_WITHOUT_DOUBT)
+        return can_say and not self._doubt_of(member.id)
+
+    def doubts_loss(self, member: Member) -> bool:
+        """Return whether a member doubts a large loss."""
+        return self._doubt_of(member.id) == Doubt.LARGE_LOSS.value
+
+    def _doubt_of(self, id: MemberId) -> bytes:
+        fact = self._facts.get(id, IN_DOUBT_KEY)
+        return b"" if fact is None else fact.value
+
+    def _count(self, id: MemberId) -> int:
+        """Tombstones count too, so the number changes only with a new key or a compaction."""
+        facts = self._facts.of(id)
+        return len(facts) - (COUNT_KEY in facts) - (IN_DOUBT_KEY in facts)
+
+    # --- this node ------------------------------------------------------------------------------
+
+    def handle_fact(self, effect: FactMerged) -> bool:
+        """Schedule a new count after a change to this node's facts. Return whether `next_deadline` has moved."""
+        if effect.owner != self._own_id or self.next_deadline != inf or self._is_count_current():
+            return False
+        # A burst of registrations shares one update. Until then, the new facts are in flight anyway.
+        self.next_deadline = self._driver.now + self._driver.engine.context.settings.probe_interval_s
+        return True
+
+    def _is_count_current(self) -> bool:
+        signed = self._facts.get(self._own_id, COUNT_KEY)
+        return signed is not None and signed.value == self._encode_count()
+
+    def _encode_count(self) -> bytes:
+        return self._count(self._own_id).to_bytes(COUNT_SIZE)
+
+    def publish_count(self) -> None:
+        """Publish the number of this node's facts."""
+        self._publish(COUNT_KEY, self._encode_count())
+        self.next_deadline = inf
+
+    def publish_doubt(self, doubt: Doubt) -> None:
+        """Publish why this node's view is incomplete, with the number of its other live facts, as 0.3.0 expects."""
+        if doubt.value != self._doubt_of(self._own_id):
+            own = self._facts.of(self._own_id)
+            live_count = sum(bool(fact.value) for key, fact in own.items() if key != IN_DOUBT_KEY)
+            self._publish(IN_DOUBT_KEY, doubt.value or None, live_count.to_bytes(COUNT_SIZE))
+
+    def _publish(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
+        with suppress(InvalidRequest):  # the quota of facts is used up, so peers must sync with this node itself
+            self._driver.publish(key, value, metadata)
+
+
+def counts_facts(member: Member) -> bool:
+    """Return whether a member's release publishes a count."""
+    return bool(member.record.capabilities & COUNTS_FACTS)
