@@ -4,27 +4,40 @@ from collections.abc import Iterator
 from dataclasses import replace
 from random import Random
 
-from shoal.simulations.operations.history import (
-    NAMELESS,
-    NODES_MAX,
-    PROFILES,
-    REAP_INTERVALS,
-    SETTLE_INTERVALS,
-    History,
-    Operation,
-    Step,
-)
+from shoal.simulations.operations.bounds import PROFILES, REAP, RECOVERY
+from shoal.simulations.operations.history import NAMELESS, NODES_MAX, History, Operation, Step
 from shoal.simulations.shrink import SHORTEST_S, without_parts
 
 SIZES = (1, 2, 2, 2, 3, 3, 3, 3, 4, 4, 4, 5, 5, 6, 7, 8)
 """Small clusters have the most special cases."""
 OPERATION_COUNTS = (4, 12)
-WEIGHTS = {Operation.RESTART: 4, Operation.START: 3, Operation.HEAL: 3, Operation.RESUME: 3, Operation.LOSE: 2}
+WEIGHTS = {
+    Operation.RESTART: 4,
+    Operation.START: 3,
+    Operation.HEAL: 3,
+    Operation.RESUME: 3,
+    Operation.LOSE: 2,
+    Operation.REGISTER: 2,
+    Operation.FAIL_CHECK: 4,
+    Operation.PASS_CHECK: 4,
+}
 """The other operations have a weight of 1."""
-WAITS = {(0, 0): 3, (0.1, 3): 2, (3, 15): 2, (SETTLE_INTERVALS + 1, 40): 4, (REAP_INTERVALS + 15, 100): 1}
+WAITS = {(0, 0): 3, (0.1, 3): 2, (3, 15): 2, (RECOVERY + 1, 40): 4, (REAP + 15, 100): 1}
 """The weight of each range of probe intervals: at once, during detection, during recovery, settled, and reaped."""
 GROUP_SHARE = 0.4
 """How often an operation acts on a random number of machines instead of one."""
+SKEWED_SHARE = 0.2
+RAISED_SHARE = 0.3
+RAISED = ((30, 0), (0, 20), (20, 20), (40, 15))
+"""Pairs of a host timeout and a restart grace period, in probe intervals. Zero keeps the default."""
+SHRINKING_SHARE = 0.3
+"""How many histories lose most of their members for good at some point."""
+NIGHT_S = 8 * 3_600
+LONG_UPTIME_SHARE = 0.1
+LONG_UPTIME_S = 1_100
+"""Well past the ten minutes after which a peer counts as long-lived."""
+LONG_UPTIME_NODES_MAX = 4
+"""Idle nodes take CPU time too."""
 
 _ENDINGS = (Operation.STOP, Operation.CRASH, Operation.LEAVE, Operation.SCALE_DOWN, Operation.LOSE)
 _NETWORK_FAULTS = (Operation.CUT, Operation.SPLIT, Operation.BLOCK_TCP, Operation.BLOCK_UDP)
@@ -33,14 +46,34 @@ _NETWORK_FAULTS = (Operation.CUT, Operation.SPLIT, Operation.BLOCK_TCP, Operatio
 def generate(seed: int) -> History:
     """Return a seed's history. Nothing makes a fault end before the next one, or at all."""
     rng = Random(f"history {seed}")
-    history = History(rng.choice(("lan", *PROFILES)), rng.choice(SIZES), is_seeded=rng.choice((False, False, True)))
-    sketch, steps = _Sketch(history.nodes), []
-    for _ in range(rng.randint(*OPERATION_COUNTS)):
-        steps.append(sketch.next_step(rng))
+    history = _choose_cluster(rng)
+    sketch = _Sketch(history.nodes)
+    steps: list[Step] = []
+    if history.nodes <= LONG_UPTIME_NODES_MAX and rng.random() < LONG_UPTIME_SHARE:
+        steps.append(Step(Operation.WAIT, seconds=LONG_UPTIME_S))
+    count = rng.randint(*OPERATION_COUNTS)
+    shrinks_at = rng.randrange(count) if rng.random() < SHRINKING_SHARE else None
+    for index in range(count):
+        steps += sketch.shrink(rng) if index == shrinks_at else [sketch.next_step(rng)]
         [(least, most)] = rng.choices(list(WAITS), list(WAITS.values()))
         if most:
             steps.append(Step(Operation.WAIT, seconds=round(rng.uniform(least, most) * history.interval_s, 1)))
     return replace(history, steps=tuple(steps))
+
+
+def _choose_cluster(rng: Random) -> History:
+    seeding = rng.choice(("when needed", "when needed", "seeded", "shared"))
+    history = History(
+        profile=rng.choice(("lan", *PROFILES)),
+        nodes=rng.choice(SIZES),
+        is_seeded=seeding == "seeded",
+        shares_seeds=seeding == "shared",
+        is_skewed=rng.random() < SKEWED_SHARE,
+    )
+    if rng.random() < RAISED_SHARE:
+        host_timeout, restart_grace = (round(count * history.interval_s) or None for count in rng.choice(RAISED))
+        history = replace(history, host_timeout_s=host_timeout, restart_grace_s=restart_grace)
+    return history
 
 
 class _Sketch:
@@ -52,6 +85,23 @@ class _Sketch:
         self._down: set[str] = set()
         self._paused: set[str] = set()
         self._faulty: set[str] = set()
+        self._registered: set[str] = set()
+        self._critical: set[str] = set()
+
+    def shrink(self, rng: Random) -> list[Step]:
+        """Return steps after which fewer than half of the running machines remain, and the others never return."""
+        names = rng.sample(sorted(self._running), len(self._running))
+        kept_count = rng.randint(1, max(1, (len(names) - 1) // 2))
+        kept, removed = tuple(sorted(names[:kept_count])), tuple(sorted(names[kept_count:]))
+        if not removed:
+            return [self.next_step(rng)]
+        self._running = set(kept)
+        removal = Step(rng.choice((Operation.LOSE, Operation.SCALE_DOWN)), removed)
+        # A cluster that scales to zero first comes back with members that never saw the others go.
+        if not self._paused and rng.choice((False, True)):
+            night = Step(Operation.WAIT, seconds=rng.choice((10, NIGHT_S)))
+            return [Step(Operation.STOP, kept), removal, night, Step(Operation.START, kept)]
+        return [removal]
 
     def next_step(self, rng: Random) -> Step:
         possible = [operation for operation in Operation if self._is_possible(operation)]
@@ -71,7 +121,14 @@ class _Sketch:
         return Step(operation, tuple(sorted(names)))
 
     def _targets(self, operation: Operation) -> set[str]:
-        special = {Operation.START: self._down, Operation.RESUME: self._paused, Operation.HEAL: self._faulty}
+        special = {
+            Operation.START: self._down,
+            Operation.RESUME: self._paused,
+            Operation.HEAL: self._faulty,
+            Operation.DEREGISTER: self._running & self._registered,
+            Operation.FAIL_CHECK: self._running & self._registered - self._critical,
+            Operation.PASS_CHECK: self._running & self._registered & self._critical,
+        }
         return special.get(operation, self._running)
 
     def _is_possible(self, operation: Operation) -> bool:
@@ -102,6 +159,13 @@ class _Sketch:
             self._faulty |= names
         elif operation is Operation.HEAL:
             self._faulty -= names
+        elif operation in (Operation.REGISTER, Operation.PASS_CHECK):
+            self._registered |= names
+            self._critical -= names
+        elif operation is Operation.FAIL_CHECK:
+            self._critical |= names
+        elif operation is Operation.DEREGISTER:
+            self._registered -= names
 
 
 def fewer_steps(history: History) -> Iterator[History]:
@@ -110,14 +174,19 @@ def fewer_steps(history: History) -> Iterator[History]:
 
 
 def plainer_cluster(history: History) -> Iterator[History]:
-    """Remove one machine and renumber those after it, or remove the fixed seeds."""
+    """Remove one machine and renumber those after it, or remove an option."""
     for number in range(history.nodes if history.nodes > 1 else 0, 0, -1):
         if all(f"n{number}" not in step.names for step in history.steps):
             renamed = {f"n{later}": f"n{later - 1}" for later in range(number + 1, NODES_MAX + 1)}
             steps = (replace(one, names=tuple(renamed.get(name, name) for name in one.names)) for one in history.steps)
             yield replace(history, nodes=history.nodes - 1, steps=tuple(steps))
-    if history.is_seeded:
-        yield replace(history, is_seeded=False)
+    plainer = (
+        replace(history, is_seeded=False, shares_seeds=False),
+        replace(history, is_skewed=False),
+        replace(history, host_timeout_s=None),
+        replace(history, restart_grace_s=None),
+    )
+    yield from (one for one in plainer if one != history)
 
 
 def smaller_steps(history: History) -> Iterator[History]:

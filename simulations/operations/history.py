@@ -2,8 +2,13 @@
 
     lan 3; stop n2 n3; wait 90; restart n1
 
-The first part gives the profile and the initial number of nodes. With `seeded` after them, every start has all other
-machines as seeds, as with a fixed `--join`. Otherwise a node gets seeds only if it needs them to find its cluster.
+The first part gives the profile, the initial number of nodes, and any of these options:
+
+    seeded             Every start has all other machines as seeds. By default, only a node that has not joined does.
+    shared-seeds       Every start has the first addresses of n1, n2 and n3 as seeds, even before those machines run.
+    skewed             The machines' wall clocks differ by seconds to a day.
+    host-timeout=60    `--host-timeout` on all nodes, in seconds.
+    restart-grace=30   Likewise.
 
 A step acts on all its machines at once. It skips those that it does not apply to, so any part of a history is valid.
 """
@@ -11,18 +16,18 @@ A step acts on all its machines at once. It skips those that it does not apply t
 import re
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Self
+from typing import Any, Self
 
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.swim.settings import Settings
+from shoal.simulations.operations.bounds import PROFILES, REAP, Timeouts
 
-PROFILES = {"lan": Settings.lan(), "wan": Settings.wan(), "local": Settings.local()}
 NODES_MAX = 8
 WAIT_MAX_S = 86_400
-SETTLE_INTERVALS = 20
-"""Probe intervals after the last operation by which all doubt must have ended: 20 s in the lan profile."""
-REAP_INTERVALS = 60
-"""`--reap-after` in probe intervals. It is short, so that waiting past it is cheap."""
+TIMEOUT_MAX_S = 600
+SHARED_SEED_COUNT = 3
+_SWITCHES = {"seeded": "is_seeded", "shared-seeds": "shares_seeds", "skewed": "is_skewed"}
+_TIMEOUTS = {"host-timeout": "host_timeout_s", "restart-grace": "restart_grace_s"}
+"""Each option's field of `History`."""
 
 
 class Operation(StrEnum):
@@ -48,6 +53,12 @@ class Operation(StrEnum):
     BLOCK_UDP = "block-udp"
     HEAL = "heal"
     COLD_START = "cold-start"
+    SIDECAR = "sidecar"
+    REGISTER = "register"
+    DEREGISTER = "deregister"
+    FAIL_CHECK = "fail-check"
+    PASS_CHECK = "pass-check"
+    TAG = "tag"
     WAIT = "wait"
 
 
@@ -95,24 +106,61 @@ class History:
     nodes: int
     steps: tuple[Step, ...] = ()
     is_seeded: bool = False
+    shares_seeds: bool = False
+    is_skewed: bool = False
+    host_timeout_s: int | None = None
+    restart_grace_s: int | None = None
+
+    @property
+    def timeouts(self) -> Timeouts:
+        """The profile's timeouts, with those that the history sets."""
+        defaults = PROFILES[self.profile]
+        return defaults._replace(
+            host_timeout_s=self.host_timeout_s or defaults.host_timeout_s,
+            restart_grace_s=self.restart_grace_s or defaults.restart_grace_s,
+        )
 
     @property
     def interval_s(self) -> float:
         """The profile's probe interval."""
-        return PROFILES[self.profile].probe_interval_s
+        return PROFILES[self.profile].interval_s
 
     @property
     def reap_after_s(self) -> float:
-        return REAP_INTERVALS * self.interval_s
+        return REAP * self.interval_s
+
+    @property
+    def settings(self) -> dict[str, Any]:
+        """The durations that every node is configured with, by the name of the setting."""
+        chosen = {"host_timeout": self.host_timeout_s, "restart_grace": self.restart_grace_s}
+        return {"reap_after": self.reap_after_s} | {name: seconds for name, seconds in chosen.items() if seconds}
 
     def __str__(self) -> str:
-        return "; ".join((f"{self.profile} {self.nodes}{' seeded' if self.is_seeded else ''}", *map(str, self.steps)))
+        switches = [word for word, name in _SWITCHES.items() if getattr(self, name)]
+        timeouts = [f"{word}={getattr(self, name)}" for word, name in _TIMEOUTS.items() if getattr(self, name)]
+        head = " ".join((self.profile, str(self.nodes), *switches, *timeouts))
+        return "; ".join((head, *map(str, self.steps)))
 
     @classmethod
     def parse(cls, text: str) -> Self:
         """Read a history. Raises `InvalidRequest` if it is malformed."""
         head, *steps = text.split(";")
-        found = re.fullmatch(rf"({'|'.join(PROFILES)}) +([1-{NODES_MAX}])( +seeded)?", head.strip())
+        found = re.fullmatch(rf"({'|'.join(PROFILES)}) +([1-{NODES_MAX}])( .*)?", head.strip())
         if found is None:
             raise InvalidRequest(f"a history begins with a profile and 1 to {NODES_MAX} nodes, as in `lan 3; crash n2`")
-        return cls(found[1], int(found[2]), tuple(Step.parse(step) for step in steps if step.strip()), bool(found[3]))
+        options = dict(map(_parse_option, (found[3] or "").split()))
+        if options.keys() >= {"is_seeded", "shares_seeds"}:
+            raise InvalidRequest("seeded and shared-seeds exclude each other: use one of them")
+        return cls(found[1], int(found[2]), tuple(Step.parse(step) for step in steps if step.strip()), **options)
+
+
+def _parse_option(text: str) -> tuple[str, Any]:
+    """Return a field of `History` and its value."""
+    if text in _SWITCHES:
+        return _SWITCHES[text], True
+    word, _, seconds = text.partition("=")
+    if word not in _TIMEOUTS:
+        raise InvalidRequest(f"unknown option {text!r}: use one of {', '.join((*_SWITCHES, *_TIMEOUTS))}")
+    if not re.fullmatch(r"[1-9]\d{0,2}", seconds) or int(seconds) > TIMEOUT_MAX_S:
+        raise InvalidRequest(f"{word} takes 1 to {TIMEOUT_MAX_S} whole seconds, as in `{word}=30`")
+    return _TIMEOUTS[word], int(seconds)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 from random import Random
-from typing import Any
+from typing import Any, Protocol
 
 import trio
 import trio.testing
@@ -25,6 +25,8 @@ from shoal.simulations.operations.loop import Pause
 from shoal.simulations.operations.network import Interface, Network
 
 SHARED_SERVICE = "web"
+CHANGING_SERVICE = "app"
+"""The service that histories register, deregister and fail the check of."""
 SERVICE_PORT = 8080
 START_S = 0.2
 """How long a process takes to start."""
@@ -33,6 +35,13 @@ START_S = 0.2
 def own_service(name: str) -> str:
     """Return the name of the service that only this machine runs."""
     return f"svc-{name}"
+
+
+class Seed(Protocol):
+    """A machine, or just its address."""
+
+    @property
+    def address(self) -> str: ...
 
 
 @dataclass(slots=True)
@@ -110,7 +119,7 @@ class Machine:
 
     # --- operating ------------------------------------------------------------------------------
 
-    async def start(self, join: Iterable["Machine"] = ()) -> None:
+    async def start(self, join: Iterable[Seed] = ()) -> None:
         """Boot if necessary, and start the node. `join` gives seeds for this start only. It does not wait to join."""
         if self.is_running:
             raise RuntimeError(f"{self.name} is already running")
@@ -205,6 +214,10 @@ class Machine:
     def renumber(self, address: str = "") -> None:
         """Move to another address, by default an unused one. The node may be running."""
         self.addresses[:] = [address or self._network.new_address()]
+
+    def add_sidecar(self) -> None:
+        """Put a proxy in front of the node. While the node is down, it accepts each connection and then closes it."""
+        self._interface.has_sidecar = True
 
     # --- asking ---------------------------------------------------------------------------------
 

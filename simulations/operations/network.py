@@ -24,6 +24,8 @@ class Interface:
     addresses: list[str]
     """The first one has the default route."""
     is_up: bool = False
+    has_sidecar: bool = False
+    """Whether a proxy accepts the connections for which no process listens."""
     bound: dict[tuple[Transport, int], Any] = field(default_factory=dict)
     """The sockets, by port."""
 

@@ -1,201 +1,397 @@
-"""Checks what users see against the truth. It reads nothing but `View` and the status report.
+"""The promises, checked against what users see. No rule, constant or formula here comes from the product.
 
-A violation is named after one of four properties, and the rule that found it:
+A violation is named after its promise, and the way in which that was broken:
 
-    no-false-denial    no node says "none" about a healthy service that it has heard of, without a confirmed verdict
-    no-lasting-doubt   once settled, nodes that can know the truth list exactly what runs, and are ready
-    one-story          all front ends agree; a doubt names the members awaited, and force-leave ends it
-    true-status        the verdict is healthy only when the cluster is, and always when it is
+    detector     No member is failed, or has its services denied, before the configured timeouts have passed.
+    lacking      A node that lacks a live member's services returns an error in place of an empty result.
+    doubt        A large loss is doubted for 45 probe intervals. No view is partial without a reason.
+    isolation    A running node that loses all of two or more peers to silence is isolated. No other node is.
+    seeds        A new node serves its own services within 10 s. A node that has been ready stays ready.
+    one-story    Every interface agrees with every other.
+    reachable    A member that is reachable by any path is never failed. One that every relay reaches is no suspect.
+    dead         A dead member is failed in bounded time, whatever else is cut, and is reaped on schedule.
+    restart      A member that announced a restart stays listed.
+    changes      A change to a service, a check or a tag reaches everyone.
+    left         Exactly the members that left, or were forced to, are listed as left.
+    true-status  Status is healthy only when the cluster is, and always when it is.
 """
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import combinations
+from math import inf
 from typing import Any
 
-from shoal.protocol.swim.detector.suspicion import confirmations_expected
-from shoal.simulations.operations.machine import SHARED_SERVICE
-from shoal.simulations.operations.truth import Member, State, Truth
-from shoal.simulations.operations.view import View
+from shoal.simulations.operations import bounds
+from shoal.simulations.operations.ledger import Ledger
+from shoal.simulations.operations.machine import CHANGING_SERVICE, SHARED_SERVICE
+from shoal.simulations.operations.observer import Observer
+from shoal.simulations.operations.truth import Member
+from shoal.simulations.operations.view import LIVE, View
 from shoal.simulations.result import Violation
 
-AT_ONCE_S = 1.0
-UNCONFIRMED_FACTOR = 5
-"""How many times longer than usual a verdict may take without confirmations."""
-OUTAGES_OF_FLAPPING = 2
-"""A member that was seen to go down this often may be reported as flapping after it has recovered."""
+FAILURES_OF_FLAPPING = 2
+"""A member that went down this often may be reported as flapping after it has recovered."""
 
 Breaches = Iterator[tuple[str, str]]
 """Rules, each with what was observed."""
 
 
 class Oracle:
-    """Collects the first violation of each rule. `counts` shows how often the conditional rules applied."""
+    """Collects the first violation of each rule.
 
-    def __init__(self, truth: Truth) -> None:
+    Attributes:
+        counts: How often the conditional rules applied.
+        is_waiting: Whether the latest views have something wrong that is not overdue yet.
+    """
+
+    def __init__(self, ledger: Ledger, *, is_skewed: bool) -> None:
         self.violations: dict[str, Violation] = {}
         self.counts: Counter[str] = Counter()
-        self._truth = truth
-        self._outages: Counter[tuple[str, str]] = Counter()
-        """By the names of the observer and the member."""
+        self.is_waiting = False
+        self._ledger = ledger
+        self._truth = ledger.truth
+        self._is_skewed = is_skewed
 
-    def report(self, observer: Member, breaches: Iterable[tuple[str, str]]) -> None:
+    def report(self, member: Member, breaches: Iterable[tuple[str, str]]) -> None:
         """Record violations at a node."""
         for rule, text in breaches:
-            self.violations.setdefault(rule, Violation(rule, self._truth.now, observer.name, text))
+            self.violations.setdefault(rule, Violation(rule, self._truth.now, member.name, text))
 
     def check(self, views: Mapping[Member, View]) -> None:
         """Check the views of all running nodes."""
-        truth = self._truth
+        self._ledger.record(views)
+        self.is_waiting = False
+        promises = (
+            self._only_the_detector_decides,
+            self._lacking_services_give_errors,
+            self._large_loss_is_doubted,
+            self._doubt_has_a_reason,
+            self._seeds_do_not_hold_a_node_up,
+            self._interfaces_tell_one_story,
+            self._reachable_members_are_live,
+            self._dead_members_are_failed,
+            self._announced_restart_stays_listed,
+            self._changes_reach_everyone,
+            self._failed_and_left_differ,
+        )
         for member, view in views.items():
-            member.id = view.id
-        for member, view in views.items():
-            before = set(member.run.live_since)
-            self.report(member, self._check_ghosts(member, view))
-            truth.learn(member, view)
-            self._outages.update((member.name, one.name) for one in before.difference(member.run.live_since))
+            node = self._ledger.nodes[member]
+            for promise in promises:
+                self.report(member, promise(node, view))
             self.counts["partial views" if view.is_partial else "complete views"] += 1
-            self.report(member, self._check_denials(member, view))
-            self.report(member, _check_agreement(view))
-            self.report(member, self._check_doubt(member, view))
-        for group in truth.groups if truth.is_settled else ():
-            is_right = can_know = truth.can_know(group) and not self._awaits_verdict(group, views)
-            self.counts["settled views that must be exact" if can_know else "other settled views"] += len(group)
-            for member in group:
-                if can_know and (breaches := list(self._check_exact(views[member], group))):
-                    self.report(member, breaches)
-                    is_right = False
-                self.report(member, self._check_settled(member, views[member], group))
-            if is_right:
-                truth.on_agreement(group)
+            node.run.was_ready |= view.is_ready
+            if not view.is_partial:
+                node.run.complete_at = self._truth.now
 
-    def _awaits_verdict(self, group: list[Member], views: Mapping[Member, View]) -> bool:
-        """Return whether a group may still list an absent member, because it cannot confirm the suspicion.
+    def _is_overdue(self, deadline: float) -> bool:
+        """Return whether something that is still wrong should have come right by now."""
+        self.is_waiting |= self._truth.now <= deadline < inf
+        return self._truth.now > deadline
 
-        That is so if it lacks UDP, or if the member is paused and the group is small. Lifeguard's timeout without
-        confirmations is 24 probe intervals in `lan`, and silent relays slow the probes.
-        """
-        truth = self._truth
-        absent = set().union(*(views[member].live for member in group)) - {member.id for member in group}
-        paused = {member.id for member in truth.members if member.state is State.PAUSED}
-        listed_count = max(len(views[member].members) for member in group)
-        is_few = len(group) <= max(len(paused), confirmations_expected(truth.alpha, listed_count))
-        is_unconfirmed = (is_few and absent & paused) or (absent and not truth.is_meshed(group, ["udp"]))
-        return bool(is_unconfirmed) and truth.now - truth.changed_at < UNCONFIRMED_FACTOR * truth.settle_s
+    def _after(self, at: float, intervals: float) -> float:
+        return at + self._truth.seconds(intervals)
 
-    def _check_denials(self, observer: Member, view: View) -> Breaches:
-        truth = self._truth
-        if denying := view.denying(observer.service) or view.denying(SHARED_SERVICE):
-            yield "no-false-denial/own", f"{_join(denying)} deny the node's own instance"
-        for member in truth.members:
-            if member.state is State.PAUSED and not member.has_joined:  # it has yet to send its services to anyone
+    def _denials(self, node: Observer, view: View) -> Iterator[tuple[Member, str]]:
+        """Yield the members whose services the node denies, although it should know them."""
+        for member in self._truth.current.values():
+            if node.known.get(member, inf) <= self._truth.now and (denying := view.denying(member.service)):
+                yield member, f"{_join(denying)} deny {member.service}"
+
+    # --- the six promises -----------------------------------------------------------------------
+
+    def _only_the_detector_decides(self, node: Observer, view: View) -> Breaches:
+        verdicts = {one: f"{one.name} is failed" for one in node.others if node.status_of(one) == "failed"}
+        for member, denial in self._denials(node, view):
+            if member not in node.run.live_since:
+                verdicts.setdefault(member, f"{denial}, and {member.name} is {node.status_of(member)}")
+        for member, verdict in verdicts.items():
+            if member in node.may_fail or member in node.may_see_left:
                 continue
-            if member.has_process and member in observer.heard_of and (denying := view.denying(member.service)):
-                denial = f"{_join(denying)} deny {member.service}"
-                if truth.now - observer.run.live_since.get(member, truth.now) > truth.spread_s:
-                    yield "no-false-denial/live", f"{denial}, although {member.name} is listed as live"
-                elif member not in observer.verdicts:
-                    yield "no-false-denial/unconfirmed", f"{denial}, without a confirmed verdict on {member.name}"
+            if (outage := node.run.outages.get(member)) is None:
+                yield "reachable/failed", f"{verdict}, although it is reachable and no timeout has passed"
+            else:
+                lasted = f"{outage.last_at - outage.since:.1f} s from {outage.since:.1f} s"
+                yield "detector/early", f"{verdict} after an outage of {lasted}; its timeout is {outage.timeout_s:g} s"
 
-    def _check_ghosts(self, observer: Member, view: View) -> Breaches:
-        """A dead member must not own keys again once every node has declared it failed."""
-        members, live = self._truth.members, view.live
-        for member in members:
-            is_dead = not member.has_process and member.id in live
-            if is_dead and not any(member in one.peers for one in members if one.has_process):
-                dismissed = [one.dismissed_at[member] for one in members if member in one.dismissed_at]
-                if dismissed and min(dismissed) > member.run.started_at and member not in observer.run.live_since:
-                    yield "one-story/ghost", f"{member.name} is live again, although it is down and all nodes knew that"
+    def _lacking_services_give_errors(self, node: Observer, view: View) -> Breaches:
+        if denying := view.denying(node.member.service) or view.denying(SHARED_SERVICE):
+            yield "lacking/own", f"{_join(denying)} deny the node's own instance"
+        for member, denial in self._denials(node, view):
+            if (since := node.run.live_since.get(member)) is not None:
+                yield "lacking/denied", f"{denial}, although {member.name} has been listed as live since {since:.1f} s"
 
-    def _check_doubt(self, observer: Member, view: View) -> Breaches:
-        run, truth = observer.run, self._truth
-        if not view.is_partial:
+    def _large_loss_is_doubted(self, node: Observer, view: View) -> Breaches:
+        if (doubt := self._ledger.losses[node.member].required) is None:
             return
-        if not view.missing and (run.was_complete or not run.seeds):
-            yield "one-story/unnamed", "the view is partial, but no member is missing"
-        is_alone = not (observer.peers or run.seeds) and len(truth.group_of(observer)) == 1
-        if is_alone and truth.now - run.started_at >= AT_ONCE_S:
-            yield "no-lasting-doubt/alone", "the view is partial, although the node knew that all its peers are gone"
+        self.counts["views that must doubt a loss"] += 1
+        how = "across a restart" if doubt.is_across_restart else "together"
+        loss = f"{_names(doubt.lost)} of {doubt.alive_count} members went silent {how} at {doubt.at:.1f} s"
+        if denied := [member for member in doubt.lost if view.denying(member.service)]:
+            since = f"{self._truth.now - doubt.counts_from:.1f} s into the doubt"
+            yield "doubt/skipped", f"the services of {_names(denied)} are denied {since}, although {loss}"
+        if doubt.is_isolation and doubt.has_all_verdicts:
+            if not view.is_isolated:
+                yield "isolation/skipped", f"the node is not isolated, although {loss}"
+            elif unnamed := [member for member in doubt.lost if member.id not in view.missing]:
+                yield "isolation/unnamed", f"`missing` lacks {_names(unnamed)}, although {loss}"
 
-    def _check_exact(self, view: View, group: list[Member]) -> Breaches:
-        if view.is_partial:
-            yield "no-lasting-doubt/partial", f"the view is still partial, missing {_join(view.missing.values())}"
+    def _doubt_has_a_reason(self, node: Observer, view: View) -> Breaches:
+        losses = self._ledger.losses[node.member]
+        may_be_isolated = self._truth.now <= losses.may_be_isolated_until
+        state = f"live: {_names(node.run.live_since)}; missing: {_join(view.missing.values())}"
+        if view.is_isolated and not may_be_isolated:
+            yield "isolation/false", f"the node is isolated, but has not lost all of two or more peers ({state})"
+        if not view.is_partial or may_be_isolated or self._waits_for_seeds(node):
             return
-        if not view.is_ready:
-            yield "no-lasting-doubt/ready", "/readyz still fails"
-        if view.live != {member.id for member in group}:
-            listed = _join(view.members[id].name for id in view.live)
-            yield "no-lasting-doubt/members", f"{listed} are live, instead of {_join(one.name for one in group)}"
-            return
+        deadlines = {"its start": node.member.started_at + bounds.NEW_NODE_S}
+        if losses.doubted:
+            deadlines[f"the loss of {_names(losses.doubted)}"] = losses.may_doubt_until
+        for member in node.awaited:
+            deadlines[f"waiting for {member.name}"] = self._may_lack_until(node, view, member)
+        reason = max(deadlines, key=deadlines.__getitem__)
+        if self._is_overdue(deadlines[reason]):
+            ended = f"the last reason, {reason}, ended at {deadlines[reason]:.1f} s"
+            if 0 < losses.may_doubt_until < self._truth.now:
+                ended += f", and the doubt of a loss at {losses.may_doubt_until:.1f} s"
+            yield "doubt/lasting", f"the view is partial ({state}); {ended}"
+
+    def _waits_for_seeds(self, node: Observer) -> bool:
+        seeds = node.member.seeds
+        return bool(seeds) and node.member.host not in seeds and not node.has_had_peer
+
+    def _may_lack_until(self, node: Observer, view: View, member: Member) -> float:
+        """Return how long a member without a verdict can be the reason for a partial view."""
+        run = node.run
+        if member in run.live_since:
+            news_at = max(member.changed_at, run.live_since[member], run.reachable_since.get(member, 0))
+            has_all_facts = run.complete_at > self._after(news_at, bounds.SPREAD) and not _find_stale(view, member)
+            has_unclear_path = member in node.paths.connected - node.paths.reachable
+            if has_all_facts and not has_unclear_path:
+                return -inf
+        return min(self._must_know_by(node, member), self._must_fail_by(node, member))
+
+    def _seeds_do_not_hold_a_node_up(self, node: Observer, view: View) -> Breaches:
+        member, run = node.member, node.run
+        bound_s = bounds.NEW_NODE_S if run.is_new else bounds.RESTARTED_NODE_S
+        if not view.serves(member.service) and self._is_overdue(member.started_at + bound_s):
+            yield "seeds/own", f"the node does not serve its own service {bound_s} s after its start"
+        is_alone = run.is_new and not node.has_had_peer and not node.paths.connected
+        must_start_cluster = is_alone and member.host in member.seeds
+        if must_start_cluster and not view.is_ready and self._is_overdue(member.started_at + bound_s):
+            yield "seeds/bootstrap", f"the node is not ready after {bound_s} s, although it is one of its own seeds"
+        if is_alone and self._waits_for_seeds(node) and (view.is_ready or not view.is_partial):
+            yield "seeds/unjoined", "the node is ready or has a complete view, although no seed has responded"
+        if run.was_ready and not view.is_ready:
+            yield "seeds/unready", "/readyz fails, although it has passed before"
+
+    def _interfaces_tell_one_story(self, node: Observer, view: View) -> Breaches:
+        del node
+        live_hosts = {view.members[id].host for id in view.live}
+        state = "isolated" if view.is_isolated else "partial" if view.is_partial else "complete"
         for service, found in view.lookups.items():
-            hosts = frozenset(member.host for member in group if service in (SHARED_SERVICE, member.service))
-            if found["DNS"] != hosts:
-                yield "no-lasting-doubt/services", f"{service} has {_show(found['DNS'])}, instead of {_show(hosts)}"
+            if len(set(found.values())) > 1:
+                results = "; ".join(f"{by} has {_show(one)}" for by, one in found.items())
+                yield "one-story/lookups", f"{service}: {results}"
+            elif found["DNS"] == (frozenset() if view.is_partial else None):
+                yield "one-story/completeness", f"{service} has {_show(found['DNS'])}, although the view is {state}"
+            elif strays := (found["DNS"] or frozenset()) - live_hosts:
+                yield "one-story/instances", f"{service} has {_show(strays)}, where no member is listed as live"
+        if len(set(map(tuple, view.live_hosts.values()))) > 1 or view.ring_size != len(view.live):
+            yield "one-story/members", f"the live members are {view.live_hosts}, and {view.ring_size} own keys"
+        native = sorted(f"{listed.host}={listed.status}" for listed in view.members.values())
+        for front_end, statuses in view.statuses.items():
+            if statuses != native:
+                yield "one-story/embedding", f"{front_end} has {_join(statuses)}, but HTTP has {_join(native)}"
+        if len(set(view.doubts.values())) > 1:
+            yield "one-story/partial", f"the front ends disagree on whether the view is partial: {view.doubts}"
+        if state != "partial" and not view.is_ready:
+            yield "one-story/ready", f"/readyz fails, although the view is {state}"
 
-    def _check_settled(self, observer: Member, view: View, group: list[Member]) -> Breaches:
-        """Check what holds even for a node that cannot know the whole truth."""
-        run = observer.run
-        for member in self._truth.members:
-            is_failed = member.id in view.members and view.members[member.id].status == "failed"
-            if member in observer.forced and (is_failed or member.id in view.missing):
-                yield "one-story/force-leave", f"{member.name} is still failed or missing after a force-leave"
-        unsynced = [one.name for one in run.live_since if one in group and not view.serves(one.service)]
-        if view.is_ready and unsynced and 2 * len(unsynced) >= len(run.live_since) and not run.could_sync:
-            yield "one-story/ready", f"/readyz passes, although the node cannot sync with {_join(unsynced)}"
-        if len(group) == 1 and observer.has_joined and not self._truth.awaits_seeds(group):
-            if run.was_complete and not view.is_ready:
-                yield "one-story/unready", "/readyz fails merely because the node is alone"
-            if not view.serves(observer.service):
-                yield "no-lasting-doubt/own", "the node still does not serve its own instance"
+    # --- the other properties -------------------------------------------------------------------
 
-    def check_status(self, observer: Member, view: View, status: Any) -> None:
-        """Check a status report. The view must have been the same before and after it."""
+    def _must_know_by(self, node: Observer, member: Member) -> float:
+        if (deadline := node.run.must_know.get(member)) is None:
+            return inf
+        return max(deadline.at, member.changed_at + deadline.bound_s)
+
+    def _must_fail_by(self, node: Observer, member: Member) -> float:
+        if (deadline := node.run.must_fail.get(member)) is None:
+            return inf
+        # The node may have heard of the member only after it died.
+        counts_from = max(member.announced_until, node.run.live_since.get(member, -inf))
+        return max(deadline.at, counts_from + deadline.bound_s)
+
+    def _reachable_members_are_live(self, node: Observer, view: View) -> Breaches:
+        del view
+        for member, deadline in node.run.must_know.items():
+            if member not in node.run.live_since and self._is_overdue(deadline.at):
+                state = f"{member.name} is {node.status_of(member)}"
+                yield "reachable/absent", f"{state}, although it has been reachable for over {deadline.bound_s:g} s"
+
+    def _dead_members_are_failed(self, node: Observer, view: View) -> Breaches:
+        del view
+        truth = self._truth
+        for member, since in node.run.live_since.items():
+            state = f"{member.name} is {node.status_of(member)}"
+            if self._is_overdue(self._must_fail_by(node, member)):
+                bound_s = node.run.must_fail[member].bound_s
+                yield "dead/live", f"{state}, although no path has led to it for over {bound_s:g} s"
+            if since == truth.now and self._is_long_dead(node, member):
+                yield "dead/ghost", f"{state}, although it is down and the other nodes declared it failed long ago"
+        for member, (status, since) in node.run.gone_since.items():
+            if truth.now > self._after(since, bounds.REAP + bounds.LATE):
+                yield "dead/unreaped", f"{member.name} has been listed as {status} since {since:.1f} s"
+
+    def _is_long_dead(self, node: Observer, member: Member) -> bool:
+        truth = self._truth
+        long_ago = truth.now - truth.timeouts.longest_s - truth.seconds(bounds.OLD_VERDICT)
+        peers = [peer for peer in self._ledger.peers_of(node) if peer.member in node.run.live_since]
+        verdicts = [peer.run.gone_since.get(member, ("", inf))[1] for peer in peers]
+        is_dead = not member.has_process and member.started_at < min(verdicts, default=-inf)
+        return is_dead and max(verdicts) < long_ago
+
+    def _announced_restart_stays_listed(self, node: Observer, view: View) -> Breaches:
+        for member in node.run.told - node.may_see_left:
+            if self._after(self._truth.now, bounds.EARLY) < member.announced_until:
+                self.counts["views of an announced restart"] += 1
+                if node.status_of(member) != "alive" or view.denying(member.service):
+                    state = f"{member.name} is {node.status_of(member)} at {_show(view.lookups[member.service]['DNS'])}"
+                    yield (
+                        "restart/dropped",
+                        f"{state}, although it is not due back until {member.announced_until:.1f} s",
+                    )
+
+    def _changes_reach_everyone(self, node: Observer, view: View) -> Breaches:
+        run = node.run
+        for member in (node.member, *(one for one in run.live_since if one in node.paths.connected)):
+            if not (stale := _find_stale(view, member)):
+                run.up_to_date.add(member)
+                continue
+            deadline = self._must_know_by(node, member)
+            is_gossiped = member in run.up_to_date and member in node.paths.by_gossip
+            if member is node.member:
+                deadline = member.changed_at + bounds.RESTARTED_NODE_S
+            elif is_gossiped:
+                deadline = min(deadline, self._after(member.changed_at, 2 * bounds.SPREAD))
+            if self._is_overdue(deadline):
+                yield "changes/stale", f"{stale}; {member.name} last started or changed at {member.changed_at:.1f} s"
+
+    def _failed_and_left_differ(self, node: Observer, view: View) -> Breaches:
+        is_quiet = self._truth.now > self._after(self._truth.stepped_at, bounds.RECOVERY)
+        for member in node.others:
+            status = node.status_of(member)
+            if status == "left" and member not in node.may_see_left:
+                yield "left/false", f"{member.name} is listed as left, although it never left"
+            if member.has_left and member in node.run.told and (status == "failed" or (status in LIVE and is_quiet)):
+                yield "left/ignored", f"{member.name} is {status}, although it left"
+            if member in node.run.forced and is_quiet and (status == "failed" or member.id in view.missing):
+                yield "left/force-leave", f"{member.name} is still failed or missing after a force-leave"
+
+    def check_journal(self, member: Member, entries: list[Any]) -> None:
+        """Check the member events that a node has recorded since the cluster recovered from the last operation."""
+        self.report(member, self._relays_prevent_suspicion(self._ledger.nodes[member], entries))
+
+    def _relays_prevent_suspicion(self, node: Observer, entries: list[Any]) -> Breaches:
+        truth, group = self._truth, {node.member, *node.paths.connected}
+        suspected = {entry.get("id") for entry in entries if entry["event"] == "member-suspect"}
+
+        def always_hears(prober: Member, target: Member) -> bool:
+            # Relays are picked at random, so every one of them must work.
+            relays = self._ledger.nodes[prober].run.live_since.keys() - {target}
+            can_relay = [one in group and truth.has_udp(prober, one) and truth.has_udp(one, target) for one in relays]
+            is_heard = truth.has_udp(prober, target) or (bool(relays) and all(can_relay))
+            outage_ended_at = self._ledger.nodes[prober].run.reachable_since.get(target, inf)
+            return is_heard and outage_ended_at <= truth.stepped_at
+
+        for member in node.run.live_since:
+            if member.id in suspected and all(always_hears(prober, member) for prober in group - {member}):
+                yield "reachable/suspected", f"{member.name} was suspected, although every probe of it has a path"
+
+    # --- status ---------------------------------------------------------------------------------
+
+    def check_status(self, member: Member, status: Any, asked_at: float) -> None:
+        """Check a status report. The node's view must have been the same before and after it."""
         self.counts["healthy reports" if status["verdict"] == "healthy" else "unhealthy reports"] += 1
-        self.report(observer, self._check_status(observer, view, status))
+        self.report(member, self._status_is_true(self._ledger.nodes[member], status, asked_at))
 
-    def _check_status(self, observer: Member, view: View, status: Any) -> Breaches:
-        truth, group = self._truth, self._truth.group_of(observer)
-        if +Counter(status["members"]) != Counter(member.status for member in view.members.values()):
+    def _status_is_true(self, node: Observer, status: Any, asked_at: float) -> Breaches:
+        assert node.view is not None
+        if +Counter(status["members"]) != Counter(member.status for member in node.view.members.values()):
             yield "one-story/status", f"status counts {status['members']}, unlike the member list"
-        problem = self._find_problem(view, group)
-        if status["verdict"] == "healthy":
-            if problem:
-                yield "true-status/healthy", f"status is healthy, although {problem}"
-        elif not problem and truth.is_settled and truth.can_know(group) and len(view.live) == len(group):
+        is_quiet = asked_at > self._after(self._truth.stepped_at, bounds.RECOVERY)
+        problem = _find_shown_problem(node.view) or (self._find_hidden_problem(node) if is_quiet else "")
+        if status["verdict"] == "healthy" and problem:
+            yield "true-status/healthy", f"status is healthy, although {problem}"
+        if is_quiet and not problem and self._has_converged(node, asked_at):
             for finding in status["findings"]:
-                crashes = {member.name: member.crash_count for member in truth.members}
-                counts = (max(self._outages[observer.name, name], crashes.get(name, 0)) for name in finding["members"])
-                outages = min(counts, default=0)
-                if finding["kind"] != "member-flapping" or outages < OUTAGES_OF_FLAPPING:
+                if not self._is_true_finding(node, finding):
                     yield "true-status/unhealthy", f"nothing is wrong, but status says: {finding['summary']}"
 
-    def _find_problem(self, view: View, group: list[Member]) -> str:
-        if view.is_partial or not view.is_ready:
-            return "the view is partial" if view.is_partial else "/readyz fails"
-        if failed := [member.name for member in view.members.values() if member.status == "failed"]:
-            return f"{_join(failed)} has failed"
-        if self._truth.is_settled:
-            if absent := view.live - {member.id for member in group}:
-                return f"{_join(view.members[id].name for id in absent)} is down or unreachable"
-            if not self._truth.is_meshed(member for member in group if member.id in view.live):
-                return "a link between live members is blocked"
+    def _find_hidden_problem(self, node: Observer) -> str:
+        live = [member for member in node.run.live_since if member.announced_until == -inf]
+        if absent := set(live) - node.paths.connected:
+            return f"{_names(absent)} is down or unreachable"
+        for one, other in combinations((node.member, *live), 2):
+            if not self._truth.has_both(one, other):
+                return f"the link between {one.name} and {other.name} is blocked"
+        if node.member.check == "critical":
+            return f"the check of {CHANGING_SERVICE} is critical"
         return ""
 
+    def _has_converged(self, node: Observer, asked_at: float) -> bool:
+        """Return whether all connected nodes have listed exactly each other, in complete views, for a while."""
+        steady_at = asked_at - self._truth.seconds(bounds.SPREAD)
+        return all(
+            one.view is not None
+            and not one.view.is_partial
+            and self._ledger.losses[one.member].may_doubt_until < asked_at
+            and one.run.live_since.keys() == one.paths.connected
+            and all(since < steady_at for since in one.run.live_since.values())
+            for one in (node, *self._ledger.peers_of(node))
+        )
 
-def _check_agreement(view: View) -> Breaches:
-    for service, found in view.lookups.items():
-        if len(set(found.values())) > 1:
-            yield "one-story/lookups", f"{service}: " + "; ".join(f"{by} has {_show(one)}" for by, one in found.items())
-        elif found["DNS"] == (frozenset() if view.is_partial else None):
-            state = "partial" if view.is_partial else "complete"
-            yield "one-story/completeness", f"{service} has {_show(found['DNS'])} in a {state} view"
-    if len(set(map(tuple, view.live_hosts.values()))) > 1 or view.ring_size != len(view.live):
-        yield "one-story/members", f"the live members are {view.live_hosts}, and {view.ring_size} own keys"
-    if len(set(view.doubts.values())) > 1:
-        yield "one-story/partial", f"the front ends disagree on whether the view is partial: {view.doubts}"
+    def _is_true_finding(self, node: Observer, finding: Any) -> bool:
+        members = self._truth.members
+        match finding["kind"]:
+            case "clock-skew":
+                return self._is_skewed
+            case "service-down" | "service-degraded":
+                return any(member.check == "critical" for member in members)
+            case "member-flapping":
+                crashes = Counter({member.name: member.crash_count for member in members})
+                counts = crashes | node.failure_counts
+                return all(counts[name] >= FAILURES_OF_FLAPPING for name in finding["members"])
+        return False
+
+
+def _find_stale(view: View, member: Member) -> str:
+    """Describe how a view differs from what a listed member has registered, if it does."""
+    if (tag := view.members[member.id].tag) != member.tag:
+        return f"the tag of {member.name} is {tag!r} instead of {member.tag!r}"
+    expected = {SHARED_SERVICE: True, member.service: True, CHANGING_SERVICE: member.check == "passing"}
+    for service, is_passing in expected.items():
+        found = view.lookups[service]["DNS"]
+        if (member.host in (found or ())) != is_passing:
+            return f"{service} has {_show(found)}, and should {'include' if is_passing else 'lack'} {member.host}"
+    return ""
+
+
+def _find_shown_problem(view: View) -> str:
+    if view.is_partial:
+        return "the view is partial"
+    if not view.is_ready:
+        return "/readyz fails"
+    failed = [member.name for member in view.members.values() if member.status == "failed"]
+    return f"{_join(failed)} has failed" if failed else ""
 
 
 def _join(names: Iterable[str]) -> str:
     return ", ".join(sorted(names)) or "nobody"
+
+
+def _names(members: Iterable[Member]) -> str:
+    return _join(member.name for member in members)
 
 
 def _show(found: Iterable[str] | None) -> str:

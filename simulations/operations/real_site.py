@@ -20,9 +20,9 @@ import trio
 
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.simulations.operations.front_ends import DnsReply, HttpReply, decode_reply, encode_question
-from shoal.simulations.operations.history import NODES_MAX, History, Operation
+from shoal.simulations.operations.history import NODES_MAX, SHARED_SEED_COUNT, History, Operation
 from shoal.simulations.operations.links import TRANSPORTS, Links
-from shoal.simulations.operations.machine import SERVICE_PORT, SHARED_SERVICE, own_service
+from shoal.simulations.operations.machine import SERVICE_PORT, SHARED_SERVICE, Seed, own_service
 from shoal.simulations.operations.runner import Runner
 from shoal.simulations.operations.view import View, look_up, read_view
 from shoal.simulations.processes.agent_process import ExpectationFailed
@@ -38,17 +38,22 @@ READS_MAX = 20
 
 
 def run_on_agents(history: History, directory: Path) -> Runner:
-    """Run a history in real time, and return the finished run."""
+    """Run a history in real time, and return the finished run. It can have neither skewed clocks nor a sidecar."""
+    if history.is_skewed or any(step.operation is Operation.SIDECAR for step in history.steps):
+        raise ValueError("skewed clocks and sidecars exist only in the simulation")
 
     async def main(site: RealSite) -> Runner:
         runner = Runner(history, site)
         await runner.run()
         return runner
 
-    options = ("--profile", history.profile, "--reap-after", f"{history.reap_after_s:g}s")
+    options = ["--profile", history.profile]
+    for name, seconds in history.settings.items():
+        options += [f"--{name.replace('_', '-')}", f"{seconds:g}s"]
+    added_count = sum(step.operation is Operation.ADD for step in history.steps)
     listeners = ("--consul-http", f"{LOOPBACK}:{CONSUL_PORT}", "--dns", f"{LOOPBACK}:{DNS_PORT}")
     with ExitStack() as stack:
-        network = NamespaceNetwork(history.nodes + sum(step.operation is Operation.ADD for step in history.steps))
+        network = NamespaceNetwork(max(history.nodes + added_count, SHARED_SEED_COUNT))
         stack.callback(network.take_down)
         cluster = Cluster(directory, (*options, *listeners))
         stack.callback(cluster.take_down)
@@ -96,7 +101,7 @@ class RealMachine:
     def __init__(self, site: RealSite, number: int) -> None:
         self.name = f"n{number}"
         self.number = self.address_number = number
-        self.is_off = False
+        self.is_off = True
         self._site = site
         self._view: View | None = None
         config_dir = site.cluster.directory / f"{self.name}-config"
@@ -116,7 +121,7 @@ class RealMachine:
     def is_running(self) -> bool:
         return not self._agent.ended
 
-    async def start(self, join: Iterable["RealMachine"]) -> None:
+    async def start(self, join: Iterable[Seed]) -> None:
         self.is_off = False
         self._site.apply_links()
         self._agent.spawn(join=[seed.address for seed in join])
@@ -153,6 +158,9 @@ class RealMachine:
         self.address_number = next(self._site.spare_addresses)
         self._site.network.lease(self.number, self.address)
 
+    def add_sidecar(self) -> None:
+        raise NotImplementedError
+
     async def read(self, services: Sequence[str]) -> View:
         """Read the view until it is the same as the one before."""
         for _ in range(READS_MAX):
@@ -166,10 +174,10 @@ class RealMachine:
         return (await self.http("/v1/cluster/status")).json()
 
     async def force_leave(self, member: str) -> HttpReply:
-        return await trio.to_thread.run_sync(self._request, HTTP_PORT, "/v1/cluster/force-leave", {"node": member})
+        return await self.http("/v1/cluster/force-leave", "POST", {"node": member})
 
-    async def http(self, target: str) -> HttpReply:
-        return await trio.to_thread.run_sync(self._request, HTTP_PORT, target)
+    async def http(self, target: str, method: str = "GET", body: object = None) -> HttpReply:
+        return await trio.to_thread.run_sync(self._request, HTTP_PORT, target, method, body)
 
     async def consul(self, target: str) -> HttpReply:
         return await trio.to_thread.run_sync(self._request, CONSUL_PORT, target)
@@ -181,10 +189,10 @@ class RealMachine:
             await client.sendto(encode_question(name, "A"), (LOOPBACK, DNS_PORT))
             return decode_reply(await client.recv(DNS_SIZE_MAX))
 
-    def _request(self, port: int, target: str, body: object = None) -> HttpReply:
+    def _request(self, port: int, target: str, method: str = "GET", body: object = None) -> HttpReply:
         headers = {"Authorization": f"Bearer {self._agent.token}", "Content-Type": "application/json"}
         with self._agent.ask_from(), closing(HTTPConnection(LOOPBACK, port, timeout=TIMEOUT_S)) as connection:
-            connection.request("POST" if body else "GET", target, json.dumps(body) if body else None, headers)
+            connection.request(method, target, json.dumps(body) if body else None, headers)
             response = connection.getresponse()
             fields = {name.lower(): value for name, value in response.getheaders()}
             return HttpReply(response.status, fields, response.read())

@@ -1,27 +1,41 @@
 """Performs a history on machines, keeps the truth up to date, and shows the oracle what the nodes say."""
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
 from hashlib import blake2b
 from http import HTTPStatus
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import trio
 
+from shoal.simulations.operations import bounds
 from shoal.simulations.operations.front_ends import HttpReply
-from shoal.simulations.operations.history import NODES_MAX, PROFILES, History, Operation, Step
+from shoal.simulations.operations.history import NODES_MAX, SHARED_SEED_COUNT, History, Operation, Step
+from shoal.simulations.operations.ledger import Ledger
 from shoal.simulations.operations.links import Links
-from shoal.simulations.operations.machine import SHARED_SERVICE, own_service
+from shoal.simulations.operations.machine import CHANGING_SERVICE, SERVICE_PORT, SHARED_SERVICE, Seed
 from shoal.simulations.operations.oracle import Oracle
 from shoal.simulations.operations.truth import Member, State, Truth
-from shoal.simulations.operations.view import View
+from shoal.simulations.operations.view import TAG, View
 from shoal.simulations.result import Moment
 
-FIRST_SAMPLE_S = 0.05
+FIRST_SAMPLE_S = 0.2
 """The time between observations starts at this after each step, and doubles up to one probe interval."""
-WARM_UP_INTERVALS = 5
+QUIET_SHARE = 0.5
+"""While nothing is due, it grows further: to this share of the time since the last step or change of a view."""
+WARM_UP_INTERVALS = (2, 6)
+"""For the cluster to form, and then for the nodes to store what they know."""
 STATUS_WAIT_INTERVALS = 5
 """Status is requested after waits of at least this length. It takes time, which would distort a shorter one."""
+ENDING_INTERVALS_MAX = 400
+"""More than any chain of the oracle's deadlines."""
 BOOT_S = 3.0
+CHECK_TTL = "720h"
+"""No history is long enough for it to expire."""
+
+
+class _Address(NamedTuple):
+    address: str
 
 
 class Operable(Protocol):
@@ -31,7 +45,7 @@ class Operable(Protocol):
     def address(self) -> str: ...
     @property
     def is_running(self) -> bool: ...
-    async def start(self, join: Iterable[Any]) -> None: ...
+    async def start(self, join: Iterable[Seed]) -> None: ...
     async def stop(self) -> None: ...
     async def leave(self) -> None: ...
     async def crash(self) -> None: ...
@@ -40,6 +54,8 @@ class Operable(Protocol):
     def resume(self) -> None: ...
     def wipe(self) -> None: ...
     def renumber(self) -> None: ...
+    def add_sidecar(self) -> None: ...
+    async def http(self, target: str, method: str = "GET", body: object = None) -> HttpReply: ...
     async def status(self) -> Any: ...
     async def force_leave(self, member: str) -> HttpReply: ...
 
@@ -65,11 +81,14 @@ class Runner:
     def __init__(self, history: History, site: Site) -> None:
         self._history = history
         self._site = site
-        self._truth = Truth(PROFILES[history.profile], site.links)
+        self._truth = Truth(history.timeouts, site.links)
+        self._ledger = Ledger(self._truth)
         self._machines: dict[str, Operable] = {}
+        self._shared_seeds: list[Seed] = []
         self._began = trio.current_time()
         self._shown: dict[str, str] = {}
-        self.oracle = Oracle(self._truth)
+        self._shown_at = 0.0
+        self.oracle = Oracle(self._ledger, is_skewed=history.is_skewed)
         self.timeline: list[Moment] = []
 
     @property
@@ -85,55 +104,67 @@ class Runner:
     async def run(self, until_rule: str = "") -> None:
         """Form the cluster, perform the steps, and let it settle. A violation of `until_rule` ends the run early."""
         truth = self._truth
+        if self._history.shares_seeds:
+            self._shared_seeds = [_Address(self._create().address) for _ in range(SHARED_SEED_COUNT)]
         for _ in range(self._history.nodes):
             await self._add()
-        await trio.sleep(WARM_UP_INTERVALS * self._history.interval_s / 2)
-        await self._observe()
-        await trio.sleep(WARM_UP_INTERVALS * self._history.interval_s / 2)
-        truth.changed_at = -truth.settle_s
-        await self._observe()
+        for intervals in WARM_UP_INTERVALS:
+            await trio.sleep(truth.seconds(intervals))
+            await self._observe()
         for step in self._history.steps:
             self.timeline.append(Moment(truth.now, "", "step", str(step)))
             await (self._wait(step.seconds) if step.operation is Operation.WAIT else self._perform(step))
             if until_rule in self.oracle.violations:
                 return
-        await self._wait(truth.changed_at + truth.settle_s + FIRST_SAMPLE_S - truth.now, is_last=True)
+        await self._watch(truth.stepped_at + truth.seconds(bounds.RECOVERY) + FIRST_SAMPLE_S - truth.now)
+        # Whatever is still wrong must either come right or miss its deadline.
+        for _ in range(ENDING_INTERVALS_MAX):
+            if not self.oracle.is_waiting or until_rule in self.oracle.violations:
+                break
+            await self._watch(truth.seconds(1), gap_s=truth.seconds(1))
+        await self._check_status()
 
     # --- observing ------------------------------------------------------------------------------
 
     def _advance(self) -> None:
-        self._truth.advance(trio.current_time() - self._began)
+        self._ledger.advance(trio.current_time() - self._began)
 
-    async def _wait(self, seconds: float, *, is_last: bool = False) -> None:
-        until, gap_s = trio.current_time() + seconds, FIRST_SAMPLE_S
+    async def _wait(self, seconds: float) -> None:
+        await self._watch(seconds)
+        if seconds >= self._truth.seconds(STATUS_WAIT_INTERVALS):
+            await self._check_status()
+
+    async def _watch(self, seconds: float, gap_s: float = FIRST_SAMPLE_S) -> None:
+        truth, until = self._truth, trio.current_time() + seconds
         while trio.current_time() < until:
             await trio.sleep_until(min(until, trio.current_time() + gap_s))
             await self._observe()
-            gap_s = min(2 * gap_s, self._history.interval_s)
-        if is_last or seconds >= STATUS_WAIT_INTERVALS * self._history.interval_s:
-            await self._check_status(is_thorough=is_last)
+            quiet_s = 0 if self.oracle.is_waiting else truth.now - max(truth.stepped_at, self._shown_at)
+            gap_s = min(2 * gap_s, max(truth.seconds(1), QUIET_SHARE * quiet_s))
 
     async def _observe(self, *, is_thorough: bool = False) -> dict[Member, View]:
-        truth, services = self._truth, [SHARED_SERVICE, *map(own_service, self._machines)]
+        truth = self._truth
+        services = [SHARED_SERVICE, CHANGING_SERVICE, *(member.service for member in truth.current.values())]
         found = await self._site.observe([one.name for one in truth.running], services, is_thorough=is_thorough)
         for member in truth.running:
             if member.name not in found:  # a node exits if all its seeds reject it, for example for its name
                 self.timeline.append(Moment(truth.now, member.name, "view", "exited"))
                 if member.has_joined:
-                    self.oracle.report(member, [("no-lasting-doubt/exit", "the node exited by itself")])
-                truth.on_exit(member, State.EXITED, is_announced=False)
+                    self.oracle.report(member, [("seeds/exit", "the node exited by itself")])
+                self._ledger.on_crash(member, State.EXITED)
         self._advance()
         views = {member: found[member.name] for member in truth.running}
         self.oracle.check(views)
         for name, view in found.items():
             if self._shown.get(name) != (text := _describe(view)):
                 self._shown[name] = text
+                self._shown_at = truth.now
                 self.timeline.append(Moment(truth.now, name, "view", text))
         return views
 
-    async def _check_status(self, *, is_thorough: bool) -> None:
-        before, reports = await self._observe(is_thorough=is_thorough), {}
-        was_settled = self._truth.is_settled
+    async def _check_status(self) -> None:
+        before, reports = await self._observe(is_thorough=True), {}
+        asked_at = self._truth.now
 
         async def ask(member: Member) -> None:
             reports[member] = await self._machines[member.name].status()
@@ -142,8 +173,17 @@ class Runner:
         for member, view in (await self._observe()).items():
             summaries = [finding["summary"] for finding in reports[member]["findings"]]
             self.timeline.append(Moment(self._truth.now, member.name, "status", " ".join(summaries) or "healthy"))
-            if view == before[member] and was_settled == self._truth.is_settled:
-                self.oracle.check_status(member, view, reports[member])
+            if view == before[member]:
+                self.oracle.check_status(member, reports[member], asked_at)
+        await self._check_journals()
+
+    async def _check_journals(self) -> None:
+        """Look for suspicions since the cluster has recovered. They are refuted too soon for a sample to see them."""
+        truth = self._truth
+        quiet_s = int(truth.now - truth.stepped_at - truth.seconds(bounds.RECOVERY))
+        for member in truth.running if quiet_s > 0 else ():
+            reply = await self._machines[member.name].http(f"/v1/cluster/journal?kind=member&since={quiet_s}s")
+            self.oracle.check_journal(member, reply.json()["entries"])
 
     # --- operating ------------------------------------------------------------------------------
 
@@ -152,8 +192,7 @@ class Runner:
         members = [truth.current[name] for name in step.names if name in truth.current]
         if operation is Operation.COLD_START:
             members = [member for member in truth.members if member.has_process]
-        if operation is not Operation.FORCE_LEAVE:
-            truth.on_interference()
+        self._ledger.begin_step(may_interfere=operation is not Operation.FORCE_LEAVE)
         actions: dict[Operation, tuple[Callable[[Member], Awaitable[None]], ...]] = {
             Operation.START: (self._start,),
             Operation.STOP: (self._stop,),
@@ -169,6 +208,12 @@ class Runner:
             Operation.FORCE_LEAVE: (self._force_leave,),
             Operation.PAUSE: (self._pause,),
             Operation.RESUME: (self._resume,),
+            Operation.SIDECAR: (self._add_sidecar,),
+            Operation.REGISTER: (self._register,),
+            Operation.DEREGISTER: (self._deregister,),
+            Operation.FAIL_CHECK: (partial(self._set_check, status="critical"),),
+            Operation.PASS_CHECK: (partial(self._set_check, status="passing"),),
+            Operation.TAG: (self._tag,),
         }
         if operation in actions:
             for action in actions[operation]:
@@ -179,7 +224,7 @@ class Runner:
         else:
             self._change_links(step)
         self._advance()
-        truth.changed_at = truth.now
+        self._ledger.end_step()
         self.oracle.counts[operation.value] += 1
         await self._observe()
 
@@ -198,43 +243,60 @@ class Runner:
                     links.block(name, "tcp" if step.operation is Operation.BLOCK_TCP else "udp")
         self._site.apply_links()
 
+    def _create(self) -> Operable:
+        machine = self._site.create()
+        self._machines[f"n{len(self._machines) + 1}"] = machine
+        return machine
+
     async def _add(self) -> None:
-        if len(self._machines) < NODES_MAX:
-            name, machine = f"n{len(self._machines) + 1}", self._site.create()
-            self._machines[name] = machine
-            self._truth.members.append(member := Member(name, host=machine.address))
+        if (count := len(self._truth.current)) < NODES_MAX:
+            name = f"n{count + 1}"
+            machine = self._machines.get(name) or self._create()
+            self._ledger.add(member := Member(name, machine.address))
             await self._start(member)
+
+    def _seeds_of(self, member: Member) -> Sequence[Seed]:
+        if self._history.shares_seeds:
+            return self._shared_seeds
+        if member.has_joined and not self._history.is_seeded:
+            return []
+        return [self._machines[name] for name in self._truth.current if name != member.name]
 
     async def _start(self, member: Member) -> None:
         if member.has_process:
             return
-        needs_seeds = self._history.is_seeded or not member.has_joined
-        seeds = [one for one in self._truth.current.values() if needs_seeds and one is not member]
+        seeds = self._seeds_of(member)
         member.state = State.EXITED  # the host is up before the process listens
         self._advance()
-        await self._machines[member.name].start([self._machines[seed.name] for seed in seeds])
+        await self._machines[member.name].start(seeds)
         self._advance()
-        self._truth.on_start(member, seeds)
+        self._ledger.on_start(member, frozenset(seed.address for seed in seeds))
+        self._advance()
+        if member.check is not None:  # a crash may have lost the last heartbeat, so the service repeats it
+            await self._set_check(member, member.check)
 
     async def _stop(self, member: Member) -> None:
         if member.state is State.RUNNING:
-            self._truth.on_exit(member, State.EXITED, is_announced=True)
+            self._ledger.on_stop(member)
+            self._advance()
             await self._machines[member.name].stop()
         await self._crash(member)  # a paused process ignores SIGTERM, so its service manager kills it
 
     async def _leave(self, member: Member) -> None:
         if member.state is State.RUNNING:
-            self._truth.on_exit(member, State.EXITED, is_announced=True)
-            self._truth.on_leave(member)
+            self._ledger.on_leave(member)
+            self._advance()
             await self._machines[member.name].leave()
 
     async def _crash(self, member: Member) -> None:
         if member.has_process:
-            self._truth.on_exit(member, State.EXITED, is_announced=False)
+            self._ledger.on_crash(member, State.EXITED)
+            self._advance()
             await self._machines[member.name].crash()
 
     async def _lose(self, member: Member) -> None:
-        self._truth.on_exit(member, State.OFF, is_announced=False)
+        self._ledger.on_crash(member, State.OFF)
+        self._advance()
         await self._machines[member.name].lose()
 
     async def _boot(self, _: Member) -> None:
@@ -242,7 +304,7 @@ class Runner:
 
     async def _wipe(self, member: Member) -> None:
         self._machines[member.name].wipe()
-        self._truth.members.append(Member(member.name, host=member.host))
+        self._ledger.add(Member(member.name, member.host, has_sidecar=member.has_sidecar))
 
     async def _renumber(self, member: Member) -> None:
         self._machines[member.name].renumber()
@@ -255,8 +317,43 @@ class Runner:
 
     async def _resume(self, member: Member) -> None:
         if member.state is State.PAUSED:
-            member.state = State.RUNNING
+            self._ledger.on_resume(member)
             self._machines[member.name].resume()
+
+    async def _add_sidecar(self, member: Member) -> None:
+        self._machines[member.name].add_sidecar()
+        member.has_sidecar = True
+
+    async def _register(self, member: Member) -> None:
+        service = {"name": CHANGING_SERVICE, "port": SERVICE_PORT, "checks": [{"ttl": CHECK_TTL}]}
+        if await self._change(member, "PUT", "/v1/cluster/registrations", service):
+            member.check = "critical"
+            await self._set_check(member, "passing")
+
+    async def _deregister(self, member: Member) -> None:
+        if member.check and await self._change(member, "DELETE", f"/v1/cluster/registrations/{CHANGING_SERVICE}"):
+            member.check = None
+
+    async def _set_check(self, member: Member, status: str) -> None:
+        target = f"/v1/cluster/heartbeats/{CHANGING_SERVICE}"
+        if member.check and await self._change(member, "PUT", target, {"status": status}):
+            member.check = status
+
+    async def _tag(self, member: Member) -> None:
+        value = str(int(member.tag or 0) + 1)
+        if await self._change(member, "PUT", "/v1/cluster/tags", {"set": {TAG: value}}):
+            member.tag = value
+
+    async def _change(self, member: Member, method: str, target: str, body: object = None) -> bool:
+        """Send a write to a node if it is running. Return whether it succeeded."""
+        if member.state is not State.RUNNING:
+            return False
+        reply = await self._machines[member.name].http(target, method, body)
+        self._advance()
+        member.changed_at = self._truth.now
+        if reply.status != HTTPStatus.OK:
+            self.oracle.report(member, [("changes/rejected", f"{method} {target} returns {reply.status}")])
+        return reply.status == HTTPStatus.OK
 
     async def _force_leave(self, issuer: Member) -> None:
         """Remove every member that the node shows as failed or missing, and that is really out of its reach."""
@@ -265,13 +362,13 @@ class Runner:
         failed = {id for id, listed in view.members.items() if listed.status == "failed"}
         wanted = failed | (view.missing.keys() - view.live)
         for member in self._truth.members:
-            if member.id in wanted and member not in self._truth.group_of(issuer):
+            if member.id in wanted and member not in self._truth.paths[issuer].connected:
                 reply = await self._machines[issuer.name].force_leave(member.id)
                 if reply.status == HTTPStatus.OK:
-                    self._truth.on_force_leave(issuer, member)
+                    self._ledger.on_force_leave(issuer, member)
                 else:
                     text = f"force-leave of {member.name} returns {reply.status}"
-                    self.oracle.report(issuer, [("one-story/force-leave", text)])
+                    self.oracle.report(issuer, [("left/force-leave", text)])
 
 
 async def _for_each(action: Callable[[Member], Awaitable[None]], members: Iterable[Member]) -> None:
@@ -286,6 +383,10 @@ def _describe(view: View) -> str:
     if view.is_partial:
         state = "isolated" if view.is_isolated else "partial"
         parts.append(f"{state}, missing {' '.join(sorted(view.missing.values())) or 'nobody'}")
+    if tags := sorted(f"{member.name}={member.tag}" for member in view.members.values() if member.tag):
+        parts.append(f"tags {' '.join(tags)}")
+    if hosts := view.lookups[CHANGING_SERVICE]["DNS"]:
+        parts.append(f"{CHANGING_SERVICE} at {' '.join(sorted(hosts))}")
     if not view.is_ready:
         parts.append("not ready")
     for label, result in (("SERVFAIL", None), ("NXDOMAIN", frozenset[str]())):

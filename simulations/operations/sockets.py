@@ -166,11 +166,15 @@ class TcpSocket(VirtualSocket, trio.socket.SocketType):
         while not (self.is_open and (target := network.route(self._interface, address[0], "tcp"))):
             await trio.sleep(retry_s)
             retry_s *= 2
-        if (listener := target.bound.get(("tcp", address[1]))) is None:
+        listener = target.bound.get(("tcp", address[1]))
+        if listener is None and not target.has_sidecar:
             raise _error(errno.ECONNREFUSED)
         self._address = (_source_address(self._interface, address[0]), SOURCE_PORT)
-        self._peer = accepted = TcpSocket(network, target, listener._opened)
+        self._peer = accepted = TcpSocket(network, target, listener._opened if listener else {})
         accepted._peer, accepted._address = self, address
+        if listener is None:  # the proxy finds no process to forward to
+            accepted.close()
+            return
         listener._backlog.append(accepted)
         listener._readers.unpark_all()
 

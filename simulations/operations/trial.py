@@ -40,11 +40,11 @@ class HistoryTrial(Trial):
         history, began = self.history, time.perf_counter()
 
         async def script(cluster: Cluster) -> Runner:
-            runner = Runner(history, VirtualSite(cluster))
+            runner = Runner(history, VirtualSite(cluster, is_skewed=history.is_skewed))
             await runner.run(self.until_rule)
             return runner
 
-        runner = simulate(script, seed=self.seed, profile=history.profile, reap_after=history.reap_after_s)
+        runner = simulate(script, seed=self.seed, profile=history.profile, **history.settings)
         return Result(
             scenario=self.scenario,
             seed=self.seed,

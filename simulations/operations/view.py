@@ -1,14 +1,17 @@
 """What one node tells its users at one moment. Simulated nodes and real agents are read by the same code."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any, NamedTuple, Protocol
 
 from shoal.simulations.operations.front_ends import DnsReply, HttpReply
+from shoal.simulations.operations.machine import CHANGING_SERVICE
 
 LIVE = ("alive", "suspect")
 CONSUL_ALIVE = 1
+TAG = "release"
+"""The member tag that histories change."""
 
 Lookup = frozenset[str] | None
 """The addresses of a service's passing instances. An empty set means "none", and None is an error or a wait."""
@@ -20,6 +23,7 @@ class Listed(NamedTuple):
     name: str
     status: str
     host: str
+    tag: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +43,8 @@ class View:
     doubts: dict[str, bool]
     """Whether each front end marks the view as incomplete."""
     ring_size: int
+    statuses: dict[str, list[str]] = field(default_factory=dict)
+    """The sorted members as `address=status`, by each front end that should list exactly what the native API does."""
 
     @property
     def live(self) -> set[str]:
@@ -70,10 +76,18 @@ def host_of(address: str) -> str:
     return address.partition(":")[0]
 
 
+def listed_members(native: Any) -> dict[str, Listed]:
+    """Return the members in a response of the native API, by ID."""
+    return {
+        one["id"]: Listed(one["name"], one["status"], host_of(one["address"]), one["tags"].get(TAG, ""))
+        for one in native["members"]
+    }
+
+
 async def read_view(reader: Reader, lookups: dict[str, dict[str, Lookup]]) -> View:
     """Ask every HTTP dialect for the members, and add the results of `look_up`."""
     native = (await reader.http("/v1/cluster/members")).json()
-    members = {one["id"]: Listed(one["name"], one["status"], host_of(one["address"])) for one in native["members"]}
+    members = listed_members(native)
     consul, nomad = await reader.consul("/v1/agent/members"), await reader.http("/v1/agent/members")
     return View(
         id=native["local_id"],
@@ -103,12 +117,15 @@ async def look_up(reader: Reader, service: str) -> dict[str, Lookup]:
     native = _body(await reader.http(f"/v1/cluster/services/{service}?passing"))
     consul = _body(await reader.consul(f"/v1/health/service/{service}?passing"))
     nomad = _body(await reader.http(f"/v1/service/{service}"))
-    return {
+    found = {
         "DNS": None if rcode == "SERVFAIL" else frozenset(records),
         "native": None if native is None else frozenset(one["address"] for one in native["instances"]),
         "Consul": None if consul is None else frozenset(one["Node"]["Address"] for one in consul),
         "Nomad": None if nomad is None else frozenset(one["Address"] for one in nomad),
     }
+    if service == CHANGING_SERVICE:  # Nomad's dialect also lists the instances whose checks fail
+        del found["Nomad"]
+    return found
 
 
 def _body(reply: HttpReply) -> Any:

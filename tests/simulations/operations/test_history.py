@@ -3,8 +3,9 @@
 import pytest
 
 from shoal.protocol.error import InvalidRequest
-from shoal.simulations.operations.generate import SHRINK_PASSES, generate
-from shoal.simulations.operations.history import PROFILES, History, Operation
+from shoal.simulations.operations.bounds import PROFILES
+from shoal.simulations.operations.generate import LONG_UPTIME_S, NIGHT_S, SHRINK_PASSES, generate
+from shoal.simulations.operations.history import History, Operation
 
 HISTORIES = [generate(seed) for seed in range(1, 101)]
 
@@ -14,6 +15,29 @@ def test_a_hundred_seeds_cover_every_operation_size_and_profile():
     assert {history.nodes for history in HISTORIES} == set(range(1, 9))
     assert {history.profile for history in HISTORIES} == set(PROFILES)
     assert any(step.seconds > history.reap_after_s for history in HISTORIES for step in history.steps)
+
+
+@pytest.mark.parametrize("option", ["is_seeded", "shares_seeds", "is_skewed", "host_timeout_s", "restart_grace_s"])
+def test_a_hundred_seeds_cover_every_option(option):
+    assert {bool(getattr(history, option)) for history in HISTORIES} == {False, True}
+
+
+def test_a_hundred_seeds_cover_long_uptimes_and_nights_without_any_node():
+    assert {step.seconds for history in HISTORIES for step in history.steps} >= {LONG_UPTIME_S, NIGHT_S}
+
+
+def test_options_become_settings():
+    history = History.parse("wan 3 restart-grace=45 skewed seeded")
+    assert history.settings == {"reap_after": 300, "restart_grace": 45}
+    assert (history.timeouts.host_timeout_s, history.timeouts.restart_grace_s) == (30, 45)
+
+
+@pytest.mark.parametrize(
+    "options", ["fast", "host-timeout", "host-timeout=0", "restart-grace=601", "seeded shared-seeds"]
+)
+def test_malformed_option_is_rejected(options):
+    with pytest.raises(InvalidRequest):
+        History.parse(f"lan 3 {options}")
 
 
 def test_generated_and_shrunk_histories_can_be_replayed_from_their_text():

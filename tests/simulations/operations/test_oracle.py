@@ -1,13 +1,27 @@
-"""Each property catches a defect that is planted in what a node says."""
+"""The oracle catches defects that are planted in the product, or in what a node says."""
 
+import ast
 import shlex
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
+from shoal.api.facade.members import Members
 from shoal.embedding.ring import Ring
+from shoal.embedding.trio_node import Node
+from shoal.node.services.listings import Listings
+from shoal.node.services.node_list import NodeList
+from shoal.protocol.status import Status
+from shoal.protocol.swim.detector.ping import Pinger
+from shoal.protocol.swim.detector.planned_restart import PlannedRestarts
+from shoal.protocol.swim.detector.suspicion import Suspicion
+from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
+from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.reaper import Reaper
 from shoal.simulations.cli.root import simulations
+from shoal.simulations.operations import oracle
 from shoal.simulations.operations.front_ends import HttpReply
 from shoal.simulations.operations.history import History
 from shoal.simulations.operations.machine import Machine
@@ -15,27 +29,147 @@ from shoal.simulations.operations.trial import HistoryTrial
 from shoal.simulations.operations.virtual_site import VirtualSite
 
 
-def broken_rules(text):
-    return {violation.checker for violation in HistoryTrial.of(1, History.parse(text)).run().violations}
+def broken_rules(text, until_rule=""):
+    result = HistoryTrial.of(1, History.parse(text), until_rule=until_rule).run()
+    return {violation.checker for violation in result.violations}
+
+
+@pytest.mark.parametrize("module", ["oracle", "bounds", "truth", "observer", "losses", "ledger"])
+def test_oracle_imports_nothing_from_the_product(module):
+    tree = ast.parse(Path(oracle.__file__).with_stem(module).read_text())
+    imported = {node.module for node in ast.walk(tree) if isinstance(node, ast.ImportFrom)}
+    assert all(name.startswith("shoal.simulations.") for name in imported if name.startswith("shoal"))
+
+
+# --- defects in the product ---------------------------------------------------------------------
+
+
+def do_nothing(*_, **__):
+    return None
+
+
+def no_failure_is_declared(patch):
+    patch(SuspicionTable, "declare_failed", lambda self, _now, id: self.clear(id))
+
+
+def announced_restarts_are_ignored(patch):
+    patch(PlannedRestarts, "handle_announced", lambda self, now, member, _age_s: self.end(now, member.id))
+
+
+def relays_never_relay(patch):
+    patch(Pinger, "relay", do_nothing)
+
+
+def raised_timeouts_are_ignored(patch):
+    patch(Suspicion, "timeout_s", property(lambda self: self.shortest_s))
+
+
+def facts_are_not_gossiped(patch):
+    patch(Gossiper, "broadcast_fact", do_nothing)
+
+
+def catalog_keeps_the_first_check_status(patch):
+    store = Listings._store_check
+
+    def store_unless_passing(self, owner, id, check):
+        stored = self.node(owner).checks.get(id)
+        if check is None or stored is None or stored.value.status.value != "passing":
+            store(self, owner, id, check)
+
+    patch(Listings, "_store_check", store_unless_passing)
+
+
+def catalog_misses_failures(patch):
+    read = NodeList._read_member
+    patch(NodeList, "_read_member", lambda self, id: (found := read(self, id)) and replace(found, is_failed=False))
+
+
+def nobody_is_reaped(patch):
+    patch(Reaper, "handle_timer", do_nothing)
+
+
+def ring_keeps_failed_members(patch):
+    patch(Ring, "members", lambda self: self._members())
+
+
+def embedded_lookup_finds_nobody(patch):
+    patch(Node, "member", do_nothing)
+
+
+def distort_members(patch, distort):
+    list_all = Members.all
+    patch(Members, "all", lambda self: map(distort, list_all(self)))
+
+
+def failed_is_shown_as_left(patch):
+    distort_members(patch, lambda one: replace(one, status=Status.LEFT) if one.status is Status.FAILED else one)
+
+
+def left_is_shown_as_failed(patch):
+    distort_members(patch, lambda one: replace(one, status=Status.FAILED) if one.status is Status.LEFT else one)
+
+
+def tags_of_others_are_dropped(patch):
+    distort_members(patch, lambda one: one if one.is_local else replace(one, tags={}))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("plant", "history", "rule"),
+    [
+        (no_failure_is_declared, "lan 4; cut n1 n2; lose n4; wait 300", "dead/live"),
+        (announced_restarts_are_ignored, "lan 3; stop n3; wait 8; start n3; wait 25", "restart/dropped"),
+        (relays_never_relay, "lan 4; cut n1 n2; wait 60", "reachable/suspected"),
+        (raised_timeouts_are_ignored, "lan 3 host-timeout=30; lose n3; wait 20", "detector/early"),
+        (facts_are_not_gossiped, "lan 3; block-tcp n3; register n1; wait 15", "changes/stale"),
+        (catalog_keeps_the_first_check_status, "lan 2; register n1; wait 2; fail-check n1", "changes/stale"),
+        (catalog_misses_failures, "lan 3; crash n3; wait 10", "one-story/lookups"),
+        (nobody_is_reaped, "lan 2; crash n2; wait 90", "dead/unreaped"),
+        (ring_keeps_failed_members, "lan 2; crash n2", "one-story/members"),
+        (embedded_lookup_finds_nobody, "lan 1", "one-story/embedding"),
+        (failed_is_shown_as_left, "lan 2; crash n2", "left/false"),
+        (left_is_shown_as_failed, "lan 2; leave n2", "left/ignored"),
+        (tags_of_others_are_dropped, "lan 2; tag n2", "changes/stale"),
+    ],
+)
+def test_planted_defect_is_caught(monkeypatch, plant, history, rule):
+    plant(monkeypatch.setattr)
+    assert rule in broken_rules(history, rule)
+
+
+# --- defects in what a node says ----------------------------------------------------------------
 
 
 def never_doubt(view):
     lookups = {name: {by: one or frozenset() for by, one in found.items()} for name, found in view.lookups.items()}
-    return replace(view, is_partial=False, lookups=lookups)
+    return replace(view, is_partial=False, is_isolated=False, lookups=lookups)
 
 
 def doubt_every_failure(view):
     return replace(view, is_partial=len(view.live) < len(view.members))
 
 
+def isolate_when_alone(view):
+    return replace(view, is_isolated=len(view.live) == 1)
+
+
+def unready_after_a_failure(view):
+    return replace(view, is_ready=len(view.live) == len(view.members))
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("defect", "history", "rule"),
     [
-        (never_doubt, "lan 3; split n3", "no-false-denial/unconfirmed"),
-        (doubt_every_failure, "lan 3; lose n3", "no-lasting-doubt/partial"),
-        (lambda view: replace(view, is_ready=False), "lan 1", "no-lasting-doubt/ready"),
-        (lambda view: replace(view, missing={}), "lan 3; lose n2 n3", "one-story/unnamed"),
+        (never_doubt, "lan 3; split n3", "doubt/skipped"),
+        (never_doubt, "lan 3; lose n1 n2 n3; start n1", "doubt/skipped"),
+        (never_doubt, "lan 3; block-tcp n3; restart n3", "lacking/denied"),
+        (never_doubt, "lan 1; lose n1; add", "seeds/unjoined"),
+        (doubt_every_failure, "lan 3; lose n3", "doubt/lasting"),
+        (isolate_when_alone, "lan 2; lose n2", "isolation/false"),
+        (lambda view: replace(view, is_isolated=False), "lan 3; lose n2 n3", "isolation/skipped"),
+        (lambda view: replace(view, missing={}), "lan 3; lose n2 n3", "isolation/unnamed"),
+        (unready_after_a_failure, "lan 2; crash n2", "seeds/unready"),
     ],
 )
 def test_distorted_view_is_caught(monkeypatch, defect, history, rule):
@@ -45,13 +179,7 @@ def test_distorted_view_is_caught(monkeypatch, defect, history, rule):
         return {name: defect(view) for name, view in (await observe(*arguments, **options)).items()}
 
     monkeypatch.setattr(VirtualSite, "observe", distort)
-    assert rule in broken_rules(history)
-
-
-@pytest.mark.slow
-def test_ring_that_keeps_failed_members_is_caught(monkeypatch):
-    monkeypatch.setattr(Ring, "members", lambda self: self._members())
-    assert broken_rules("lan 2; crash n2") == {"one-story/members"}
+    assert rule in broken_rules(history, rule)
 
 
 @pytest.mark.slow
@@ -60,7 +188,7 @@ def test_force_leave_without_effect_is_caught(monkeypatch):
         return HttpReply(200, {}, b"")
 
     monkeypatch.setattr(Machine, "force_leave", ignore)
-    assert broken_rules("lan 2; crash n2; wait 10; force-leave n1") == {"one-story/force-leave"}
+    assert broken_rules("lan 2; crash n2; wait 10; force-leave n1") == {"left/force-leave"}
 
 
 def test_false_alarm_is_caught(monkeypatch):
