@@ -13,6 +13,7 @@ from shoal.node.cluster.cluster_tokens import ClusterTokens
 from shoal.node.cluster.dialer import Caller, Dialer
 from shoal.node.cluster.display_names import PeerNames
 from shoal.node.cluster.enrollment import has_join_token, renew_keys_on_rejection
+from shoal.node.cluster.former_address import FormerAddress
 from shoal.node.cluster.invitation import Inviter
 from shoal.node.cluster.join_tokens import JoinTokens
 from shoal.node.cluster.keyring import ClusterKeys
@@ -142,6 +143,7 @@ class Components:
         self.seeds = self.presence.seeds
         self._tags = Tags(driver, state, self.record_lock)
         self.address_watch = AddressWatch(driver, config.advertise, self.record_lock)
+        self._former_address = FormerAddress(driver, state)
         self.peer_names = PeerNames(driver, events, state, self.record_lock)
         self.cluster_tokens = ClusterTokens(config, driver, state, events, self.completeness)
         self.revoker = Revoker(driver, state, operator_key(config))
@@ -201,6 +203,7 @@ class Components:
         nursery.start_soon(self.join_tokens.run)
         nursery.start_soon(self.cluster_tokens.run)
         nursery.start_soon(self.address_watch.run)
+        nursery.start_soon(self._former_address.run)
         nursery.start_soon(self.licensing.run, lambda: self.driver.engine.membership.seats_taken)
         if self.presence.discovery is not None:
             nursery.start_soon(self.presence.discovery.run)

@@ -33,7 +33,7 @@ TRIM_EVERY = 1_024
 
 MetaKey = Literal[
     "reserve", "left", "joined_ms", "lone", "dismissed", "tags", "configured_tags", "display_name", "license",
-    "inheritance", "member_clock",
+    "inheritance", "member_clock", "address",
 ]  # fmt: skip
 RunKey = tuple[MemberId, int]
 """A sender of user events, and one start of its process."""
@@ -140,6 +140,14 @@ class Store(Database):
     def put_meta(self, key: str, value: int | bytes | None) -> None:
         """Queue a row of `meta`, or with None its deletion."""
         self._queued[key] = write_meta(key, value)
+
+    def load_address(self) -> Address | None:
+        """Read the address that this node advertised when it last had a live peer. Older releases store none."""
+        return self._load_json("address", Address)
+
+    def put_address(self, address: Address) -> None:
+        """Queue the address at which the members know this node."""
+        self.put_meta("address", msgspec.json.encode(address))
 
     def load_display_name(self) -> str | None:
         """Read the display name that was set for this node at runtime, if any."""

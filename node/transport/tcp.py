@@ -201,6 +201,12 @@ class StreamServer:
             await self._run(stream, number, connection)
         finally:
             self._slots.close(number)
+        # An initiator hangs up without a proof if it expected another member at this address.
+        hello = machine.unproven_peer
+        if hello is not None and machine.key_id not in keys.secrets:
+            engine = self._driver.engine
+            engine.reconnector.handle_stray_hello(hello.id, hello.address)
+            self._driver.perform(engine.context.drain())
 
     def _admit(self, number: int, peer: MemberId) -> bool:
         """Return whether there is a slot for an authenticated peer, evicting another stream if necessary."""
@@ -257,6 +263,8 @@ class StreamServer:
         """Record a former member's rejection if this node is alone. Returns whether it did."""
         engine = self._driver.engine
         if dialled is None or dialled.to is None or ended.refusal is None or engine.membership.live_count > 1:
+            return False
+        if dialled.to == engine.context.own_id:  # anybody may have this node's former address by now
             return False
         name = self._driver.names.find(dialled.to) or format_ulid(dialled.to)
         self.refusals.record(dialled.to, name_peer(f"{name} ({dialled.address})", str(ended)))

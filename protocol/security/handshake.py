@@ -348,6 +348,11 @@ class Responder(_Side):
         """Wait for a hello."""
         super().__init__(identity, keyring, hello, entropy, HandshakeState.HELLO_AWAITED)
 
+    @property
+    def unproven_peer(self) -> PeerHello | None:
+        """The initiator's hello while no valid proof has followed it. Any holder of a cluster key can forge it."""
+        return self._claimed if self.peer is None else None
+
     def _handle_clear(self, frame: bytes) -> bytes:
         hello = read_clear(frame, TYPE_INITIATOR)
         self._step(HandshakeEvent.RECEIVE_HELLO)

@@ -10,11 +10,12 @@ from functools import partial
 from shoal.protocol.address import Address
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.ping import Pinger
-from shoal.protocol.swim.effects import Contact, ForgetContact, PersistContact, PersistPresence
+from shoal.protocol.swim.effects import Contact, ForgetContact, PersistContact, PersistPresence, Send
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.message import Packet, Ping
 from shoal.protocol.wire.statement import Record
 
 ALONE_PACE = 0.1
@@ -145,6 +146,26 @@ class Reconnector:
             by_stream = True
         if by_stream and context.settings.stream_fallback:
             self._streams.dial_sync(now, contact.id)
+
+    def handle_stray_hello(self, id: MemberId, address: Address) -> None:
+        """Introduce this node to a missing contact that dialed it from a new address, but expected another member.
+
+        The hello is unproven, so nothing is stored. Only that contact can decrypt the ping, and its response is handled
+        like any other datagram.
+        """
+        context = self._context
+        is_missing = self._book.get(id) is not None and not context.membership.is_live(id)
+        if is_missing and self._is_seeking and address != context.address(id):
+            context.emit(Send(id, address, Packet((Ping(context.number()),)), introduce=True))
+
+    def is_worth_dialing(self, address: Address) -> bool:
+        """Return whether a missing contact could be at an address."""
+        is_any_missing = self._book.next_due_at() is not None
+        return is_any_missing and self._is_seeking and not self._is_reused(address)
+
+    @property
+    def _is_seeking(self) -> bool:
+        return not (self._context.silent or self.waits)
 
     def _is_reused(self, address: Address) -> bool:
         """Return whether an address belongs to this node, or to a live member that has responded there."""
