@@ -32,6 +32,8 @@ class Refusal(Enum):
     ID_IN_USE = "id_in_use"
     LEFT = "left"
     BUSY = "busy"
+    ADDRESS_CONFLICT = "address_conflict"
+    """Never sent: the node that dialed ends its own join, because older releases do not know this reason."""
 
     @property
     def sentence(self) -> str:
@@ -80,6 +82,10 @@ _SENTENCES = {
     ),
     Refusal.LEFT: "the peer has left its cluster: join through another member",
     Refusal.BUSY: "the peer is at capacity, or the cluster key is being rotated: try again later",
+    Refusal.ADDRESS_CONFLICT: (
+        "the peer advertises the same address as this node: set --advertise on each node to an address at which the "
+        "others reach it"
+    ),
 }
 
 _OWN_SENTENCES = {
@@ -96,10 +102,11 @@ IN_CLEAR = frozenset({Refusal.VERSION, Refusal.UNKNOWN_KEY})
 """Reasons that are sent unencrypted, because the two sides share no key or version."""
 _FINALITIES = {
     Refusal.BUSY: Finality.NEVER,
+    Refusal.ADDRESS_CONFLICT: Finality.NEVER,
     Refusal.UNKNOWN_KEY: Finality.WATCHED,
     Refusal.VERSION: Finality.WATCHED,
     Refusal.LEFT: Finality.LASTING,
     Refusal.NODE_LIMIT: Finality.LASTING,
     Refusal.NAME_IN_USE: Finality.LASTING,
 }
-"""A seat or a name may become free, and a node that left may return. All other reasons are final immediately."""
+"""A seat, a name or an address may become free, and a node that left may return. Other reasons are final at once."""

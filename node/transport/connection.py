@@ -99,6 +99,11 @@ class StreamConnection:
         """False for a connection that only tests the port, and so is not a failed handshake."""
 
     @property
+    def peer(self) -> PeerHello | None:
+        """The peer's hello, once it has proved its identity."""
+        return self._machine.peer
+
+    @property
     def peer_name(self) -> str:
         """The peer's name, once it has proved its identity."""
         return self._machine.peer.name if self._machine.peer is not None else "a peer"
@@ -225,6 +230,11 @@ class StreamConnection:
         if self.token_holder is not None:
             await self._stream.send_all(machine.accept())
             return
+        is_own_join = self._purpose in (Purpose.JOIN, Purpose.INVITE)
+        if is_own_join and peer.address == driver.engine.local.profile.address:
+            # The join would succeed, and each node would then declare the other failed.
+            reason = Refusal.ADDRESS_CONFLICT.sentence.replace("same address", f"same address ({peer.address})")
+            raise ConnectionEnded(reason, Refusal.ADDRESS_CONFLICT)
         if not self.is_watch and not self._admit(self._number, peer.id):
             await self._send_last(machine.refuse(Refusal.BUSY))
             raise ConnectionEnded(Refusal.BUSY.own_sentence, Refusal.BUSY)

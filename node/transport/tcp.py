@@ -17,6 +17,7 @@ from shoal.node.process.inherited import close_in_children
 from shoal.node.runtime.host import current_host, random_bytes
 from shoal.node.runtime.keepalive import enable_keepalive
 from shoal.node.runtime.sockets import family_of
+from shoal.node.transport.address_conflict import AddressConflict
 from shoal.node.transport.connection import ConnectionEnded, StreamConnection, name_peer
 from shoal.node.transport.contact_refusals import ContactRefusals
 from shoal.node.transport.driver import Driver
@@ -84,6 +85,7 @@ class StreamServer:
         self._redeem = redeem
         """Returns the frame for a peer that has authenticated with one of them."""
         self.refusals = ContactRefusals()
+        self.address_conflict = AddressConflict(driver)
         self.handshakes: Counter[str] = Counter()
         """Handshake outcomes: `ok`, `failed`, `unreachable`, `displaced`, or the value of a `Refusal`."""
         self.bytes_in = self.bytes_out = 0
@@ -230,7 +232,7 @@ class StreamServer:
             connection.scope.deadline = trio.current_time() + STREAM_LONGEST_S
             with connection.scope as scope:
                 try:
-                    await connection.open(dialled=dialled is not None)
+                    await self._open(connection, dialled)
                     self.handshakes["ok"] += 1
                     if (holder := connection.token_holder) is not None:
                         await connection.hand_over(await self._redeem(holder))
@@ -252,6 +254,14 @@ class StreamServer:
             self._count_bytes(connection, dialled)
             with trio.CancelScope(shield=True):
                 await trio.aclose_forcefully(stream)
+
+    async def _open(self, connection: StreamConnection, dialled: Dial | None) -> None:
+        """Perform the handshake. Even one that fails may reveal an address conflict."""
+        try:
+            await connection.open(dialled=dialled is not None)
+        finally:
+            if connection.peer is not None and connection.token_holder is None:
+                self.address_conflict.record(connection.peer)
 
     def _count_bytes(self, connection: StreamConnection, dialled: Dial | None) -> None:
         self.bytes_in += connection.received

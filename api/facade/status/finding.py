@@ -22,6 +22,7 @@ class Kind(StrEnum):
     MEMBER_FLAPPING = "member-flapping"
     MEMBER_UNRESPONSIVE = "member-unresponsive"
     ADDRESS_UNREACHABLE = "address-unreachable"
+    ADDRESS_CONFLICT = "address-conflict"
     UDP_BLOCKED = "udp-blocked"
     TCP_BLOCKED = "tcp-blocked"
     PATH_BLOCKED = "path-blocked"
@@ -53,6 +54,7 @@ ADVICE: Final[dict[str, str]] = {
     Kind.MEMBER_FLAPPING: "See `shoal history {member}`, and check for a crash loop, overload or an unstable link.",
     Kind.MEMBER_UNRESPONSIVE: "Try again in a few seconds. If it persists, see `shoal explain {member}`.",
     Kind.ADDRESS_UNREACHABLE: "Correct its `--advertise` address, or allow incoming UDP and TCP on the gossip port.",
+    Kind.ADDRESS_CONFLICT: "Set `--advertise` on each node to an address at which the others reach it, and restart it.",
     Kind.UDP_BLOCKED: "Allow UDP on the gossip port in both directions.",
     Kind.TCP_BLOCKED: "Allow TCP on the gossip port in both directions. Joins, restarts and syncs need it.",
     Kind.PATH_BLOCKED: "Check the routes and firewalls between them. The gossip port needs both UDP and TCP.",

@@ -43,7 +43,8 @@ def diagnose_members(
     def reporting(kind: Kind) -> set[str]:
         return {id for id, report in reports.items() if report.has(kind)}
 
-    take(reporting(Kind.ADDRESS_UNREACHABLE))  # their own reports are findings already
+    # Their own reports are findings already.
+    take(reporting(Kind.ADDRESS_UNREACHABLE) | reporting(Kind.ADDRESS_CONFLICT))
     for member in take(set(outages.unreachable()) - reports.keys()):
         summary = f"{member.name} is running, but is unreachable at its advertised address, {member.address}."
         yield Finding(Kind.ADDRESS_UNREACHABLE, summary, (member.name,))

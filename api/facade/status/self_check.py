@@ -37,7 +37,7 @@ BACKLOG_MIN: Final = 1_000
 OWN_KINDS: Final = (
     Kind.ISOLATED, Kind.NOT_JOINED, Kind.ADDRESS_UNREACHABLE, Kind.ROTATION_UNFINISHED, Kind.TIMERS_LATE,
     Kind.DISK_FAILING, Kind.WEBHOOK_BACKLOG, Kind.RELOAD_REJECTED, Kind.CERTIFICATE_EXPIRING, Kind.TOKEN_EXPIRING,
-    Kind.LICENSE_EXPIRING,
+    Kind.LICENSE_EXPIRING, Kind.ADDRESS_CONFLICT,
 )  # fmt: skip
 
 
@@ -81,6 +81,8 @@ def _problem(kind: Kind, text: str, *, is_critical: bool = False) -> Problem:
 def _membership(node: Node, facade: Subjects) -> Iterator[Problem]:
     if facade.away_reason:
         yield _problem(Kind.NOT_JOINED, facade.away_reason, is_critical=True)
+    elif conflict := node.streams.address_conflict.reason:
+        yield _problem(Kind.ADDRESS_CONFLICT, conflict, is_critical=node.membership.live_count <= 1)
     elif node.membership.live_count <= 1 and (rejection := node.streams.refusals.latest):
         yield _problem(Kind.NOT_JOINED, rejection, is_critical=True)
     elif node.is_isolated:

@@ -70,12 +70,13 @@ class ClusterStatus:
 
         findings: list[Finding] = []
         is_shut_out = own.has(Kind.ISOLATED) or (own.has(Kind.NOT_JOINED) and bool(self._node.streams.refusals.latest))
-        hears_nobody = len(reports) == 1 and not (outdated or own.paths or is_shut_out)
+        has_conflict = own.has(Kind.ADDRESS_CONFLICT)
+        hears_nobody = len(reports) == 1 and not (outdated or own.paths or is_shut_out or has_conflict)
         if hears_nobody and len(silent) >= (1 if self._node.completeness.cut_off_reason else PEERS_MIN):
             summary = f"{names[own_id]} may be cut off from the cluster: no other member responded."
             findings.append(Finding(Kind.ISOLATED, summary, (names[own_id],), is_critical=True))
         elif not is_shut_out:  # otherwise everything else seems to be down
-            unexplained = set() if own.has(Kind.ADDRESS_UNREACHABLE) else silent
+            unexplained = set() if has_conflict or own.has(Kind.ADDRESS_UNREACHABLE) else silent
             findings += diagnose_members(members, reports, unexplained, self._outages)
             findings += yield from gather(services.findings())
         unable_to_sync = {name for one in findings if one.kind in SYNC_OBSTACLES for name in one.members}

@@ -157,6 +157,7 @@ async def test_permanent_rejection_by_every_seed_is_fatal(
 AT_THIRD_S = 3 * RETRY_FIRST_S
 ENDS: dict[Refusal, tuple[float | None, float | None]] = {
     Refusal.BUSY: (None, None),
+    Refusal.ADDRESS_CONFLICT: (None, None),
     Refusal.UNKNOWN_KEY: (AT_THIRD_S, None),
     Refusal.VERSION: (AT_THIRD_S, None),
     Refusal.LEFT: (PASSING_REFUSALS_S, PASSING_REFUSALS_S),
