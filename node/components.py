@@ -38,6 +38,7 @@ from shoal.node.runtime.host import new_rng, wall_time
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.external_registry import ExternalRegistry
+from shoal.node.services.raw_values import RawValues
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.services.restore import restore_services
 from shoal.node.services.split_facts import SplitFacts
@@ -96,6 +97,7 @@ class Components:
         self.member_list = MemberList(driver, state)
         self.completeness = self.catalog_sync = Completeness(driver, self.member_list, self._on_sync_state)
         self._split_facts = SplitFacts(membership, driver.publish, self.catalog.handle_fact)
+        self._raw_values = RawValues(membership, driver.publish)
         self._connect()
 
         file = JournalFile(state.data_dir / JOURNAL_NAME, config.name, state.store.is_in_place)
@@ -113,6 +115,7 @@ class Components:
             publish=self._publish_entry,
             aliases=Aliases(self.catalog, membership, self.completeness),
             require_large_values=require_large,
+            require_unused_keys=self._raw_values.require_unused,
             on_edit=self._recorder.handle_edit,
         )
         self.external = ExternalRegistry(
@@ -122,6 +125,7 @@ class Components:
             self._live_ids,
             membership.own_id,
             require_large_values=require_large,
+            require_unused_keys=self._raw_values.require_unused,
         )
         warn = partial(warn_if_older, driver.engine, services.large_services, self.external.large_nodes)
         events.subscribe(warn, ChangeKind.JOIN, ChangeKind.RESTART)
@@ -214,6 +218,7 @@ class Components:
 
     def _publish_entry(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
         if self._has_started:  # the services are restored first, and then published all at once
+            self._raw_values.release(key)
             self._split_facts.publish(key, value, metadata)
 
     def _connect(self) -> None:

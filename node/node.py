@@ -358,9 +358,9 @@ class Node(Components):
         """Gossip a value to all members under one of this node's keys. A value of None deletes the key.
 
         Raises:
-            InvalidRequest: if a limit is exceeded. Nothing is changed.
+            InvalidRequest: if the node uses the key itself, or a limit is exceeded. Nothing is changed.
         """
-        self.driver.publish(key, value, metadata)
+        self._raw_values.publish(key, value, metadata)
 
     # --- ending ---------------------------------------------------------------------------------
 

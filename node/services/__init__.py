@@ -16,6 +16,7 @@ Supporting modules:
     node_list           which nodes are listed, and under which names
     address_index       nodes and instances by IP address, for reverse lookups
     removal_queue       spreads large removals over several loop iterations
+    raw_values          keeps the keys of `Node.publish` apart from the node's own
     restore             loads the registry at startup
     timers              many named timers served by one task
     checks/             runs health checks

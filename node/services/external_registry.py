@@ -11,7 +11,7 @@ Each service is published with a manifest of all its known checks, whichever mem
 """
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 import trio
 
@@ -59,6 +59,7 @@ class ExternalRegistry:
         own_id: MemberId,
         unix_ms: Callable[[], int] = unix_ms,
         require_large_values: Callable[[str], None] = lambda _: None,
+        require_unused_keys: Callable[[Iterable[bytes]], None] = lambda _: None,
     ) -> None:
         """Load the stored entries. `live_ids` returns all live members, including this one unless it has left.
 
@@ -67,6 +68,8 @@ class ExternalRegistry:
         """
         self._require_large_values = require_large_values
         """Raises InvalidRequest if a member cannot read a large entry."""
+        self._require_unused_keys = require_unused_keys
+        """Raises InvalidRequest if one of the keys holds a raw value."""
         self._store = store
         self._entries = entries
         self._publish = publish
@@ -100,6 +103,7 @@ class ExternalRegistry:
             for key, entry in edit.items():
                 if excess := _describe_excess(key, entry.body):
                     self._require_large_values(excess)
+            self._require_unused_keys(key.encode() for key in edit)
             if edit:
                 await self._save(edit)
 

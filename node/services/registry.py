@@ -25,10 +25,18 @@ from shoal.node.services.publisher import Publish, ServicePublisher
 from shoal.node.services.timers import Timers
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import CONFIGURED, Edit, Registered, ServiceStore
-from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus, clip_text, maintenance_check, maintenance_id
+from shoal.protocol.catalog.check import (
+    Check,
+    CheckKind,
+    CheckStatus,
+    check_key,
+    clip_text,
+    maintenance_check,
+    maintenance_id,
+)
 from shoal.protocol.catalog.definition import CheckDefinition, NotTtl, check_definition, name_checks
 from shoal.protocol.catalog.duration import SECOND, format_duration
-from shoal.protocol.catalog.service import Service, name_service
+from shoal.protocol.catalog.service import Service, name_service, service_key
 from shoal.protocol.error import InvalidRequest
 
 REAP_EVERY_S = 30.0
@@ -59,6 +67,7 @@ class ServiceRegistry:
         publish: Publish = lambda *_: None,
         aliases: Aliases | None = None,
         require_large_values: Callable[[str], None] = lambda _: None,
+        require_unused_keys: Callable[[Iterable[bytes]], None] = lambda _: None,
         on_edit: Callable[[Edit], None] = lambda _: None,
     ) -> None:
         self.scripts_enabled = scripts_enabled
@@ -66,6 +75,8 @@ class ServiceRegistry:
         """How often the status or output of a check has changed."""
         self._require_large_values = require_large_values
         """Raises InvalidRequest if a member cannot read a large service. At startup, no member is known yet."""
+        self._require_unused_keys = require_unused_keys
+        """Raises InvalidRequest if one of the keys holds a raw value."""
         self.authorize: Callable[[str, str], None] = lambda _id, _name: None
         """Raises if the caller may not change a service, given its ID and, for a registration, its name."""
         self._on_edit = on_edit
@@ -226,6 +237,7 @@ class ServiceRegistry:
         for id, service in edit.services.items():
             if service is not None and service != self.service(id) and (excess := service.describe_excess()):
                 self._require_large_values(excess)
+        self._require_unused_keys(_published_keys(edit))
         edit.states |= {id: None for id, one in edit.checks.items() if one and self._invalidates_result(one)}
         with trio.CancelScope(shield=True):  # what is on disk must also be in memory
             await self.store.save(edit)
@@ -416,6 +428,15 @@ class ServiceRegistry:
                 _log.info("deregistered service %s: check %s critical for %s", name, ascii(check_id), duration)
         except StoreError as error:
             _log.warning("service %s cannot be deregistered: %s", name, error)
+
+
+def _published_keys(edit: Edit) -> Iterator[bytes]:
+    """Yield the keys of the facts that an edit adds or replaces."""
+    yield from (service_key(id) for id, service in edit.services.items() if service is not None)
+    yield from (check_key(id) for id, definition in edit.checks.items() if definition is not None)
+    for service_id, reason in edit.maintenance.items():
+        if reason is not None:
+            yield check_key(maintenance_id(service_id or None))
 
 
 def _is_overdue(local: LocalCheck) -> bool:

@@ -342,7 +342,7 @@ class Node(BaseNode):
         `await node.publish(service, checks)` is a deprecated form of `register`.
 
         Raises:
-            InvalidRequest: a limit is exceeded; nothing changed.
+            InvalidRequest: the node uses the key itself, or a limit is exceeded; nothing changed.
         """
         if isinstance(key, Service):
             service, checks = key, checks if value is _OMITTED else value

@@ -97,7 +97,7 @@ async def test_only_the_operator_can_issue_a_token_and_only_for_this_cluster(sta
             assert not accepts(node, token)
             with pytest.raises(InvalidRequest, match="not signed"):
                 await node.cluster_tokens.register(grant)
-            node.publish(TokenRecord(grant).key, TokenRecord(grant).encode())
+            node.driver.publish(TokenRecord(grant).key, TokenRecord(grant).encode())
         node.publish(RECORD_PREFIX + b"junk", b"junk")
         assert listed(node) == {}
 
@@ -201,7 +201,7 @@ async def test_revocation_that_arrived_under_a_wrong_clock_still_counts(start, c
         token, grant = issue(node)
         record = TokenRecord(grant, is_revoked=True)
         clock.ahead_s = 9 * DAY_S
-        node.publish(record.key, record.encode())
+        node.driver.publish(record.key, record.encode())
         assert listed(node) == {grant.id: True}
         clock.ahead_s = 0
         assert not accepts(node, token)
@@ -219,7 +219,7 @@ async def test_full_table_blocks_new_tokens_but_no_revocation(start, monkeypatch
         for days in (3, 4, 1):  # as if created and revoked in another partition
             tokens.append(issue(node, lifetime_s=days * DAY_S))
             record = TokenRecord(tokens[-1][1], is_revoked=True)
-            node.publish(record.key, record.encode())
+            node.driver.publish(record.key, record.encode())
         assert listed(node) == {tokens[2][1].id: True, tokens[3][1].id: True}
         assert not any(accepts(node, token) for token, _ in tokens)
     async with start("a") as node:
