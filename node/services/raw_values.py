@@ -9,6 +9,7 @@ import logging
 from collections.abc import Iterable
 
 from shoal.node.services.publisher import Publish
+from shoal.node.view.fact_count import COUNT_KEY, IN_DOUBT_KEY
 from shoal.protocol.catalog.check import CHECK_PREFIX
 from shoal.protocol.catalog.external import EXTERNAL_PREFIX
 from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY
@@ -24,8 +25,8 @@ RESERVED_KEYS = {
     COORDINATE_KEY: "its network coordinate",
     NODE_MANIFEST_KEY: "the manifest of its checks",
     TAGS_KEY: "its tags",
-    b"i": "the state of its view",
-    b"\x00count": "the number of its facts",
+    IN_DOUBT_KEY: "the state of its view",
+    COUNT_KEY: "the number of its facts",
 }
 """What the node publishes under each fixed key."""
 _ENTRY_KINDS = {

@@ -180,7 +180,7 @@ class Cluster(BaseCluster):
     async def instances(self, service: str, *, tags: Iterable[str] = (), passing: bool = False) -> list[Instance]:
         """Return the instances of a service on live members.
 
-        Right after a start this waits for the first catalog sync. If no member answers within 30 seconds of the start,
+        Right after a start this waits for the first catalog sync. If no member responds, then after 30 seconds at most
         it returns the instances that this node knows.
 
         Args:

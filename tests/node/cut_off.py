@@ -12,7 +12,7 @@ from tests.api.memory_node import MemoryNode, identity
 def lose(view: MemoryNode, *numbers: int, has_exited: bool = False) -> None:
     """Declare members failed, with no response from anyone during their suspicion."""
     engine, now = view.node.engine, view._tick()
-    engine.context.answered_at = now - 1
+    engine.context.answered_at = now - 10
     path = PathTried(PathKind.STREAM, PathResult.REFUSED if has_exited else PathResult.SILENCE)
     for number in numbers:
         engine.suspicions.accuse(now, engine.membership.writable(identity(number).id), (path,))

@@ -23,6 +23,13 @@ async def addresses(source):
     return [str(address) for address in await resolve_source(source, resolve)]
 
 
+def record_failures(monkeypatch):
+    """Return a list that gets the seed of each failed attempt."""
+    failed = []
+    monkeypatch.setattr("shoal.node.cluster.seeds._warn", lambda seed, _: failed.append(seed))
+    return failed
+
+
 def config(tmp_path, name, **settings):
     key_file = tmp_path / "key"
     if not key_file.exists():

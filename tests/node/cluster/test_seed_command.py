@@ -13,7 +13,7 @@ from shoal.node.config.parse import ConfigError
 from shoal.node.config.seed_source import SeedCommand, mask_seed, parse_source
 from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.error import InvalidRequest
-from tests.node.cluster.seed_sources import addresses, config
+from tests.node.cluster.seed_sources import addresses, config, record_failures
 from tests.support.polling import until
 
 COMMAND = """exec:list --filters Name=tag:a,Values="b, c"  --query 'x[].y' | tr , '\\n'"""
@@ -115,17 +115,19 @@ async def test_command_is_retried_and_its_arguments_stay_private(tmp_path, caplo
     assert "hunter2" not in f"{shown} {caplog.text}"
 
 
-async def test_only_the_configuration_can_name_a_command(tmp_path):
+async def test_only_the_configuration_can_name_a_command(tmp_path, monkeypatch):
+    failed = record_failures(monkeypatch)
     marker = tmp_path / "ran"
     seed = f"exec:>{marker}"
     (file := tmp_path / "seeds").write_text(seed)
     async with open_node(config(tmp_path, "a", join=[f"file:{file}", f"exec:cat {file}"])) as node:
-        await until(lambda: len(node.seeds._states) == 2, 20)
+        await until(lambda: len(set(failed)) == 2, 20)
         assert not (await node.join([seed]))[0].joined
         with pytest.raises(InvalidRequest):
             await Facade(node).cluster.replace_servers([seed], 10)
         await node.replace_seeds([seed])
-        await until(lambda: seed in node.seeds._states, 20)
+        await until(lambda: seed in failed, 20)
+    failed.clear()
     async with open_node(config(tmp_path, "a")) as node:
-        await until(lambda: seed in node.seeds._states, 20)
+        await until(lambda: seed in failed, 20)
     assert not marker.exists()

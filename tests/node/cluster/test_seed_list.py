@@ -13,7 +13,7 @@ from shoal.node.config.seed_source import SrvName, parse_source
 from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
-from tests.node.cluster.seed_sources import OWN, addresses, config
+from tests.node.cluster.seed_sources import OWN, addresses, config, record_failures
 from tests.support.polling import until
 
 
@@ -68,8 +68,8 @@ async def test_file_with_comments_duplicates_and_a_bad_entry(tmp_path):
 
 @pytest.mark.parametrize(
     ("text", "is_absent"),
-    [(None, True), ("# none", True), ("gone", True), (f"{OWN} failing", False), ("#" * (FILE_BYTES_MAX + 1), False)],
-    ids=["missing", "empty", "no such name", "only itself after a failure", "too large"],
+    [(None, True), ("# none", True), ("gone", True), ("failing:x", False), ("#" * (FILE_BYTES_MAX + 1), False)],
+    ids=["missing", "empty", "no such name", "a failure", "too large"],
 )
 async def test_file_without_seeds(tmp_path, text, is_absent):
     if text is not None:
@@ -77,6 +77,11 @@ async def test_file_without_seeds(tmp_path, text, is_absent):
     with pytest.raises(InvalidRequest) as raised:
         await addresses(tmp_path / "seeds")
     assert isinstance(raised.value, NoSuchName) == is_absent
+
+
+async def test_own_address_survives_an_entry_that_fails(tmp_path):
+    (tmp_path / "seeds").write_text(f"{OWN} failing:x")
+    assert await addresses(tmp_path / "seeds") == [str(OWN)]
 
 
 @pytest.mark.parametrize("seed", ["file:", "srv+", "srv+a.test:7946", "srv+a..test", "srv+a.test@", "srv+a.test@dns"])
@@ -91,12 +96,13 @@ def test_host_named_file_is_still_a_host():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["file", "srv"])
-async def test_source_is_read_again_until_it_lists_a_member(tmp_path, server, kind):
+async def test_source_is_read_again_until_it_lists_a_member(tmp_path, server, kind, monkeypatch):
+    failed = record_failures(monkeypatch)
     (file := tmp_path / "my seeds").write_text("")
     seed = f"file:{file}" if kind == "file" else f"srv+seeds.test@{server.address}"
     async with open_node(config(tmp_path, "a")) as a, open_node(config(tmp_path, "b", join=[seed])) as b:
         with trio.fail_after(20):
-            while not b.seeds._states:
+            while not failed:
                 await trio.sleep(0.01)
             file.write_text(str(a.address))
             server.records = [f"1 1 {a.address.port} one.test."]
@@ -104,14 +110,15 @@ async def test_source_is_read_again_until_it_lists_a_member(tmp_path, server, ki
         assert Facade(b).cluster.servers() == (str(b.address),)
 
 
-async def test_join_request_cannot_name_a_source(tmp_path, server):
+async def test_join_request_cannot_name_a_source(tmp_path, server, monkeypatch):
+    failed = record_failures(monkeypatch)
     file = tmp_path / "seeds"
     seeds = [f"file:{file}", f"srv+seeds.test@{server.address}"]
     async with open_node(config(tmp_path, "a")) as a, open_node(config(tmp_path, "b")) as b:
         file.write_text(str(a.address))
         assert not any(attempt.joined for attempt in await b.join(seeds))
         await b.replace_seeds(seeds)
-        await until(lambda: len(b.seeds._states) >= len(seeds), 10)
+        await until(lambda: set(failed) == set(seeds), 10)
         assert not b.seeds.joined
         assert not server.queries
 

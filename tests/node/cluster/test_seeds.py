@@ -293,7 +293,7 @@ async def test_reaching_only_itself_does_not_count_as_joined(
     world.add_many("all", [ECHO, SILENT, SILENT])
     world.seeds.replace(["all"])
     await _run_for(world, 50)
-    assert world.seeds.unjoined_reason == "not joined yet: no response from all"
+    assert (world.seeds.joined, world.seeds.alone_note) == (False, "found only this node at all")
     assert caplog.text.count("not joined through all yet: no answer") == 1
     assert len(world.times("127.0.0.1:3")) > 5
 
@@ -313,9 +313,9 @@ async def test_node_bootstraps_if_its_seed_resolves_only_to_itself(autojump_cloc
 
 @pytest.mark.parametrize(
     ("others", "is_first"),
-    [((), True), (("later",), True), (("silent",), False), (("broken",), False), (("refusing",), False)],
+    [((), True), (("later",), True), (("silent",), True), (("broken",), True), (("refusing",), False)],
 )
-async def test_node_in_its_own_seed_list_bootstraps_only_if_the_other_names_do_not_exist(
+async def test_node_in_its_own_seed_list_bootstraps_unless_the_cluster_rejects_it(
     autojump_clock: MockClock, world: World, others: tuple[str, ...], is_first: bool
 ) -> None:
     world.add("own", 1, ECHO)

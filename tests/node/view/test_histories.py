@@ -90,7 +90,8 @@ async def test_starting_node_does_not_take_a_suspicion_for_a_verdict(cluster, is
     await (cluster.add([n1]) if is_new else machine.restart())
     await trio.sleep(0.5)
     machine = cluster.machines[-1] if is_new else machine
-    assert (await rcode(machine, n1), await rcode(machine, n3)) == ("NOERROR", "SERVFAIL")
+    assert (await rcode(machine, n1), await rcode(machine, n3)) == ("NOERROR", "NOERROR")
+    assert machine.statuses()["n3"] == "suspect"
     await trio.sleep(10)
     assert await rcode(machine, n3) == "NXDOMAIN"
 

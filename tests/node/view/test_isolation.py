@@ -13,11 +13,11 @@ from shoal.api.metrics.runtime import serf_group
 from shoal.api.nomad.event_buffer import EventBuffer
 from shoal.embedding.instance import InstanceWatch, list_instances
 from shoal.node.view.completeness import CatalogUnavailable
-from shoal.node.view.fact_count import IN_DOUBT_KEY
+from shoal.node.view.fact_count import COUNT_KEY, IN_DOUBT_KEY
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
-from shoal.protocol.swim.peer_table import GIVE_UP_S, STRAGGLER_WAIT_S
-from shoal.protocol.wire.statement import Process
+from shoal.protocol.swim.peer_table import STRAGGLER_WAIT_S
+from shoal.protocol.wire.statement import CAPABILITIES, COUNTS_FACTS, Process
 from tests.api import memory_node
 from tests.api.dns.client import Client
 from tests.api.http_client import fetch, fetch_consul
@@ -79,7 +79,7 @@ async def test_watchers_learn_of_a_real_failure_only_after_the_recovery(autojump
     await events.refresh()
     assert events.get(1) is None
     regain(view, 3)
-    wait(view, 15, 3)
+    wait(view, 46, 3)
     with trio.fail_after(60):
         assert await anext(watch) == []
     await events.refresh()
@@ -108,21 +108,20 @@ async def test_isolation_outlasts_reaping():
     view = MemoryNode()
     lose(view, 2, 3)
     reap_failed(view)
-    assert (view.node.is_isolated, len(view.node.members(Status.FAILED))) == (True, 2)
+    assert (view.node.is_isolated, len(view.node.members(Status.FAILED))) == (True, 0)
     assert await view.cluster.force_leave("n2", False)
     assert not view.node.is_isolated
 
 
-async def test_member_that_died_during_a_long_isolation_is_reaped_after_the_recovery():
+async def test_member_that_died_during_a_long_isolation_is_missed_for_a_while_after_the_recovery():
     view = MemoryNode()
     lose(view, 2, 3)
     reap_failed(view)
     regain(view, 3)
-    assert list(view.catalog.missing().values()) == ["n2"]
-    wait(view, 15, 3)
-    reap_failed(view)
-    assert not (view.catalog.missing())
-    assert not (view.members.find("n2"))
+    wait(view, 44)
+    assert (list(view.catalog.missing().values()), view.members.find("n2")) == (["n2"], None)
+    wait(view, 2)
+    assert not view.node.is_partial
 
 
 async def test_node_that_loses_its_only_remaining_peer_is_a_cluster_of_one():
@@ -140,23 +139,26 @@ async def test_long_silence_is_isolation_before_every_peer_has_failed():
     assert view.node.is_isolated
 
 
-async def test_restarted_node_is_isolated_until_its_peers_are_forced_to_leave():
+@pytest.mark.parametrize("is_forced", [False, True])
+async def test_restarted_node_doubts_until_its_peers_are_forced_to_leave_or_time_passes(is_forced):
     view = await restart(MemoryNode())
-    wait(view, GIVE_UP_S - 1)
-    assert not view.node.is_isolated
-    wait(view, 2)
-    assert view.node.is_isolated
-    for name in ("n2", "n3"):
-        assert await view.cluster.force_leave(name, False)
-    assert not (view.node.is_partial)
-    assert not ((await restart(view)).node.is_partial)
+    wait(view, 6)
+    wait(view, 44)
+    assert (view.node.is_partial, view.node.is_isolated) == (True, False)
+    if is_forced:
+        for name in ("n2", "n3"):
+            assert await view.cluster.force_leave(name, False)
+    else:
+        wait(view, 2)
+    assert not view.node.is_partial
+    assert not (await restart(view)).node.is_partial
 
 
 @pytest.mark.parametrize(
-    ("returned", "is_peer_in_doubt", "is_isolated"), [((2,), True, True), ((2,), False, False), ((2, 3), True, False)]
+    ("returned", "is_peer_in_doubt", "is_partial"), [((2,), True, True), ((2,), False, True), ((2, 3), True, False)]
 )
-async def test_restarted_minority_is_isolated(monkeypatch, returned, is_peer_in_doubt, is_isolated):
-    view = await restart(MemoryNode(len(returned) + 3))
+async def test_restarted_minority_doubts(monkeypatch, returned, is_peer_in_doubt, is_partial):
+    view = await restart(MemoryNode(5))
     monkeypatch.setattr(memory_node, "Process", lambda begun, start: Process(begun + 1, start + 100))
     for number in returned:
         view.change_member(number)
@@ -164,10 +166,11 @@ async def test_restarted_minority_is_isolated(monkeypatch, returned, is_peer_in_
     wait(view, 0, *returned)
     assert not view.catalog.sync.is_readable, "a peer that has just started does not vouch for the others"
     wait(view, STRAGGLER_WAIT_S + 1, *returned)
-    assert (view.catalog.sync.is_readable, view.node.is_partial, view.node.is_isolated) == (True, is_isolated, False)
-    wait(view, GIVE_UP_S, *returned)
-    assert view.node.is_isolated == is_isolated
-    assert bool(view.node.membership.facts.get(identity(1).id, IN_DOUBT_KEY).value) == is_isolated
+    assert (view.catalog.sync.is_readable, view.node.is_partial, view.node.is_isolated) == (True, is_partial, False)
+    assert bool(view.node.membership.facts.get(identity(1).id, IN_DOUBT_KEY).value) == is_partial
+    wait(view, 45)
+    assert not view.node.is_partial
+    assert not view.node.membership.facts.get(identity(1).id, IN_DOUBT_KEY).value
 
 
 async def test_peer_that_kept_running_vouches_for_the_others_at_once():
@@ -177,18 +180,43 @@ async def test_peer_that_kept_running_vouches_for_the_others_at_once():
     assert not view.node.is_partial
 
 
-async def test_peer_in_doubt_delivers_only_the_members_whose_facts_are_all_here():
+async def test_sync_delivers_only_the_members_whose_facts_are_all_here():
     view = await restart(MemoryNode(4))
     for number in (2, 3, 4):
-        view.change_member(number)
-        view.publish(number, IN_DOUBT_KEY, b"\x01", (2).to_bytes(4))
+        view.change_member(number, capabilities=CAPABILITIES | COUNTS_FACTS)
+        view.publish(number, COUNT_KEY, (2).to_bytes(4))
     for service, missing in (("db", ["n3", "n4"]), ("web", ["n4"])):
         view.add_remote("n3", remote_service(service))
         wait(view, 1, 2)
         assert list(view.catalog.missing().values()) == missing
 
 
-@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("version", "doubt", "missing"), [("0.3.0", b"", []), ("0.3.0", b"\x01", ["n3"]), ("0.2.0", b"", ["n3"])]
+)
+async def test_only_a_peer_that_could_doubt_vouches_for_an_older_release(monkeypatch, version, doubt, missing):
+    view = await restart(MemoryNode(3))
+    monkeypatch.setattr(memory_node, "VERSION", version)
+    for number in (2, 3):
+        view.change_member(number)
+    view.publish(2, IN_DOUBT_KEY, doubt)
+    wait(view, 1, 2)
+    assert list(view.catalog.missing().values()) == missing
+    wait(view, 1, 3)
+    assert not view.node.is_partial
+
+
+async def test_count_follows_a_burst_of_registrations_once():
+    view = MemoryNode()
+    facts = view.node.membership.facts
+    before = facts.get(identity(1).id, COUNT_KEY)
+    for number in range(3):
+        await view.services.register_service(Service(f"web{number}", "web", port=80), [], replace_checks=True)
+    assert facts.get(identity(1).id, COUNT_KEY) is before
+    wait(view, 1)
+    assert int.from_bytes(facts.get(identity(1).id, COUNT_KEY).value) == len(facts.of(identity(1).id)) - 1 >= 3
+
+
 async def test_member_lists_and_statistics_of_the_dialects_are_marked():
     view = MemoryNode()
 

@@ -185,15 +185,17 @@ async def test_own_leave_and_revocation_remove_a_remembered_member(how):
     assert statuses(view) == statuses(await restart(view)) == {}
 
 
-async def test_isolated_node_does_not_trust_the_failures_that_it_remembers():
+async def test_isolated_node_doubts_the_failures_that_it_remembers_after_a_restart():
     view = MemoryNode()
     lose(view, 2, 3)
     view = await restart(view)
     assert view.catalog.is_unconfirmed(member_id(2))
-    wait(view, 60)
+    wait(view, 44)
     assert view.catalog.is_unconfirmed(member_id(2))
+    wait(view, 2)
+    assert (statuses(view), view.node.is_partial) == ({"n2": "failed", "n3": "failed"}, False)
     wait(view, 24 * HOUR_S)
-    assert (statuses(view), view.node.is_isolated) == ({"n2": "failed", "n3": "failed"}, True)
+    assert not statuses(view)
 
 
 @pytest.mark.slow

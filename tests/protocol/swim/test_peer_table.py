@@ -1,5 +1,8 @@
 """The model of what a node knows."""
 
+from math import inf
+
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -7,6 +10,7 @@ from shoal.protocol.swim.peer_table import (
     AWAITED,
     GIVE_UP_S,
     LIVE,
+    SEED_WAIT_S,
     SILENT,
     TRANSITIONS,
     FirstSync,
@@ -18,7 +22,7 @@ from shoal.protocol.swim.peer_table import (
 from shoal.protocol.swim.settings import Settings
 from tests.support import ROOT
 
-IDS = [bytes([number]) * 16 for number in range(5)]
+IDS = [bytes([number]) * 16 for number in range(8)]
 
 
 def started(*states, first_sync=FirstSync.RESTARTED):
@@ -27,40 +31,105 @@ def started(*states, first_sync=FirstSync.RESTARTED):
     return table
 
 
-def test_newcomer_gives_up_when_nobody_responds():
-    table = started(first_sync=FirstSync.JOINING)
-    assert (table.view(0), table.next_deadline(0), table.view(GIVE_UP_S)) == (View.WAITING, GIVE_UP_S, View.UNJOINED)
+def running(peer_count):
+    table = started(*[LIVE] * peer_count)
+    table.handle_synced(0, IDS[:peer_count])
+    table.advance(0)
+    return table
 
 
-def test_each_return_gives_the_others_another_timeout():
-    table = started(SILENT, SILENT, SILENT)
-    for now, id in ((100, IDS[0]), (103, IDS[1])):
-        table.apply(now, Input.JOINED, [id])
-        table.handle_synced(now, [id], is_peer_complete=True)
-    for now, view in ((106, View.PARTIAL), (107, View.COMPLETE)):
-        table.handle_synced(now, [], is_peer_complete=True)
-        assert table.view(now) is view
+def view_at(table, now):
+    table.advance(now)
+    return table.view(now)
 
 
-def test_losing_contact_again_restarts_the_timeout():
-    table = started(LIVE, LIVE, SILENT)
-    table.handle_synced(1, IDS[:2], is_peer_complete=True)
-    table.handle_timeout(3, IDS[0], is_witnessed=False)
-    table.handle_synced(20, [], is_peer_complete=True)
-    assert table.ids(SILENT) == [IDS[0], IDS[2]]
+def suspect(table, ids):
+    for id in ids:
+        table.set_suspected(id, is_suspected=True)
+
+
+def test_newcomer_holds_reads_longer_once_a_seed_responds():
+    alone, found = (started(first_sync=FirstSync.JOINING) for _ in range(2))
+    found.apply(1, Input.APPEARED, IDS[:1])
+    assert view_at(alone, 1) is view_at(found, 1) is View.WAITING
+    assert (alone.next_deadline(1), found.next_deadline(1)) == (SEED_WAIT_S, GIVE_UP_S)
+    assert (view_at(alone, SEED_WAIT_S), view_at(found, GIVE_UP_S)) == (View.UNJOINED, View.PARTIAL)
+
+
+@pytest.mark.parametrize(
+    ("members", "lost", "view"),
+    [
+        (2, 1, View.COMPLETE),
+        (3, 1, View.COMPLETE),
+        (4, 2, View.COMPLETE),
+        (5, 3, View.PARTIAL),
+        (8, 4, View.COMPLETE),
+        (8, 5, View.PARTIAL),
+    ],
+)
+def test_loss_is_large_from_its_first_verdict(members, lost, view):
+    table = running(members - 1)
+    suspect(table, IDS[:lost])
+    for now, id in enumerate(IDS[:lost], 100):
+        table.handle_timeout(now, id, hears_nobody=False)
+        assert view_at(table, now) is view
+    assert (view_at(table, 144), view_at(table, 145)) == (view, View.COMPLETE)
+
+
+def test_replacements_do_not_make_a_loss_small():
+    table = running(2)
+    suspect(table, IDS[:2])
+    table.apply(99, Input.JOINED, IDS[2:])
+    table.advance(99)
+    table.handle_timeout(100, IDS[0], hears_nobody=False)
+    assert view_at(table, 100) is View.PARTIAL
+
+
+def test_isolated_node_counts_from_its_next_contact():
+    table = running(2)
+    for id in IDS[:2]:
+        table.handle_timeout(100, id, hears_nobody=True)
+    assert (view_at(table, 1_000), table.next_deadline(1_000)) == (View.ISOLATED, inf)
+    table.handle_contact(2_000)
+    assert (view_at(table, 2_044), view_at(table, 2_045)) == (View.PARTIAL, View.COMPLETE)
+
+
+def test_single_failure_is_believed_once_another_peer_responds():
+    table = running(4)
+    table.handle_timeout(100, IDS[0], hears_nobody=True)
+    assert view_at(table, 100) is View.PARTIAL
+    table.handle_contact(101)
+    assert view_at(table, 101) is View.COMPLETE
+
+
+STEPS = [
+    *(lambda table, now, id, input=input: table.apply(now, input, [id]) for input in (Input.JOINED, Input.ENDED)),
+    lambda table, now, id: table.apply(now, Input.APPEARED, [id]),
+    lambda table, now, id: table.handle_synced(now, [id]),
+    lambda table, now, id: table.set_suspected(id, is_suspected=True),
+    lambda table, now, id: table.handle_timeout(now, id, hears_nobody=True),
+    lambda table, now, id: table.handle_timeout(now, id, hears_nobody=False),
+    lambda table, now, id: table.handle_silence(now, [id]),
+    lambda table, now, id: table.share_doubt(now, [id]),
+]
 
 
 @given(
-    st.lists(st.sampled_from(PeerState), max_size=len(IDS)),
-    st.lists(st.tuples(st.sampled_from(Input), st.sampled_from(IDS)), max_size=12),
+    st.lists(st.sampled_from(PeerState), max_size=4),
+    st.lists(st.tuples(st.sampled_from(STEPS), st.sampled_from(IDS[:4])), max_size=12),
 )
-def test_doubt_always_names_its_peers_and_ends_with_them(stored, inputs):
+def test_doubt_names_its_peers_and_ends_45_intervals_after_a_sync(stored, steps):
     table = started(*stored)
-    for now, (input, id) in enumerate(inputs):
-        table.apply(4 * now, input, [id])
-        assert (table.view(4 * now) is View.COMPLETE) == (not table.ids(AWAITED, SILENT))
-    table.apply(4 * len(inputs), Input.ENDED, table.ids(AWAITED, SILENT))
-    assert table.view(4 * len(inputs)) is View.COMPLETE
+    for now, (step, id) in enumerate(steps):
+        step(table, now, id)
+        assert (view_at(table, now) is View.COMPLETE) == (not table.ids(*table.doubted_states))
+    table.handle_synced(20, table.ids(AWAITED))
+    assert view_at(table, 65) is View.COMPLETE
+
+
+def test_peers_that_were_stored_as_silent_do_not_isolate():
+    table = started(SILENT, SILENT)
+    assert (view_at(table, 0), view_at(table, 45)) == (View.PARTIAL, View.COMPLETE)
 
 
 def test_design_notes_have_the_transitions():
