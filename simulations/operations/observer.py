@@ -160,7 +160,8 @@ class Observer:
         """Allow a verdict on each member whose timeout has passed, counted from any connected node's accusation."""
         truth, run = self._truth, self.run
         for member in self.others:
-            informed = [peer for peer in peers if peer.status_of(member) != "unlisted" or member in peer.known]
+            # A peer that has reaped the member has had a verdict on it too.
+            informed = [peer for peer in peers if member in peer.run.listed or member in peer.known]
             is_unreachable = member not in self.paths.reachable
             if is_unreachable or member not in run.live_since:
                 if any(member in peer.may_fail for peer in informed):
