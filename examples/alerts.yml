@@ -19,7 +19,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is isolated from its cluster"
-          runbook: "Check the node's network and firewall. If its peers are gone for good, run `shoal force-leave NODE` on it for each of them."
+          runbook: "Check the node's network and firewall. If its peers are gone for good, add a node, or run `shoal force-leave NODE` on it for each of them."
       - alert: ShoalPartition
         expr: >
           min by (job, cluster) (shoal_members{status="alive"} unless on (job, cluster, instance) shoal_isolated == 1)

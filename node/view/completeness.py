@@ -12,14 +12,34 @@ from typing import Final
 import trio
 
 from shoal.node.transport.driver import Driver, MembersChanged
-from shoal.node.view.fact_count import Doubt, FactCounts, counts_facts
+from shoal.node.view.fact_count import Doubt, FactCounts, counts_facts, is_recount
 from shoal.node.view.member_list import MemberList
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.probe import ANSWERED_INTERVALS
-from shoal.protocol.swim.effects import Changed, ChangeKind, Dial, FactMerged, JoinEnded, RevocationMerged, Synced
+from shoal.protocol.swim.effects import (
+    Changed,
+    ChangeKind,
+    Dial,
+    FactMerged,
+    JoinEnded,
+    Refuted,
+    RevocationMerged,
+    Synced,
+)
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.peer_table import ARRIVING, AWAITED, GONE, LIVE, SILENT, FirstSync, Input, PeerState, View
+from shoal.protocol.swim.peer_table import (
+    ARRIVING,
+    AWAITED,
+    GONE,
+    LIVE,
+    PRESENT,
+    SILENT,
+    FirstSync,
+    Input,
+    PeerState,
+    View,
+)
 from shoal.protocol.swim.values.evidence import PathResult, dial_result
 from shoal.protocol.ulid import MemberId, format_ulid
 
@@ -60,6 +80,7 @@ class Completeness:
         driver.subscribe(self._on_dial, Dial)
         driver.subscribe(self._on_join_ended, JoinEnded)
         driver.subscribe(self._on_fact, FactMerged)
+        driver.subscribe(lambda _: self._counts.recount(), Refuted)
         driver.subscribe(self._on_revocation, RevocationMerged)
 
     @property
@@ -180,7 +201,12 @@ class Completeness:
 
     def _on_fact(self, effect: FactMerged) -> None:
         if self._counts.handle_fact(effect):
-            self._timer.deadline = min(self._timer.deadline, self._counts.next_deadline)
+            self._arm()
+        if is_recount(effect.fact):
+            member = self._membership.get(effect.owner)
+            if member is not None and self._peers.state(member.id) in PRESENT and self._counts.lacks_some(member):
+                self._peers.apply(self._driver.now, Input.APPEARED, [member.id])
+                self._update()
 
     # --- failures and returns -------------------------------------------------------------------
 
@@ -330,15 +356,19 @@ class Completeness:
             self._changed.set()
             self._changed = trio.Event()
             self._on_change()
-            self._counts.publish_doubt(self._doubt)
+            self._publish_doubt()
         self._arm()
+
+    def _publish_doubt(self) -> None:
+        if self._counts.publish_doubt(self._doubt):
+            self._members.store(self._peers.ids(SILENT))  # the first verdicts may have preceded the doubt
 
     def _summarize(self) -> tuple[object, ...]:
         return self.view, self._peers.first_sync, self._peers.doubted_count, self._doubt, self._is_stopping
 
     @property
     def _doubt(self) -> Doubt:
-        if self._peers.doubts_loss:
+        if self._peers.doubts_own_loss:
             return Doubt.LARGE_LOSS
         return Doubt.AWAITING if self._peers.doubted_count else Doubt.NONE
 

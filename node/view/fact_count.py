@@ -14,11 +14,14 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import FactMerged
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.statement import COUNTS_FACTS
 
 COUNT_KEY: Final = b"\x00count"
 IN_DOUBT_KEY: Final = b"i"
 COUNT_SIZE: Final = 4
+RECOUNT: Final = b"\x01"
+"""The metadata of a count that follows a refutation, rather than facts that are still in flight."""
 RELEASES_WITHOUT_DOUBT: Final = ("0.1.", "0.2.")
 """They never publish `IN_DOUBT_KEY`, so its absence says nothing about their view."""
 
@@ -40,6 +43,8 @@ class FactCounts:
         self._driver = driver
         self._facts = driver.engine.membership.facts
         self._own_id = driver.engine.context.own_id
+        self._recounted = b""
+        """The count that the last recount announced."""
 
     # --- other members --------------------------------------------------------------------------
 
@@ -91,15 +96,25 @@ class FactCounts:
 
     def publish_count(self) -> None:
         """Publish the number of this node's facts."""
-        self._publish(COUNT_KEY, self._encode_count())
+        if not self._is_count_current():
+            self._publish(COUNT_KEY, self._encode_count())
         self.next_deadline = inf
 
-    def publish_doubt(self, doubt: Doubt) -> None:
-        """Publish why this node's view is incomplete, with the number of its other live facts, as 0.3.0 expects."""
-        if doubt.value != self._doubt_of(self._own_id):
-            own = self._facts.of(self._own_id)
-            live_count = sum(bool(fact.value) for key, fact in own.items() if key != IN_DOUBT_KEY)
-            self._publish(IN_DOUBT_KEY, doubt.value or None, live_count.to_bytes(COUNT_SIZE))
+    def recount(self) -> None:
+        """Gossip the count again after a refutation. Nodes that were cut off may have missed facts, and their count."""
+        count = self._encode_count()
+        if count != self._recounted:
+            self._recounted = count
+            self._publish(COUNT_KEY, count, RECOUNT)
+
+    def publish_doubt(self, doubt: Doubt) -> bool:
+        """Publish why this node's view is incomplete, and return whether that has changed."""
+        if doubt.value == self._doubt_of(self._own_id):
+            return False
+        own = self._facts.of(self._own_id)
+        live_count = sum(bool(fact.value) for key, fact in own.items() if key != IN_DOUBT_KEY)  # as 0.3.0 expects
+        self._publish(IN_DOUBT_KEY, doubt.value or None, live_count.to_bytes(COUNT_SIZE))
+        return True
 
     def _publish(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
         with suppress(InvalidRequest):  # the quota of facts is used up, so peers must sync with this node itself
@@ -109,3 +124,8 @@ class FactCounts:
 def counts_facts(member: Member) -> bool:
     """Return whether a member's release publishes a count."""
     return bool(member.record.capabilities & COUNTS_FACTS)
+
+
+def is_recount(fact: Fact | None) -> bool:
+    """Return whether a fact is a count that its owner has repeated after a refutation."""
+    return fact is not None and fact.key == COUNT_KEY and fact.metadata == RECOUNT

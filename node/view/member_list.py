@@ -21,7 +21,7 @@ from shoal.protocol.swim.detector.suspicion import configured_timeout_s
 from shoal.protocol.swim.effects import Change, Changed, ChangeKind, RevocationMerged
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.name_index import NameIndex, suffixed_name
-from shoal.protocol.swim.peer_table import AWAITED, GONE, LIVE, PRESENT, FirstSync, PeerState
+from shoal.protocol.swim.peer_table import AWAITED, GONE, FirstSync, PeerState
 from shoal.protocol.swim.reconnect import ALONE_PACE
 from shoal.protocol.swim.values.evidence import NOTES, Cause, Evidence
 from shoal.protocol.ulid import MemberId, format_ulid
@@ -142,6 +142,8 @@ class MemberList:
             elif is_member and self._is_current(entry, row.state or GONE):
                 self._past[id], states[id] = entry, row.state or GONE
                 self._remembered.add(id)
+                if entry.has_verdict:
+                    self._context.stored_verdicts.add((id, entry.member.incarnation))
                 self._names.add(entry.member.name, id, live=False)
                 self._membership.record_change(id)
             self._saved[id] = (Status.LEFT, GONE)
@@ -187,9 +189,9 @@ class MemberList:
         return member is not None and member.status is Status.SUSPECT and not member.listed_accused
 
     def _summarize(self, id: MemberId) -> tuple[Status, PeerState] | None:
-        """Return what decides how a start treats a member. It makes no difference between the present states."""
-        known, state = self._membership.get(id) or self._past.get(id), self._peers.state(id)
-        return None if known is None else (known.serf_status, LIVE if state in PRESENT else state)
+        """Return what decides how a start treats a member."""
+        known = self._membership.get(id) or self._past.get(id)
+        return None if known is None else (known.serf_status, self._peers.state_to_store(id))
 
     def flush(self) -> None:
         """Queue a write of the members that have changed."""

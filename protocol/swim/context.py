@@ -109,6 +109,8 @@ class Context:
         """Whether to emit `Traced` effects. The driver sets this while debug logging is on."""
         self.peers = PeerTable(settings)
         """The driver maintains it. The engine syncs eagerly with the peers in doubt."""
+        self.stored_verdicts: set[tuple[MemberId, int]] = set()
+        """The members and incarnations that an earlier run declared failed. The driver fills it at the start."""
         self.silent = False
         """True after this node has left. It then neither probes nor gossips."""
         self.stalled_at = float("-inf")

@@ -34,7 +34,7 @@ LARGE_LOSS_MIN: Final = 2
 
 
 class PeerState(Enum):
-    """What this node knows of a peer. The values are stored, except that ARRIVING and AWAITED are stored as LIVE."""
+    """What this node knows of a peer. The values of LIVE, SILENT and GONE are stored."""
 
     LIVE = "live"
     """It is alive, and this node has its facts."""
@@ -70,7 +70,7 @@ PRESENT: Final = (LIVE, ARRIVING, AWAITED)
 
 TRANSITIONS: Final[Mapping[Input, Mapping[PeerState, PeerState]]] = {
     Input.JOINED: {SILENT: AWAITED, GONE: ARRIVING},
-    Input.APPEARED: {ARRIVING: AWAITED, SILENT: AWAITED, GONE: AWAITED},
+    Input.APPEARED: dict.fromkeys((LIVE, ARRIVING, SILENT, GONE), AWAITED),
     Input.SYNCED: {ARRIVING: LIVE, AWAITED: LIVE},
     Input.LOST: dict.fromkeys(PRESENT, SILENT),
     Input.REPORTED: {GONE: SILENT},
@@ -116,6 +116,10 @@ class _Loss:
     """None unless the loss is large."""
     cut_off_at: float | None = None
     """Set while no member responds."""
+    since_return: int | None = None
+    """How many peers have failed since one last returned, if any has. They may be a large loss of their own."""
+    is_inherited: bool = False
+    """Whether the doubt is only a peer's. It is neither stored nor passed on, or restarts could renew it forever."""
 
 
 class PeerTable:
@@ -154,6 +158,18 @@ class PeerTable:
     def doubts_loss(self) -> bool:
         """Whether a large loss is in doubt."""
         return self._loss.doubted_since is not None
+
+    @property
+    def doubts_own_loss(self) -> bool:
+        """Whether a large loss that this node has found for itself is in doubt."""
+        return self.doubts_loss and not self._loss.is_inherited
+
+    def state_to_store(self, id: MemberId) -> PeerState:
+        """Return the state with which the next run should begin."""
+        state = self.state(id)
+        if state is SILENT and not self.doubts_own_loss:
+            return GONE
+        return LIVE if state in PRESENT else state
 
     @property
     def doubted_states(self) -> tuple[PeerState, ...]:
@@ -203,7 +219,9 @@ class PeerTable:
         self._loss = _Loss()
         self.apply(now, Input.APPEARED, (id for id, state in stored.items() if state is not GONE))
         self._newcomers.clear()
-        self.handle_silence(now, [id for id, state in stored.items() if state is SILENT])
+        self.apply(now, Input.LOST, (id for id, state in stored.items() if state is SILENT))
+        if self._ids[SILENT]:  # it stopped during a doubt
+            self._loss.doubted_since = now
 
     def stop_joining_at(self, at: float) -> None:
         """Set a time after which a node that has found no cluster is a cluster of one."""
@@ -230,12 +248,17 @@ class PeerTable:
             self._newcomers.add(id)
         elif after is GONE:
             self._newcomers.discard(id)
+        loss = self._loss
         if after is SILENT:
-            self._loss.size += 1
+            loss.size += 1
+            if loss.since_return is not None:
+                loss.since_return += 1
         if before is SILENT:
-            self._loss.seen_alive.discard(id)
+            loss.seen_alive.discard(id)
             if after is GONE:
-                self._loss.size -= 1
+                loss.size -= 1
+            else:
+                loss.since_return = 0
 
     def set_suspected(self, id: MemberId, *, is_suspected: bool) -> None:
         """Record whether a peer is under suspicion, and so may be part of a loss that is still being detected."""
@@ -265,16 +288,21 @@ class PeerTable:
         self._doubt_if_large(now, unresponsive)
         if unresponsive == present and self._may_be_isolated and loss.cut_off_at is None:
             loss.cut_off_at = now
+            loss.is_inherited = False
 
     def _doubt_if_large(self, now: float, unresponsive: int) -> None:
-        if self.doubts_loss:
+        loss = self._loss
+        failed = loss.since_return if self.doubts_loss else self.count(SILENT)
+        if failed is None:  # this verdict belongs to the loss that is being doubted
             return
-        lost = self.count(SILENT) + unresponsive
-        members = self.count(*PRESENT, SILENT) + 1
+        lost = failed + unresponsive
+        members = self.count(*PRESENT) + failed + 1
         # Replacements may join before the verdicts are in. They must not make the loss look small.
         lost_newcomers = len(self._newcomers & self._suspects) + len(self._newcomers & self._ids[SILENT])
         if _is_large(lost, members) or _is_large(lost - lost_newcomers, members - len(self._newcomers)):
-            self._loss.doubted_since = now
+            loss.doubted_since = now
+            loss.since_return = None
+            loss.is_inherited = False
 
     @property
     def _may_be_isolated(self) -> bool:
@@ -285,6 +313,7 @@ class PeerTable:
         self.apply(now, Input.REPORTED, failed)
         if not self.doubts_loss:
             self._loss.doubted_since = now
+            self._loss.is_inherited = True
 
     def handle_contact(self, at: float) -> None:
         """Record that a member was heard from at some time. A node that was cut off starts counting its doubt then."""
@@ -304,6 +333,8 @@ class PeerTable:
     def advance(self, now: float) -> list[MemberId]:
         """Draw the conclusions from the inputs and the time. Return the peers whose failure is now believed."""
         is_awaiting = bool(self._ids[AWAITED])
+        if is_awaiting:  # it has found its cluster, even if that fails before the sync
+            self.stop_joining_at(now)
         has_nobody_to_sync_with = self.first_sync is FirstSync.RESTARTED or now >= self._join_until
         if has_nobody_to_sync_with and not is_awaiting:
             self.first_sync = FirstSync.DONE

@@ -12,6 +12,7 @@ from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.effects import Contact, ForgetContact, PersistContact, PersistPresence, Send
 from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.peer_table import AWAITED
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
@@ -179,6 +180,8 @@ class Reconnector:
             self._streams.dial_sync(now, id)
         elif self._context.peers.is_doubted(id) and self._context.membership.live_count > 1:
             self._streams.dial_extra_sync(id, "in doubt")  # in case UDP is blocked
+        elif self._context.peers.state(id) is AWAITED:
+            self._streams.dial_sync(now, id)  # a rejection must be known before the restarted node turns ready
 
 
 def _content(contact: Contact) -> tuple[object, ...]:

@@ -21,7 +21,6 @@ from shoal.protocol.swim.members.member import NEVER, Member
 from shoal.protocol.swim.members.membership import MergeOutcome, MergeResult
 from shoal.protocol.swim.members.merge import add_statement
 from shoal.protocol.swim.own_record import OwnRecord
-from shoal.protocol.swim.peer_table import AWAITED
 from shoal.protocol.swim.reaper import Reaper
 from shoal.protocol.swim.revocation_handler import RevocationHandler
 from shoal.protocol.swim.timers import Timer
@@ -90,6 +89,8 @@ class UpdateHandler:
         """The accused subjects and incarnations that count as failed if this node has not seen them alive."""
         self._unannounced: list[MemberId] = []
         """New members of the current message that are presumed failed, or whose name is in use."""
+        self._arrived: set[MemberId] = set()
+        """The members that the current message has added, or brought back from a failure."""
         self._is_merging = self._has_newcomers = False
         """Whether a message is being merged, and whether it has added members. Seats are counted at the end of the
         message, because a later claim in it may free one."""
@@ -159,7 +160,7 @@ class UpdateHandler:
         self._is_merging, self._has_newcomers = True, False
 
     def _find_presumed_failed(self, claims: Sequence[Claim]) -> set[tuple[MemberId, int]]:
-        """Return the accused that were evicted, that this node had already given up on, or whose time is up."""
+        """Return the accused that were evicted, that this node has declared failed, or whose time is up."""
         context = self._context
         presumed = set(self._accused)
         for claim in claims:
@@ -167,11 +168,12 @@ class UpdateHandler:
             if type(accusation) is not Accusation:
                 continue
             subject = (accusation.subject, accusation.incarnation)
-            is_contact = context.book.get(accusation.subject) is not None
-            had_failed = is_contact and context.peers.state(accusation.subject) is not AWAITED
+            member = context.membership.get(accusation.subject)
+            is_listed_as_gone = member is not None and member.serf_status is not Status.ALIVE
+            has_verdict = is_listed_as_gone or subject in context.stored_verdicts or subject in self._evicted
             live_count = context.membership.live_count
             timeout_s = configured_timeout_s(context.settings, live_count, is_host_silent=accusation.host_silent)
-            if claim.age_s < timeout_s and not had_failed and subject not in self._evicted:
+            if claim.age_s < timeout_s and not has_verdict:
                 presumed.discard(subject)
         return presumed
 
@@ -179,6 +181,7 @@ class UpdateHandler:
         self._is_merging, self._accused = False, {}
         self._evicted.clear()
         self._presumed_failed.clear()
+        self._arrived.clear()
         self._announce_unaccused(now)
         if self._has_newcomers:
             self._context.publish(now, MemberEvent.SEATS_CHANGED, self._context.own_id)
@@ -301,8 +304,7 @@ class UpdateHandler:
         member = self._context.membership.get(accusation.subject)
         if member is None or add_statement(member.entry, accusation) is member.entry:
             return True
-        arrives_accused = member.first_seen == now and (member.id, member.incarnation) in self._accused
-        if arrives_accused or member.id in self._unannounced:  # a joining node receives a whole mass failure at once
+        if member.id in self._arrived:  # a joining node receives all accusations of a mass failure at once
             return True
         return self._accusations.take(now, accusation.accuser)
 
@@ -443,6 +445,8 @@ class UpdateHandler:
         before, record = applied.record_before, member.record
         was_announced = before is not None and before.incarnation != member.listed_accused_incarnation
         kinds = _record_changes(before, record, applied.status_before) if was_announced else [ChangeKind.JOIN]
+        if self._is_merging and kinds == [ChangeKind.JOIN]:
+            self._arrived.add(member.id)
         is_disputed = before is None and self._is_merging and self._context.membership.names.is_disputed(record.name)
         if is_disputed or (kinds == [ChangeKind.JOIN] and (member.id, record.incarnation) in self._presumed_failed):
             member.listed_accused_incarnation = record.incarnation

@@ -12,7 +12,7 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.values.evidence import Evidence, PathKind, PathResult
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ping, PingReq
-from shoal.protocol.wire.statement import Accusation, Record
+from shoal.protocol.wire.statement import Accusation, Record, statement_subject
 from shoal.simulations.checkers.checker import Checker, Report, signs_accusation
 from shoal.simulations.world import Node, Step, World
 
@@ -52,7 +52,8 @@ class VerdictInTime(Checker):
     * Any other member, including a paused one, gets at least Lifeguard's minimum. A longer host timeout applies too,
       unless its host can have responded.
 
-    A member that announced a restart is not suspected during its stop grace period, and gets no second one. The
+    A member that is a suspect when the observer learns of it has its timeout counted from the accusation. A member
+    that announced a restart is not suspected during its stop grace period, and gets no second one. The
     formulas are deliberately duplicated here to catch mistakes in the engine.
     """
 
@@ -164,10 +165,19 @@ class VerdictInTime(Checker):
         longest_s = shortest_s(settings, live + others) * (settings.suspicion_beta if settings.lha_suspicion else 1)
         if self._is_old(step, change, least_s * settings.suspicion_beta if settings.lha_suspicion else least_s):
             least_s = settings.probe_interval_s  # the timeout has already passed, so one ping decides
-        since = step.at - settings.awareness_max * settings.probe_interval_s
+        age_s = self._age_on_arrival(step, change)
+        since = step.at - age_s - settings.awareness_max * settings.probe_interval_s
         return OpenSuspicion(
-            change.incarnation, change.at, least_s, longest_s, engine.counters.stalls, change.at, since
+            change.incarnation, change.at - age_s, least_s, longest_s, engine.counters.stalls, change.at, since
         )
+
+    def _age_on_arrival(self, step: Step, change: Change) -> int:
+        """Return the age of the accusation if a member arrived with it as a suspect. Its timeout counts from then."""
+        member = step.node.engine.membership.get(change.id)
+        if member is None or member.first_seen != change.at or member.listed_accused:
+            return 0
+        accusations = (claim for claim in step.claims if isinstance(claim.statement, Accusation))
+        return max((one.age_s for one in accusations if statement_subject(one.statement) == change.id), default=0)
 
     def _is_old(self, step: Step, change: Change, longest_s: float) -> bool:
         """Return whether a newcomer learned of a member together with an accusation older than any suspicion."""

@@ -49,6 +49,8 @@ class Losses:
         self._silent_at: dict[Member, float] = {}
         """When each member was last silent without a verdict."""
         self._unjudged: set[Member] = set()
+        self._remembered = node.known.keys() - node.may_fail
+        """The members without a verdict at the start. A real agent's first response may come after their verdicts."""
         if earlier is not None and earlier.doubted:
             self._allow(earlier.doubted)
 
@@ -131,7 +133,8 @@ class Losses:
 
         # Those of the last sample count once more, because their verdict came after it.
         unjudged = set(filter(may_be_silent, node.awaited))
-        recent = unjudged | self._unjudged
+        recent = unjudged | self._unjudged | set(filter(may_be_silent, self._remembered))
+        self._remembered = set()
         self._unjudged = unjudged
         self._silent_at |= dict.fromkeys(recent, truth.now)
         lost = {member for member, at in self._silent_at.items() if truth.now - at <= truth.seconds(bounds.DOUBT)}

@@ -293,7 +293,7 @@ class MemoryNode(Facade):
     # --- members --------------------------------------------------------------------------------
 
     def add_member(self, number: int, *, accused: bool = False, **fields: Any) -> None:
-        """Let a member join; `fields` as in `change_member`. An `accused` one arrives as a suspect: failed, to Serf."""
+        """Let a member join; `fields` as in `change_member`. An `accused` one arrives after its timeout, as failed."""
         self._records[number] = {
             "name": f"n{number}",
             "address": member_address(number),
@@ -312,7 +312,7 @@ class MemoryNode(Facade):
             accuser = next(other for other in self._records if other != number) if len(self._records) > 1 else 1
             body = encode_accusation(identity(accuser).id, identity(number).id, self._records[number]["incarnation"])
             statements.append(sign(accuser, body))
-        self.receive(number, *statements)
+        self.receive(number, *statements, age_s=60 if accused else 0)
 
     def change_member(self, number: int, **fields: Any) -> None:
         """Let another member publish a new record: name, address, region, datacenter, tags, display_name, has_left."""
@@ -365,9 +365,9 @@ class MemoryNode(Facade):
         self._version += 1
         self.receive(number, sign(number, encode_fact(identity(number).id, key, self._version, value, metadata)))
 
-    def receive(self, number: int, *statements: bytes) -> None:
+    def receive(self, number: int, *statements: bytes, age_s: int = 0) -> None:
         """Deliver signed statements in one gossip packet from a member."""
-        packet = Packet((), tuple(Claim(decode_statement(raw)) for raw in statements))
+        packet = Packet((), tuple(Claim(decode_statement(raw), age_s) for raw in statements))
         self.node.driver.perform(self.node.engine.handle_packet(self._tick(), identity(number).id, packet))
 
     # --- messaging ------------------------------------------------------------------------------

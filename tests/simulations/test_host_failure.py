@@ -102,9 +102,12 @@ def test_six_second_pause_fails_nobody_even_with_a_full_accept_queue(transport, 
     assert not changes(nodes)
 
 
-def test_long_host_timeout_does_not_apply_to_a_hung_process():
+def test_long_host_timeout_applies_to_a_hung_process():
+    """It cannot be told from a dead host behind a proxy."""
     with cluster(10, host_timeout_s=60) as (world, nodes):
-        world.pause(nodes[0], 60)
+        world.pause(nodes[0], 100)
+        world.run(60)
+        assert not changes(nodes)
         world.run(15)
     assert len(changes(nodes)) == 9
 

@@ -15,6 +15,7 @@ from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.suspicion import (
     Finding,
     Suspicion,
+    configured_timeout_s,
     confirmations_expected,
     grace_margin_s,
 )
@@ -224,11 +225,10 @@ class SuspicionTable:
         context = self._context
         suspicion = self._suspicions.get(member.id)
         opened = suspicion is None or suspicion.incarnation != accusation.incarnation
-        # A member that arrives as a suspect has had the accusation's age to refute it.
-        arrives_suspect = member.first_seen == now and not member.listed_accused
+        arrives_suspect = member.first_seen == now and self._has_time_left(member, accusation, claim.age_s)
         if suspicion is None or opened:
             live, is_overdue = context.membership.live_count, member.record.stop_grace_s > 0
-            began = now - claim.age_s if arrives_suspect else now
+            began = now - claim.age_s if arrives_suspect else now  # it has had that long to refute
             suspicion = Suspicion.begin(began, accusation.incarnation, live, context.settings, is_overdue=is_overdue)
             self._suspicions[member.id] = suspicion
         if not accusation.host_silent or self._may_be_up(now, member.id):
@@ -253,6 +253,12 @@ class SuspicionTable:
             context.record_evidence(
                 now, member, "confirmed", by=accusation.accuser, confirmations=suspicion.confirmations
             )
+
+    def _has_time_left(self, member: Member, accusation: Accusation, age_s: int) -> bool:
+        """Return whether a new member is an ordinary suspect, rather than one whose failure is being verified."""
+        settings, live_count = self._context.settings, self._context.membership.live_count
+        timeout_s = configured_timeout_s(settings, live_count, is_host_silent=accusation.host_silent)
+        return age_s < timeout_s and not member.listed_accused
 
     def _shorten_if_old(self, id: MemberId, now: float) -> None:
         """Use the shortest timeout for a suspect that missed a ping, if others have already waited for the longest.

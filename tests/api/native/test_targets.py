@@ -154,7 +154,7 @@ async def test_a_node_that_left_returns_an_error():
         assert (await fetch(view, "GET", PATH + query)).status == 503
 
 
-async def test_an_isolated_node_lists_its_lost_members_past_the_reap_time():
+async def test_an_isolated_node_lists_its_lost_members_and_then_fails_rather_than_drop_them():
     view = offering_cluster()
     engine = view.node.engine
     for number in (2, 3):
@@ -166,7 +166,7 @@ async def test_an_isolated_node_lists_its_lost_members_past_the_reap_time():
     assert (await fetch(view, "GET", f"{PATH}?service=unknown")).status == 503
     engine.reaper.handle_timer(view._tick(2 * view.config.reap_after), identity(2).id)
     view.node.driver.perform(engine.context.drain())
-    assert await addresses(view) == ["127.0.0.1:82", "127.0.0.1:83"]
+    assert (await fetch(view, "GET", PATH)).status == 503
 
 
 async def test_a_loopback_listener_is_not_offered_to_other_hosts(caplog, tmp_path, monkeypatch):

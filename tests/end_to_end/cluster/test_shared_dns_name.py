@@ -8,7 +8,7 @@ import pytest
 
 from shoal.simulations.processes.cluster import Cluster
 from shoal.simulations.processes.network import SUBNET, NamespaceNetwork, address_of, inside, why_not
-from tests.support.polling import wait_until
+from tests.support.polling import hold_for, wait_until
 
 pytestmark = pytest.mark.end_to_end
 
@@ -51,17 +51,16 @@ def test_nodes_that_start_together_find_each_other(network: NamespaceNetwork, cl
     wait_until("all are ready", lambda: all(agent.ask("GET", "/readyz").status == 200 for agent in cluster.agents))
 
 
-def test_first_node_is_ready_only_if_the_name_resolves_to_it_alone(network: NamespaceNetwork, cluster: Cluster) -> None:
+def test_first_node_starts_the_cluster_and_stays_ready(network: NamespaceNetwork, cluster: Cluster) -> None:
     first, *others = cluster.agents
     network.write_names(NAME, [1, 2, 3])
     first.start()
-    answer = first.ask("GET", "/readyz")
-    assert (answer.status, answer.json()["error"]) == (503, f"not joined yet: no response from {NAME}")
-    wait_until("it logs why", lambda: f"not joined through {NAME} yet: {SUBNET}." in first.messages())
-
-    network.write_names(NAME, [1])
     wait_until("it is ready", lambda: first.ask("GET", "/readyz").status == 200)
     assert first.ask("GET", "/readyz").json()["warnings"] == [f"found only this node at {NAME}"]
+    assert f"not joined through {NAME} yet: {SUBNET}." in first.messages()
+
+    network.write_names(NAME, [2, 3])
+    hold_for(3, "it stays ready", lambda: first.ask("GET", "/readyz").status == 200)
 
     network.write_names(NAME, [1, 2, 3])
     for agent in others:

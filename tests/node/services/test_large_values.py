@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from shoal.node.config.config import Definitions
+from shoal.node.view.fact_count import COUNT_KEY
 from shoal.protocol.catalog.bounds import SERVICE_SIZE_MAX
 from shoal.protocol.catalog.external import ExternalNode, external_id
 from shoal.protocol.catalog.parts import part_key, split
@@ -31,7 +32,8 @@ def listed(memory, owner):
 
 
 def own_values(memory):
-    return {key: fact.value for key, fact in memory.node.membership.facts.of(identity(1).id).items() if fact.value}
+    facts = memory.node.membership.facts.of(identity(1).id)
+    return {key: fact.value for key, fact in facts.items() if fact.value and key != COUNT_KEY}
 
 
 def facts_of(number, service):

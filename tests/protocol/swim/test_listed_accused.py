@@ -33,13 +33,20 @@ def serf_status(engine: Engine) -> Status:
     return member.serf_status
 
 
-@pytest.mark.parametrize("age_s", [JUST_NOW_S, LONG_AGO_S])
-def test_member_first_seen_accused_is_listed_as_failed_and_does_not_join(age_s: int) -> None:
-    """A member first learned of with an accusation is a suspect, and failed in Serf's terms; it does not join."""
+def test_member_whose_timeout_has_passed_is_listed_as_failed_and_does_not_join() -> None:
     engine = started(ME, None, PEER.record())
-    effects = meet(engine, age_s, SUBJECT.record(), ACCUSER.accuse(SUBJECT.id))
+    effects = meet(engine, LONG_AGO_S, SUBJECT.record(), ACCUSER.accuse(SUBJECT.id))
     assert kinds(effects) == [ChangeKind.SUSPECT]
     assert (status(engine), serf_status(engine)) == (Status.SUSPECT, Status.FAILED)
+
+
+def test_member_that_was_just_accused_gets_the_rest_of_its_timeout() -> None:
+    engine = started(ME, None, PEER.record())
+    engine.prober.stop()
+    effects = meet(engine, JUST_NOW_S, SUBJECT.record(), ACCUSER.accuse(SUBJECT.id))
+    assert kinds(effects) == [ChangeKind.JOIN, ChangeKind.SUSPECT]
+    assert (status(engine), serf_status(engine)) == (Status.SUSPECT, Status.ALIVE)
+    assert engine.suspicions.suspicion(SUBJECT.id).deadline == pytest.approx(1.0 - JUST_NOW_S + 4.0)
 
 
 def test_member_first_seen_accused_joins_once_it_refutes() -> None:

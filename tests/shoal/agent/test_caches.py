@@ -4,6 +4,7 @@ import re
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from itertools import count
+from math import ceil
 from random import Random
 
 import pytest
@@ -22,6 +23,7 @@ from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
 from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.swim.detector.suspicion import configured_timeout_s
 from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.members.merge import record_rank
@@ -85,6 +87,14 @@ class Rig:
         """Deliver statements in one datagram."""
         driver = self.node.driver
         driver.perform(driver.engine.handle_packet(driver.now, WITNESS.id, Packet((), tuple(map(Claim, statements)))))
+
+    def receive_failed(self, *statements):
+        """Deliver statements whose last is an accusation that has just outlived the suspicion timeout."""
+        *others, accusation = statements
+        driver = self.node.driver
+        age_s = ceil(configured_timeout_s(driver.engine.context.settings, 1, is_host_silent=False))
+        packet = Packet((), (*map(Claim, others), Claim(accusation, age_s)))
+        driver.perform(driver.engine.handle_packet(driver.now, WITNESS.id, packet))
 
     def wait(self, duration_s):
         """Serve the engine's timers. Nobody answers probes, so members become suspect, fail and are reaped."""
@@ -299,22 +309,22 @@ def second_record_of_a_failed_member(rig):
 def name_freed_by_reaping(rig):
     rig.receive(record(B, 1, "a", has_left=True))
     rig.wait(REAP_AFTER_S - 0.5)
-    rig.receive(record(A, 1, "a"), WITNESS.accuse(A.id, 1))
+    rig.receive_failed(record(A, 1, "a"), WITNESS.accuse(A.id, 1))
     return lambda: rig.wait(1.0)
 
 
 def name_freed_by_a_left_member(rig):
-    rig.receive(record(B, 1, "a", has_left=True), record(A, 1, "a"), WITNESS.accuse(A.id, 1))
+    rig.receive_failed(record(B, 1, "a", has_left=True), record(A, 1, "a"), WITNESS.accuse(A.id, 1))
     return lambda: rig.receive(record(B, 2, "b", has_left=True))
 
 
 def name_taken_by_a_left_member(rig):
-    rig.receive(record(A, 1, "a"), WITNESS.accuse(A.id, 1))
+    rig.receive_failed(record(A, 1, "a"), WITNESS.accuse(A.id, 1))
     return lambda: rig.receive(record(B, 1, "a", has_left=True))
 
 
 def eviction_of_a_member_first_seen_as_accused(rig):
-    rig.receive(record(A, 1, "a"), WITNESS.accuse(A.id))
+    rig.receive_failed(record(A, 1, "a"), WITNESS.accuse(A.id))
     return lambda: rig.receive(WITNESS.evict(A.id))
 
 

@@ -308,3 +308,76 @@ async def test_embedded_members_are_those_of_the_http_api(cluster):
     await n4.restart()
     assert embedded_statuses(n4) == n4.statuses() == {"n3": "left", "n4": "alive"}
     assert [one.name for one in n4.node.members("left")] == ["n3"]
+
+
+# --- histories that combine the promises --------------------------------------------------------
+
+
+@simulated(nodes=5)
+async def test_newcomers_do_not_pass_a_doubt_on(cluster):
+    n1, _, *lost = cluster.machines
+    await trio.sleep(10)
+    for machine in lost:
+        await machine.lose()
+    seed = n1
+    for _ in range(3):
+        await trio.sleep(25)
+        seed = await cluster.add([seed])
+    await trio.sleep(2)
+    assert await rcode(seed, lost[0]) == "NXDOMAIN"
+
+
+@simulated(nodes=6)
+async def test_second_large_loss_gets_its_own_doubt(cluster):
+    n1, _, n3, *_, n6 = cluster.machines
+    await trio.sleep(10)
+    cluster.links.split("n1", "n2")
+    await n6.lose()
+    await trio.sleep(10)
+    cluster.links.heal()
+    await trio.sleep(23)
+    cluster.links.split("n1", "n2")
+    await stays(48, n1, n3, "NOERROR", "SERVFAIL")
+
+
+@simulated(nodes=3, host_timeout=60)
+async def test_stored_verdict_does_not_cover_a_later_accusation(cluster):
+    n1, n2, n3 = cluster.machines
+    await n3.crash()
+    await trio.sleep(15)
+    await n2.stop()
+    await n3.start()
+    await trio.sleep(2)
+    await n3.lose()
+    await cluster.until(lambda: n1.statuses()["n3"] == "suspect")
+    await n2.start()
+    await trio.sleep(1)
+    assert (n2.statuses()["n3"], await rcode(n2, n3)) == ("suspect", "NOERROR")
+
+
+@simulated(nodes=4)
+async def test_service_that_was_registered_during_a_partition_is_not_denied(cluster):
+    n1, _, n3, _ = cluster.machines
+    await trio.sleep(10)
+    cluster.links.split("n1", "n2")
+    await trio.sleep(10)
+    await n3.consul("/v1/agent/service/register", "PUT", {"Name": "new"})
+    await trio.sleep(60)
+    cluster.links.heal()
+    for one in ("n1", "n2"):
+        for other in ("n3", "n4"):
+            cluster.links.cut(one, other, "tcp")
+    await cluster.until(lambda: n1.statuses()["n3"] == "alive")
+    await trio.sleep(3)
+    assert (await n1.dig("new.service.consul")).rcode != "NXDOMAIN"
+
+
+@simulated(nodes=1)
+async def test_seed_that_dies_during_the_join_leaves_a_cluster_of_one(cluster):
+    n1, n2 = cluster["n1"], cluster.create()
+    await n2.start(join=[n2, n1])
+    while "n1" not in n2.statuses():
+        await trio.sleep(0.0001)
+    await n1.lose()
+    await trio.sleep(10)
+    assert (await rcode(n2, n2), await rcode(n2, n1), await n2.is_ready()) == ("NOERROR", "NXDOMAIN", True)

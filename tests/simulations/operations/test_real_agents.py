@@ -10,7 +10,8 @@ from shoal.simulations.operations.real_site import run_on_agents
 from shoal.simulations.processes.network import why_not
 
 HISTORY = (
-    "lan 3; split n3; wait 12; heal; wait 3; renumber n2; wait 3; lose n3; wait 12; restart n1; wait 2; force-leave n2"
+    "lan 3; split n3; wait 12; heal; wait 3; renumber n2; wait 3; lose n3; wait 12; "
+    "stop n1; wait 2; start n1; wait 2; force-leave n2"
 )
 NIGHT_S = 15
 """Replaces the waits of a minute or more, during which no node runs."""

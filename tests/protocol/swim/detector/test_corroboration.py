@@ -274,10 +274,10 @@ def test_verdict_follows_the_grace_period(grace_s, earliest, latest, final_probe
     assert earliest <= round(verdict_at(engine), 6) <= latest
 
 
-@pytest.mark.parametrize("grace_s", [0, 30])
-def test_accusations_alone_get_the_normal_timeout_whatever_the_grace_period(grace_s):
+@pytest.mark.parametrize(("grace_s", "expected"), [(0, SHORTEST_S), (30, 30.5)])
+def test_accusations_alone_get_the_normal_timeout_or_a_longer_grace_period(grace_s, expected):
     engine, _ = accused(accusers=len(CROWD), restart_grace_s=grace_s, final_probe=True)
-    assert verdict_at(engine) == pytest.approx(SHORTEST_S)
+    assert verdict_at(engine) == pytest.approx(expected)
 
 
 @pytest.mark.parametrize(("grace_s", "expected"), [(0, SHORTEST_S), (30, 30.5)])
