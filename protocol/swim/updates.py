@@ -385,6 +385,7 @@ class UpdateHandler:
             self._context.record_evidence(now, member, "evicted", by=statement.issuer)
             if before is Status.FAILED:
                 self._context.change(now, ChangeKind.LEAVE, member, by=statement.issuer)
+            self._suspicions.handle_evicted(now, member.id)
             self._restarts.expire(now, member.id)
             self._reaper.prune_if_requested(now, member)
 

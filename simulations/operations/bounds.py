@@ -58,3 +58,5 @@ SEED_RETRY_S = 60
 """For a node to try a seed again."""
 DURABLE_S = 5
 """A crash may lose what the node learned within this time."""
+STATUS_CACHE_S = 5
+"""The other members' reports in a status may be this old."""

@@ -128,6 +128,8 @@ class Losses:
         truth, node, run = self._truth, self._node, self._node.run
 
         def may_be_silent(member: Member) -> bool:
+            if node.status_of(member) == "suspect" and member not in run.outages:
+                return True  # it is accused of silence, and the node has yet to hear its refutation
             # Across a restart, a refused connection counts too.
             return member in run.outages and (run.outages[member].may_be_silence or member not in run.was_live)
 

@@ -38,6 +38,8 @@ class Run:
     was_ready: bool = False
     complete_at: float = -inf
     """When its view was last complete."""
+    partial_at: float = -inf
+    """When it was last partial."""
     listed: set[Member] = field(default_factory=set)
     """The members that it has ever listed."""
     was_live: set[Member] = field(default_factory=set)
@@ -108,9 +110,15 @@ class Observer:
             self._set_deadline(self.run.must_know, member, self._recovery_s(member))
             self._set_deadline(self.run.must_fail, member, self._detection_s(member))
 
+    def _can_reach(self, member: Member) -> bool:
+        """A member that moved while the node was down is out of reach until the node learns its new address."""
+        known_host, _ = self.member.contacts.get(member, (member.host, 0.0))
+        has_moved_unseen = known_host != member.host and member not in self.run.was_live
+        return member in self.paths.reachable and not has_moved_unseen
+
     def _time_outage(self, member: Member) -> None:
         truth, run = self._truth, self.run
-        if member in self.paths.reachable:
+        if self._can_reach(member):
             run.reachable_since.setdefault(member, truth.now)
             # A member that returns only for a moment may not get to refute the suspicion.
             if member in run.outages and truth.now - run.outages[member].last_at > truth.seconds(bounds.SPREAD):
@@ -162,7 +170,7 @@ class Observer:
         for member in self.others:
             # A peer that has reaped the member has had a verdict on it too.
             informed = [peer for peer in peers if member in peer.run.listed or member in peer.known]
-            is_unreachable = member not in self.paths.reachable
+            is_unreachable = not self._can_reach(member)
             if is_unreachable or member not in run.live_since:
                 if any(member in peer.may_fail for peer in informed):
                     self.may_fail.add(member)

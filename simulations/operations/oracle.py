@@ -81,7 +81,9 @@ class Oracle:
                 self.report(member, promise(node, view))
             self.counts["partial views" if view.is_partial else "complete views"] += 1
             node.run.was_ready |= view.is_ready
-            if not view.is_partial:
+            if view.is_partial:
+                node.run.partial_at = self._truth.now
+            else:
                 node.run.complete_at = self._truth.now
 
     def _is_overdue(self, deadline: float) -> bool:
@@ -344,7 +346,7 @@ class Oracle:
         steady_at = asked_at - self._truth.seconds(bounds.SPREAD)
         return all(
             one.view is not None
-            and not one.view.is_partial
+            and one.run.partial_at < min(steady_at, asked_at - bounds.STATUS_CACHE_S)
             and self._ledger.losses[one.member].may_doubt_until < asked_at
             and one.run.live_since.keys() == one.paths.connected
             and all(since < steady_at for since in one.run.live_since.values())

@@ -121,6 +121,8 @@ class Suspicion:
     """The probe results that the verdict cites."""
     was_accepted: bool = False
     """Whether the finding has been `ACCEPTED`, even if it is higher now."""
+    is_evicted: bool = False
+    """Whether an operator or a successor has said that the member is gone."""
     awareness: int = 0
     """The awareness score when the timer last fired. It omits the floor, since load does not silence a kernel."""
     load: int = 0
@@ -157,11 +159,12 @@ class Suspicion:
         """The current timeout."""
         usual_s = suspicion_timeout_s(self.shortest_s, self.longest_s, self.expected, self.confirmations)
         loaded_s = min(self.longest_s, usual_s * (self.load + 1))  # the suspect may be waiting for the same cores
+        hidden_s = 0.0 if self.is_evicted else max(self.host_s, self.gone_s)  # a successor may have its address
         return {
             Finding.UNKNOWN: max(usual_s, self.host_s),
             Finding.SILENT: min(max(usual_s, self.host_s), self.host_s * (self.awareness + 1)),
-            Finding.MAY_BE_UP: max(loaded_s, self.host_s, self.gone_s),
-            Finding.ACCEPTED: max(loaded_s, self.host_s, self.gone_s),
+            Finding.MAY_BE_UP: max(loaded_s, self.host_s, hidden_s),
+            Finding.ACCEPTED: max(loaded_s, hidden_s),
             Finding.REFUSED: max(usual_s, self.gone_s),
             Finding.GONE: self.gone_s,
         }[self.finding]

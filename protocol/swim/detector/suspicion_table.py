@@ -230,6 +230,7 @@ class SuspicionTable:
             live, is_overdue = context.membership.live_count, member.record.stop_grace_s > 0
             began = now - claim.age_s if arrives_suspect else now  # it has had that long to refute
             suspicion = Suspicion.begin(began, accusation.incarnation, live, context.settings, is_overdue=is_overdue)
+            suspicion.is_evicted = member.entry.eviction is not None
             self._suspicions[member.id] = suspicion
         if not accusation.host_silent or self._may_be_up(now, member.id):
             self.raise_finding(now, member.id, Finding.MAY_BE_UP)
@@ -253,6 +254,14 @@ class SuspicionTable:
             context.record_evidence(
                 now, member, "confirmed", by=accusation.accuser, confirmations=suspicion.confirmations
             )
+
+    def handle_evicted(self, now: float, id: MemberId) -> None:
+        """Stop allowing for a proxy in front of a suspect that has been replaced or forced to leave."""
+        if (suspicion := self._suspicions.get(id)) is not None:
+            timeout_s = suspicion.timeout_s
+            suspicion.is_evicted = True
+            if suspicion.timeout_s != timeout_s:
+                self._arm(now, id, suspicion)
 
     def _has_time_left(self, member: Member, accusation: Accusation, age_s: int) -> bool:
         """Return whether a new member is an ordinary suspect, rather than one whose failure is being verified."""

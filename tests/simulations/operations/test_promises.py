@@ -381,3 +381,14 @@ async def test_seed_that_dies_during_the_join_leaves_a_cluster_of_one(cluster):
     await n1.lose()
     await trio.sleep(10)
     assert (await rcode(n2, n2), await rcode(n2, n1), await n2.is_ready()) == ("NOERROR", "NXDOMAIN", True)
+
+
+@simulated(nodes=3, host_timeout=60)
+async def test_successor_at_the_same_address_does_not_wait_for_the_host_timeout(cluster):
+    n1, _, n3 = cluster.machines
+    await trio.sleep(5)
+    await n3.lose()
+    n3.wipe()
+    await n3.start(join=[n1])
+    await cluster.until(lambda: len(n1.statuses()) == 4, 5)
+    await cluster.until(lambda: n1.statuses() == dict.fromkeys(("n1", "n2", "n3"), "alive"), 30)
