@@ -88,6 +88,7 @@ class Engine(Components):
                 self.prober.handle_suspected,
                 self.corroborator.begin,
                 self.ring_check.handle_suspected,
+                self.streams.handle_suspected,
             ),
             MemberEvent.FAILED: (self.watches.forget, *forget_path, self.reaper.handle_failed),
             MemberEvent.UNREACHABLE: (self.reconnector.handle_failed,),
@@ -337,6 +338,8 @@ class Engine(Components):
             claims.append(Claim(self.suspicions.sign_accusation(member, host_silent=True)))
         self.updates.accept_all(now, self.context.own_id, [*claims, self.suspicions.evict(now, member, prune=prune)])
         self.suspicions.declare_failed(now, member.id)
+        if self.membership.live_count <= 1:  # the claims would wait in the queue without aging; a sync brings them
+            self.gossip.queue.drop(member.id)
         return self.context.drain()
 
     def forget_contact(self, now: float, id: MemberId) -> list[Effect]:

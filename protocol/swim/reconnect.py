@@ -16,7 +16,7 @@ from shoal.protocol.swim.peer_table import AWAITED
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.message import Packet, Ping
+from shoal.protocol.wire.message import Packet, Ping, RecordReq
 from shoal.protocol.wire.statement import Record
 
 ALONE_PACE = 0.1
@@ -180,8 +180,17 @@ class Reconnector:
             self._streams.dial_sync(now, id)
         elif self._context.peers.is_doubted(id) and self._context.membership.live_count > 1:
             self._streams.dial_extra_sync(id, "in doubt")  # in case UDP is blocked
+            self._ask_relays(now, id)
         elif self._context.peers.state(id) is AWAITED:
             self._streams.dial_sync(now, id)  # a rejection must be known before the restarted node turns ready
+
+    def _ask_relays(self, now: float, id: MemberId) -> None:
+        """Ask for the record of a remembered member. Without TCP, no sync shows that others can still reach it."""
+        context = self._context
+        if context.membership.get(id) is None and context.peers.state(id) is AWAITED:
+            without = frozenset((context.own_id,))
+            for relay in context.membership.sample_live(context.rng, context.settings.indirect_probes, without):
+                self._gossip.send(now, relay, (RecordReq(id, 0),))
 
 
 def _content(contact: Contact) -> tuple[object, ...]:

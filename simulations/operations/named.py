@@ -9,6 +9,8 @@ _TEXTS = {
     "restart-without-tcp": "lan 3; block-tcp n3; restart n3; wait 45",
     "restart-beside-paused": "wan 3; pause n3; restart n1 n2; wait 20; resume n3",
     "join-after-death": "lan 3; lose n3; wait 40; add",
+    "accused-without-udp": "lan 3; block-udp n1 n2; wait 30; cut n1 n3; wait 40",
+    "remembered-behind-relays": "lan 3; block-tcp n3; cut n2 n3; wait 5; restart n3; wait 25",
     "broken-link": "lan 4; cut n1 n2; wait 40",
     "unplugged-past-reap": "lan 3; split n3; wait 100; heal",
     "force-leave-by-rebuilt": "lan 4; lose n4; wait 21; force-leave n3; wait 3; rebuild n3; wait 10; add",

@@ -5,8 +5,10 @@ from math import ceil, log2
 
 from shoal.protocol.address import Address
 from shoal.protocol.error import MalformedMessage
+from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
+from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.datagram_check import DatagramCheck
 from shoal.protocol.swim.detector.ping import Pinger
@@ -160,6 +162,16 @@ class Streams:
         """Schedule the periodic sync, now that there is a member to sync with."""
         del id
         self.arm_slow_sync(now)
+
+    def handle_suspected(self, now: float, id: MemberId) -> None:
+        """Deliver an accusation by a sync if pings cannot, because only TCP reaches the suspect."""
+        if self._is_tcp_only_suspect(id):
+            self.dial_sync(now, id, is_periodic=True)
+
+    def _is_tcp_only_suspect(self, id: MemberId) -> bool:
+        member = self._context.membership.get(id)
+        is_tcp_only = self._context.paths.get(id) is PathCondition.TCP_ONLY
+        return is_tcp_only and member is not None and member.status is Status.SUSPECT
 
     def arm_slow_sync(self, now: float) -> None:
         """Schedule the next periodic sync, with jitter, if there is a member to sync with."""
@@ -387,6 +399,8 @@ class Streams:
                 times.differs = False
             self._end_sync(now, stream, finished=True)
             self._close(stream)
+            if sync is not None and self._is_tcp_only_suspect(sync.peer):
+                self.dial_extra_sync(sync.peer, "refutation")  # it has only just received the accusation
         if exchange.knows_members and not state.has_joined:
             self._count_join(now, stream, state)
         if exchange.is_done and state.peer is not None and self._context.peers.needs_sync:
