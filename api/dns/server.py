@@ -20,8 +20,9 @@ import trio
 from shoal.api.dns.query import QUERY_SIZE_MAX, Query, parse_query, receive_message
 from shoal.api.dns.recursors import ATTEMPT_S, WAITING_MAX
 from shoal.api.dns.responder import Responder
+from shoal.node.runtime.endpoint import Endpoint, host_of
 from shoal.node.runtime.scheduler import yield_if_busy, yield_now
-from shoal.node.runtime.sockets import bind_both, bind_dual_stack, bind_socket, listen_tcp
+from shoal.node.runtime.sockets import bind_both, bind_dual_stack, bind_socket, grow_receive_buffer
 from shoal.protocol.address import Address
 
 BATCH_S: Final = 0.002
@@ -49,40 +50,41 @@ Control = list[tuple[int, int, bytes]]
 _log: Final = logging.getLogger("shoal.dns")
 
 
-def open_sockets(
-    address: Address, udp: socket.socket | None = None, listening: socket.socket | None = None
-) -> tuple[socket.socket, socket.socket]:
-    """Return a UDP socket and a listening TCP socket on the same port, opening those that are not given.
-
-    After an OSError, no new socket is left open.
-    """
-    if udp is None and listening is None:
-        udp, listening = bind_dual_stack(address, lambda only: bind_both(address, partial(bind_socket, ipv6_only=only)))
-    elif udp is None:
-        udp = bind_dual_stack(address, partial(bind_socket, address, socket.SOCK_DGRAM))
-    _request_destinations(udp, address)
-    return udp, listening or listen_tcp(address)
+def open_sockets(address: Address) -> tuple[socket.socket, socket.socket]:
+    """Return a UDP socket and a listening TCP socket on the same port. After an OSError, neither is left open."""
+    return bind_dual_stack(address, lambda only: bind_both(address, partial(bind_socket, ipv6_only=only)))
 
 
-def _request_destinations(udp: socket.socket, address: Address) -> None:
+def _request_destinations(udp: socket.socket) -> None:
     """On a wildcard address, ask for each query's destination: clients ignore a response from any other address."""
-    is_wildcard = ip_address(address.host).is_unspecified
+    if not ip_address(host_of(udp)).is_unspecified:
+        return
     if udp.family == socket.AF_INET6:
-        udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, is_wildcard)
-    elif is_wildcard and IP_PKTINFO is not None:
+        udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
+    elif IP_PKTINFO is not None:
         udp.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, 1)
 
 
-class Server:
-    """Owns the two sockets of `open_sockets`."""
+def _destination(udp: socket.socket, control: Control) -> str:
+    """Return the address that a datagram was sent to, or the socket's own if the kernel did not report it."""
+    for level, kind, info in control:
+        if (level, kind) == (socket.IPPROTO_IP, IP_PKTINFO):
+            return str(ip_address(info[8:12]))
+        if (level, kind) == (socket.IPPROTO_IPV6, socket.IPV6_PKTINFO):
+            return str(ip_address(info[:16]))
+    return host_of(udp)
 
-    def __init__(self, responder: Responder, udp: socket.socket, listening: socket.socket) -> None:
+
+class Server:
+    """Owns the two sockets of `open_sockets`, or two endpoints."""
+
+    def __init__(
+        self, responder: Responder, udp: socket.socket | Endpoint, listening: socket.socket | Endpoint
+    ) -> None:
         self._responder = responder
         self._stats = responder.stats
-        self._udp = udp
-        with suppress(OSError):
-            udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_SIZE)
-        self._listening = listening
+        self._udp = udp if isinstance(udp, Endpoint) else Endpoint.of(udp)
+        self._listening = listening if isinstance(listening, Endpoint) else Endpoint.of(listening)
         self._pending = 0
         self._connections = 0
         self._reads: set[trio.CancelScope] = set()
@@ -93,12 +95,10 @@ class Server:
     ) -> None:
         """Serve until canceled, or until `shutdown` is set and accepted queries are answered. Closes the sockets."""
         with self._udp, self._listening:
-            listener = trio.SocketListener(trio.socket.from_stdlib_socket(self._listening))
             async with trio.open_nursery() as nursery:
                 async with trio.open_nursery() as readers:
-                    accept = partial(trio.serve_listeners, handler_nursery=nursery)
-                    await readers.start(accept, self._serve_connection, [listener])
-                    readers.start_soon(self._read_datagrams, nursery)
+                    readers.start_soon(self._listening.serve_streams, self._serve_connection, nursery)
+                    readers.start_soon(self._udp.serve, partial(self._read_datagrams, nursery))
                     task_status.started()
                     await (trio.Event() if shutdown is None else shutdown).wait()
                     readers.cancel_scope.cancel()
@@ -109,39 +109,42 @@ class Server:
 
     # --- UDP ------------------------------------------------------------------------------------
 
-    async def _read_datagrams(self, nursery: trio.Nursery) -> None:
+    async def _read_datagrams(self, nursery: trio.Nursery, udp: socket.socket) -> None:
+        grow_receive_buffer(udp, RECEIVE_BUFFER_SIZE)
+        _request_destinations(udp)
         while True:
-            await trio.lowlevel.wait_readable(self._udp)
+            await trio.lowlevel.wait_readable(udp)
             await yield_if_busy()
-            self._read_batch(nursery)
+            self._read_batch(nursery, udp)
 
-    def _read_batch(self, nursery: trio.Nursery) -> None:
+    def _read_batch(self, nursery: trio.Nursery, udp: socket.socket) -> None:
         deadline = perf_counter() + BATCH_S
         while perf_counter() < deadline:
             try:
-                packet, control, _, client = self._udp.recvmsg(QUERY_SIZE_MAX + 1, CONTROL_SIZE)
+                packet, control, _, client = udp.recvmsg(QUERY_SIZE_MAX + 1, CONTROL_SIZE)
             except OSError:  # nothing is left to read, or an ICMP error for an earlier response
                 return
-            if (query := parse_query(packet)) is None:
+            is_rejected = self._udp.is_filtered and not self._udp.admits(_destination(udp, control))
+            if is_rejected or (query := parse_query(packet)) is None:
                 self._stats.dropped += 1
             elif (response := self._responder.respond_now(query, is_tcp=False, client=client[0])) is not None:
-                self._send(response, control, client)
+                self._send(udp, response, control, client)
             elif self._pending < PENDING_MAX:
                 self._pending += 1
-                nursery.start_soon(self._respond_later, query, control, client)
+                nursery.start_soon(self._respond_later, udp, query, control, client)
             else:
                 self._stats.dropped += 1
 
-    async def _respond_later(self, query: Query, control: Control, client: Any) -> None:
+    async def _respond_later(self, udp: socket.socket, query: Query, control: Control, client: Any) -> None:
         try:
             await yield_if_busy()
-            self._send(await self._responder.respond(query, is_tcp=False, client=client[0]), control, client)
+            self._send(udp, await self._responder.respond(query, is_tcp=False, client=client[0]), control, client)
         except Exception:  # a bug in one answer must not stop the node
             _log.exception("cannot respond to a DNS query")
         finally:
             self._pending -= 1
 
-    def _send(self, response: bytes, control: Control, client: Any) -> None:
+    def _send(self, udp: socket.socket, response: bytes, control: Control, client: Any) -> None:
         if control and control[0][0] == socket.IPPROTO_IP:
             level, kind, info = control[0]  # an `in_pktinfo`: interface, source to send from, received destination
             control = [(level, kind, bytes(4) + info[8:12] + bytes(4))]
@@ -149,7 +152,7 @@ class Server:
             level, kind, info = control[0]  # an `in6_pktinfo`: address, interface. As above, routing picks the latter.
             control = [(level, kind, info[:16] + bytes(4))]
         try:
-            self._udp.sendmsg((response,), control, 0, client)
+            udp.sendmsg((response,), control, 0, client)
         except OSError:
             self._stats.dropped += 1
 

@@ -1,13 +1,13 @@
 """The accept loop."""
 
 import logging
-from socket import socket
 from typing import Final
 
 import trio
 
 from shoal.api.facade.log import attach_to_log
 from shoal.api.serf.session import Shared, serve_session
+from shoal.node.runtime.endpoint import Endpoint
 from shoal.node.runtime.keepalive import enable_keepalive
 
 CONNECTIONS_MAX: Final = 256
@@ -16,8 +16,8 @@ CONNECTIONS_MAX: Final = 256
 _log: Final = logging.getLogger("shoal.rpc")
 
 
-async def serve(shared: Shared, listening: socket, task_status: trio.TaskStatus[None]) -> None:
-    """Serve the clients of a listening socket until canceled, then close it."""
+async def serve(shared: Shared, listening: Endpoint, task_status: trio.TaskStatus[None]) -> None:
+    """Serve the clients of an endpoint until canceled, then close it."""
     count = 0
 
     async def admit(stream: trio.SocketStream) -> None:
@@ -33,6 +33,6 @@ async def serve(shared: Shared, listening: socket, task_status: trio.TaskStatus[
             count -= 1
 
     with listening, attach_to_log(shared.log_history):
-        listener = trio.SocketListener(trio.socket.from_stdlib_socket(listening))
-        task_status.started()
-        await trio.serve_listeners(admit, [listener])
+        async with trio.open_nursery() as nursery:
+            task_status.started()
+            await listening.serve_streams(admit, nursery)

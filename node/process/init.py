@@ -10,6 +10,8 @@ import signal
 from typing import NoReturn
 
 FORWARDED = frozenset({signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM})
+PID_VARIABLES = ("LISTEN_PID", "WATCHDOG_PID")
+"""A service manager names the process that its sockets and its watchdog are meant for."""
 EXIT_SIGNALED = 128
 """Plus the signal's number: the exit code of a process that a signal killed, as shells report it."""
 
@@ -26,6 +28,9 @@ def fork_if_init() -> None:
     previous = signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
     if agent := os.fork():
         _supervise(agent, awaited)
+    for name in PID_VARIABLES:
+        if os.environ.get(name) == "1":
+            os.environ[name] = str(os.getpid())
     os.setsid()  # otherwise Ctrl-C would arrive twice, from the terminal and forwarded, and the second aborts a leave
     signal.pthread_sigmask(signal.SIG_SETMASK, previous)
 

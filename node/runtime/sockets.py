@@ -5,6 +5,7 @@ import logging
 import socket
 import ssl
 from collections.abc import Callable
+from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import TypeVar
 
@@ -114,6 +115,18 @@ def bind_both(
 def listen_tcp(address: Address, *, ipv6_only: bool = False) -> socket.socket:
     """Return a listening socket. Without `ipv6_only`, `bind_dual_stack` decides whether `::` includes IPv4."""
     return bind_dual_stack(address, lambda only: bind_socket(address, socket.SOCK_STREAM, only or ipv6_only))
+
+
+def grow_receive_buffer(udp: socket.socket, size: int) -> None:
+    """Request a receive buffer of `size` bytes, unless that would shrink it.
+
+    The kernel caps the request, whereas systemd may have exceeded the cap. A spare socket shows what would be granted.
+    """
+    option = (socket.SOL_SOCKET, socket.SO_RCVBUF)
+    with suppress(OSError), socket.socket(udp.family, socket.SOCK_DGRAM) as spare:
+        spare.setsockopt(*option, size)
+        if spare.getsockopt(*option) > udp.getsockopt(*option):
+            udp.setsockopt(*option, size)
 
 
 def describe_bind_error(error: OSError, address: Address, what: str) -> str:

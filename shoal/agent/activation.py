@@ -1,60 +1,167 @@
-"""Socket activation: adopts the listening sockets that systemd keeps open across restarts. See sd_listen_fds(3)."""
+"""Socket activation: adopts the listening sockets that systemd keeps open across restarts. See sd_listen_fds(3).
 
+The sockets are taken at once, so that no child process inherits them. They are matched to the listeners only when the
+node has started, because a join token can supply the HTTP address. A socket belongs to a listener with the same port;
+`shoal.node.runtime.endpoint` handles any difference between their addresses.
+"""
+
+import errno
 import logging
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
 from ipaddress import ip_address
-from socket import AF_INET, AF_INET6, SOCK_DGRAM, SOCK_STREAM, socket
+from socket import AF_INET, AF_INET6, SO_ACCEPTCONN, SOCK_DGRAM, SOCK_STREAM, SOL_SOCKET, SocketKind, socket
+
+import trio
 
 from shoal.node.config.config import Config
-from shoal.protocol.address import Address
+from shoal.node.runtime.endpoint import Endpoint, InheritedEndpoint, covers, host_of, receives
+from shoal.node.runtime.scheduler import cancel_when
+from shoal.protocol.address import Address, is_loopback
 
 FIRST_DESCRIPTOR = 3
-
-Inherited = Mapping[tuple[Address, int], socket]
-"""Non-blocking sockets, by configured address and socket type."""
-NO_SOCKETS: Inherited = {}
+REJECT_PAUSE_S = 0.01
+"""Limits the work that the clients of an unused socket can cause."""
+TRANSPORTS = {SOCK_STREAM: "TCP", SOCK_DGRAM: "UDP"}
 
 _log = logging.getLogger("shoal.agent")
 
 
-def inherit_sockets(config: Config) -> Inherited:
-    """Return the sockets in $LISTEN_FDS that match a listener, and close the others with a warning.
+@dataclass(frozen=True, slots=True)
+class Inherited:
+    """The inherited sockets, matched to the listeners."""
+
+    endpoints: Mapping[tuple[Address, SocketKind], Endpoint] = field(default_factory=dict)
+    """By configured address and socket type. A listener that is missing here binds its address as usual."""
+    unused: Sequence[socket] = ()
+
+    async def reject_unused(self, shutdown: trio.Event) -> None:
+        """Close the connections to unused sockets, and discard their datagrams, until `shutdown` is set.
+
+        Otherwise the clients would hang, and systemd would start the agent for them again after every stop.
+        """
+        async with cancel_when(shutdown.wait), trio.open_nursery() as nursery:
+            for one in self.unused:
+                nursery.start_soon(_reject_clients, one)
+            await trio.sleep_forever()
+
+
+NO_SOCKETS = Inherited()
+
+
+def take_sockets(config: Config) -> list[socket]:
+    """Return the usable sockets in $LISTEN_FDS as non-blocking ones, and warn about the others.
 
     Child processes inherit neither the sockets nor the variables.
     """
     pid, count, _ = (os.environ.pop(f"LISTEN_{name}", "") for name in ("PID", "FDS", "FDNAMES"))
-    inherited: dict[tuple[Address, int], socket] = {}
+    taken: list[socket] = []
     if pid != str(os.getpid()) or not count.isdecimal():
-        return inherited
+        return taken
     for descriptor in range(FIRST_DESCRIPTOR, FIRST_DESCRIPTOR + int(count)):
         try:
             os.set_inheritable(descriptor, False)
             passed = socket(fileno=descriptor)
         except OSError as error:
-            _log.warning("ignoring LISTEN_FDS from file descriptor %d on: %s", descriptor, error.strerror)
-            break
-        try:
-            inherited[_match(passed, config), passed.type] = passed
+            _log.warning("ignoring file descriptor %d of LISTEN_FDS: %s", descriptor, error.strerror)
+            if error.errno == errno.EBADF:
+                break
+            continue
+        if problem := _find_problem(passed, config):
+            _log.warning("not serving the inherited socket %s; remove it from the socket unit", problem)
+            passed.detach()  # if the count is too high, the descriptor is one of this process's own
+        else:
             passed.setblocking(False)
-        except LookupError as error:
-            _log.warning("not serving the inherited socket %s", error)
-            passed.close()
-    return inherited
+            taken.append(passed)
+    return taken
 
 
-def _match(passed: socket, config: Config) -> Address:
-    """Return the configured address that a socket is bound to, or raise LookupError with advice."""
-    if passed.family not in (AF_INET, AF_INET6) or passed.type not in (SOCK_STREAM, SOCK_DGRAM):
-        raise LookupError(f"{passed.getsockname()!r}: only TCP and UDP are supported; remove it from the socket unit")
-    host, port = passed.getsockname()[:2]
-    is_tcp = passed.type == SOCK_STREAM
-    listeners = {"--dns": config.dns} | ({"--http": config.http, "--consul-http": config.consul_http} if is_tcp else {})
-    for address in filter(None, listeners.values()):
-        if address.port == port and ip_address(address.host).packed == ip_address(host).packed:
-            return address
-    name = f"{Address(host, port)} ({'TCP' if is_tcp else 'UDP'})"
-    if port == config.bind.port:
-        raise LookupError(f"{name}: crash detection needs the gossip port to close; remove it from the socket unit")
-    settings = ", ".join(f"{flag} is {address or 'off'}" for flag, address in listeners.items())
-    raise LookupError(f"{name}: {settings}; configure that address, or remove it from the socket unit")
+def match_sockets(sockets: Sequence[socket], config: Config) -> Inherited:
+    """Assign each socket to a listener, and warn about mismatches. `config` must include the inherited settings."""
+    listeners = _listeners(config)
+    owners = {one: _find_owner(one, listeners) for one in sockets}
+    inherited_ports = set(map(_port_of, sockets))
+    ports = [address.port for address in listeners.values() if address is not None]
+    endpoints: dict[tuple[Address, SocketKind], Endpoint] = {}
+    for flag, address in listeners.items():
+        if address is None or address.port not in inherited_ports:
+            continue
+        shares_port = ports.count(address.port) > 1
+        for kind in _kinds(flag):
+            own = [one for one in sockets if owners[one] == flag and one.type == kind]
+            endpoint = InheritedEndpoint(address, kind, own, f"{flag} ({TRANSPORTS[kind]})", ipv6_only=shares_port)
+            endpoints[address, kind] = endpoint
+            for one in filter(endpoint.exceeds_setting, own):
+                _log.warning(
+                    "the inherited socket %s is wider than %s %s: serving only that address and loopback",
+                    _describe(one),
+                    flag,
+                    address,
+                )
+    unused = [one for one in sockets if owners[one] is None]
+    for one in unused:
+        candidates = (flag for flag in listeners if one.type in _kinds(flag))
+        _log.warning(
+            "not serving the inherited socket %s: %s; configure that address, or remove it from the socket unit",
+            _describe(one),
+            ", ".join(f"{flag} is {listeners[flag] or 'off'}" for flag in candidates),
+        )
+    return Inherited(endpoints, unused)
+
+
+def _listeners(config: Config) -> dict[str, Address | None]:
+    return {"--dns": config.dns, "--http": config.http, "--consul-http": config.consul_http, "--rpc": config.rpc}
+
+
+def _kinds(flag: str) -> tuple[SocketKind, ...]:
+    return (SOCK_DGRAM, SOCK_STREAM) if flag == "--dns" else (SOCK_STREAM,)
+
+
+def _find_problem(passed: socket, config: Config) -> str:
+    """Return the name of a socket and why no listener could use it, or an empty string."""
+    if passed.family not in (AF_INET, AF_INET6) or passed.type not in TRANSPORTS:
+        return f"{passed.getsockname()!r}: only TCP and UDP are supported"
+    with suppress(OSError):  # macOS lacks this option
+        if passed.type == SOCK_STREAM and not passed.getsockopt(SOL_SOCKET, SO_ACCEPTCONN):
+            return f"{_describe(passed)}: it is not listening, as with Accept=yes"
+    if _port_of(passed) == config.bind.port and _find_owner(passed, _listeners(config)) is None:
+        return f"{_describe(passed)}: crash detection needs the gossip port to close"
+    return ""
+
+
+def _find_owner(passed: socket, listeners: Mapping[str, Address | None]) -> str | None:
+    """Return the flag of the listener on the socket's port whose address fits best, if any can use it."""
+    host = host_of(passed)
+    candidates = {
+        flag: address.host
+        for flag, address in listeners.items()
+        if address is not None and address.port == _port_of(passed) and passed.type in _kinds(flag)
+    }
+    equal = [flag for flag, setting in candidates.items() if ip_address(setting).packed == ip_address(host).packed]
+    wider = [flag for flag, setting in candidates.items() if covers(setting, host)]
+    narrower = [flag for flag, setting in candidates.items() if receives(passed, setting)]
+    includes_loopback = is_loopback(host) or ip_address(host).is_unspecified
+    others = list(candidates) if includes_loopback else []
+    return next(iter(equal + wider + narrower + others), None)
+
+
+def _port_of(passed: socket) -> int:
+    return int(passed.getsockname()[1])
+
+
+def _describe(passed: socket) -> str:
+    return f"{Address(host_of(passed), _port_of(passed))} ({TRANSPORTS[passed.type]})"
+
+
+async def _reject_clients(unused: socket) -> None:
+    with unused:
+        while True:
+            await trio.lowlevel.wait_readable(unused)
+            with suppress(OSError):
+                if unused.type == SOCK_STREAM:
+                    unused.accept()[0].close()
+                else:
+                    unused.recv(1)
+            await trio.sleep(REJECT_PAUSE_S)

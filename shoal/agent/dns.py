@@ -13,7 +13,8 @@ from shoal.api.dns.zone import Options
 from shoal.api.facade import Facade
 from shoal.node.config.config import Config
 from shoal.node.config.parse import split_service_ttl
-from shoal.node.runtime.sockets import bound_address, describe_bind_error
+from shoal.node.runtime.endpoint import Endpoint
+from shoal.node.runtime.sockets import describe_bind_error
 from shoal.node.transport.resolver import ip_versions, is_own_host, is_wildcard
 from shoal.protocol.address import Address, is_loopback, parse_address
 from shoal.protocol.error import InvalidRequest
@@ -64,12 +65,15 @@ async def start_dns(
         InvalidRequest: as `check_dns`, or the address cannot be bound.
     """
     check_dns(config, address)
-    passed = [inherited.get((address, kind)) for kind in (SOCK_DGRAM, SOCK_STREAM)]
-    try:
-        udp, listening = open_sockets(address, *passed)
-    except OSError as error:
-        raise InvalidRequest(describe_bind_error(error, address, "the DNS server")) from None
-    facade.dns = bound_address(listening, address)
-    responder = (HoldingResponder if any(passed) else Responder)(facade, read_options(config))
+    is_inherited = (address, SOCK_DGRAM) in inherited.endpoints
+    if is_inherited:
+        udp, listening = (inherited.endpoints[address, kind] for kind in (SOCK_DGRAM, SOCK_STREAM))
+    else:
+        try:
+            udp, listening = (Endpoint.of(one, address) for one in open_sockets(address))
+        except OSError as error:
+            raise InvalidRequest(describe_bind_error(error, address, "the DNS server")) from None
+    facade.dns = listening.address
+    responder = (HoldingResponder if is_inherited else Responder)(facade, read_options(config))
     await nursery.start(Server(responder, udp, listening).serve, shutdown)
     return facade.dns

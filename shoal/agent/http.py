@@ -154,7 +154,7 @@ async def open_listeners(
             connections_max=connections_max,
             uses_hypercorn=config.http_server == "hypercorn",
             shares_port=ports.count(address.port) > 1,
-            inherited=inherited.get((address, SOCK_STREAM)),
+            inherited=inherited.endpoints.get((address, SOCK_STREAM)),
         )
         bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))
         if tls is None and config.acl and not is_loopback(bound.host):

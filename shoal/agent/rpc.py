@@ -1,15 +1,18 @@
 """Starts the listener for Serf's RPC. Imported only if it is enabled."""
 
 import logging
+from socket import SOCK_STREAM
 
 import trio
 
+from shoal.agent.activation import NO_SOCKETS, Inherited
 from shoal.api.facade import Facade
 from shoal.api.serf.server import serve
 from shoal.api.serf.session import Shared
 from shoal.node.config.config import Config
 from shoal.node.config.parse import reported_at
-from shoal.node.runtime.sockets import bound_address, describe_bind_error, listen_tcp
+from shoal.node.runtime.endpoint import Endpoint
+from shoal.node.runtime.sockets import describe_bind_error, listen_tcp
 from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.file import decode_secret
 from shoal.node.storage.secret_file import parse_secret
@@ -42,7 +45,9 @@ def read_rpc_secret(config: Config, address: Address) -> bytes:
     return secret
 
 
-async def start_rpc(nursery: trio.Nursery, facade: Facade, config: Config, address: Address) -> Address:
+async def start_rpc(
+    nursery: trio.Nursery, facade: Facade, config: Config, address: Address, inherited: Inherited = NO_SOCKETS
+) -> Address:
     """Open the listener, and return the address that it is bound to.
 
     Raises:
@@ -50,10 +55,10 @@ async def start_rpc(nursery: trio.Nursery, facade: Facade, config: Config, addre
     """
     shared = Shared(facade, read_rpc_secret(config, address))
     try:
-        listening = listen_tcp(address)
+        listening = inherited.endpoints.get((address, SOCK_STREAM)) or Endpoint.of(listen_tcp(address), address)
     except OSError as error:
         raise InvalidRequest(describe_bind_error(error, address, "the RPC server")) from None
-    bound = bound_address(listening, address)
+    bound = listening.address
     await nursery.start(serve, shared, listening)
     if not is_loopback(bound.host):
         _log.warning("the RPC listener on %s is not encrypted: anyone on the network path can read its secret", bound)

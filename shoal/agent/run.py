@@ -12,7 +12,7 @@ from importlib import import_module
 
 import trio
 
-from shoal.agent.activation import NO_SOCKETS, Inherited, inherit_sockets
+from shoal.agent.activation import NO_SOCKETS, Inherited, match_sockets, take_sockets
 from shoal.agent.handler_loader import Handlers, check_handlers
 from shoal.agent.reload import Reloader
 from shoal.api.facade import Facade
@@ -53,7 +53,7 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
         ConfigError: the TLS files or the handlers cannot be used; nothing was started.
     """
     log.configure(config.log_level, as_json=config.log_json)
-    inherited = inherit_sockets(config)
+    sockets = take_sockets(config)
     if config.serves_http:
         http = import_module("shoal.agent.http")  # imports would stall a running node
         http.import_server(config)
@@ -67,9 +67,9 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
     failure: BaseException | None = None
     try:
         async with bring_up(config) as node:
-            await _Agent(
-                node, node.inherit(config), lambda: node.inherit(reload() if reload else config), inherited
-            ).run()
+            complete = node.inherit(config)
+            inherited = match_sockets(sockets, complete)
+            await _Agent(node, complete, lambda: node.inherit(reload() if reload else config), inherited).run()
     except* (InvalidRequest, StoreError, NodeEnded, JoinRefused) as group:
         failure = first_error(group)
     if failure is None:
@@ -165,7 +165,7 @@ class _Agent:
         if self._config.rpc is not None:
             from shoal.agent.rpc import start_rpc
 
-            urls["rpc"] = str(await start_rpc(nursery, self._facade, self._config, self._config.rpc))
+            urls["rpc"] = str(await start_rpc(nursery, self._facade, self._config, self._config.rpc, self._inherited))
         if self._config.dns is not None:
             from shoal.agent.dns import start_dns
 
@@ -173,6 +173,8 @@ class _Agent:
                 servers, self._facade, self._config, self._config.dns, self._shutdown, self._inherited
             )
             urls["dns"] = str(dns)
+        if self._inherited.unused:
+            nursery.start_soon(self._inherited.reject_unused, self._shutdown)
         return urls
 
     def _record_certificate(self, certificate: str | None) -> None:
@@ -253,10 +255,10 @@ class _Agent:
                 nursery.start_soon(self._stop, signal.Signals(number))
 
     async def _stop(self, received: signal.Signals) -> None:
-        if self._inherited:
+        if self._inherited.endpoints:
             await self._has_started.wait()
         if received is signal.SIGINT or self._config.leave_on_terminate:
-            if self._inherited:  # reads fail during a leave, so they are left for the next process
+            if self._inherited.endpoints:  # reads fail during a leave, so they are left for the next process
                 self._shutdown.set()
                 await trio.sleep(RESPONSE_GRACE_S)
             with requested_via(received.name):

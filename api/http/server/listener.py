@@ -2,9 +2,9 @@
 
 import ssl
 from dataclasses import dataclass
-from socket import socket
 
 from shoal.api.http.server.connection_limit import CONNECTIONS_MAX
+from shoal.node.runtime.endpoint import Endpoint
 from shoal.node.runtime.sockets import describe_bind_error, listen_tcp, tls_context
 from shoal.protocol.address import Address, is_loopback
 from shoal.protocol.error import InvalidRequest
@@ -31,8 +31,8 @@ class ListenConfig:
     uses_hypercorn: bool = False
     shares_port: bool = False
     """Whether another listener has the same port number, in which case `::` leaves IPv4 to it."""
-    inherited: socket | None = None
-    """A non-blocking socket that already listens on `address`."""
+    inherited: Endpoint | None = None
+    """The sockets that a service manager has opened for `address`."""
 
 
 def load_tls(
@@ -85,8 +85,8 @@ def check_exposure(address: Address, beyond_loopback: bool) -> None:
         )
 
 
-def listen(config: ListenConfig) -> socket:
-    """Return a non-blocking listening socket.
+def listen(config: ListenConfig) -> Endpoint:
+    """Return the listening sockets.
 
     Raises:
         InvalidRequest: the port is in use or reserved, or the address is not allowed; nothing is left open.
@@ -94,6 +94,6 @@ def listen(config: ListenConfig) -> socket:
     address = config.address
     check_exposure(address, config.beyond_loopback)
     try:
-        return config.inherited or listen_tcp(address, ipv6_only=config.shares_port)
+        return config.inherited or Endpoint.of(listen_tcp(address, ipv6_only=config.shares_port), address)
     except OSError as error:
         raise InvalidRequest(describe_bind_error(error, address, "HTTP")) from None

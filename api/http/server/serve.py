@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Callable
+from functools import partial
 from socket import socket
 from typing import TYPE_CHECKING, Final
 
@@ -12,8 +13,8 @@ from shoal.api.http.server.connection import App, Connection, Listener
 from shoal.api.http.server.connection_limit import ConnectionLimit, allowed_connections
 from shoal.api.http.server.listener import ListenConfig, listen
 from shoal.api.http.server.transport import PlainTransport, TlsTransport
+from shoal.node.runtime.endpoint import Endpoint
 from shoal.node.runtime.scheduler import cancel_when
-from shoal.node.runtime.sockets import bound_address
 from shoal.protocol.address import Address, canonical_host
 
 if TYPE_CHECKING:
@@ -44,14 +45,14 @@ async def serve(
     """
     shutdown = trio.Event() if shutdown is None else shutdown
     server = _Server(app, config)
-    with listen(config) as listener:
+    with listen(config) as endpoint:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(server.limit.close_idle)
-            task_status.started(bound_address(listener, config.address))
+            task_status.started(endpoint.address)
             try:
                 async with cancel_when(shutdown.wait):
-                    await server.accept(listener, nursery)
-                listener.close()
+                    await endpoint.serve(partial(server.accept, endpoint, nursery))
+                endpoint.close()
                 await server.finish()
             finally:
                 server.abort()
@@ -75,13 +76,13 @@ class _Server:
         scheme = "http" if config.tls is None else "https"
         self._listener = Listener(app, scheme, {CLOSING: self._closing}, self.limit)
 
-    async def accept(self, listener: socket, nursery: trio.Nursery) -> None:
-        """Accept connections until canceled, and serve them in `nursery`."""
+    async def accept(self, endpoint: Endpoint, nursery: trio.Nursery, listener: socket) -> None:
+        """Accept connections on one of an endpoint's sockets until canceled, and serve them in `nursery`."""
         while True:
             await trio.lowlevel.wait_readable(listener)
             try:
                 for _ in range(ACCEPTED_AT_ONCE_MAX):
-                    self._start(nursery, listener.accept()[0])
+                    self._start(endpoint, nursery, listener.accept()[0])
             except (BlockingIOError, ConnectionError):
                 continue
             except OSError as error:
@@ -89,10 +90,13 @@ class _Server:
                 self.limit.evict()
                 await trio.sleep(ACCEPT_PAUSE_S)
 
-    def _start(self, nursery: trio.Nursery, accepted: socket) -> None:
+    def _start(self, endpoint: Endpoint, nursery: trio.Nursery, accepted: socket) -> None:
         try:
             ends = (accepted.getpeername(), accepted.getsockname())
             client, server = ((canonical_host(end[0]), end[1]) for end in ends)
+            if not endpoint.admits(server[0]):
+                accepted.close()
+                return
             transport = PlainTransport(accepted) if self._tls is None else TlsTransport(accepted, self._tls.context)
             nursery.start_soon(self._connection_type(transport, self._listener, client, server).run)
         except OSError:  # the client has disconnected already
