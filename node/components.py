@@ -155,7 +155,7 @@ class Components:
             driver, self.caller, self.dialer, self.revoker, events, partial(state.flush, "the peer is in the cluster")
         )
 
-    async def start_engine(self, incarnation: int) -> None:
+    async def start_engine(self, incarnation: int, *, has_redeemed_token: bool = False) -> None:
         """Restore the stored state, and start the engine once its incarnation is reserved. `open_node` calls this."""
         config, state, driver, engine = self.config, self._state, self.driver, self.driver.engine
         await restore_services(self.services, config)
@@ -163,11 +163,12 @@ class Components:
         await state.commit_start(incarnation)  # the last step that may fail: a refused start leaves no trace
         # A join token stands in for --join, which also brings back a node that has left.
         rejoins = config.rejoin_after_leave or (state.inheritance is not None and has_join_token(config))
+        stays_out = state.left and config.stay_out and not has_redeemed_token
         effects = engine.start(
             driver.now,
             state.contacts,
             left=state.left and not rejoins,
-            stays_out=state.left and config.stay_out,
+            stays_out=stays_out,
             revocations=revocations,
             former_members=state.store.load_former_members(),
             cursors=state.cursors,
@@ -180,7 +181,7 @@ class Components:
         self.external.publish_all()
         self.completeness.publish_count()
         self.member_list.restore()
-        if state.left and config.stay_out:
+        if stays_out:
             self.seeds.pause()
         elif state.left and rejoins:
             state.put(PersistPresence(left=False))

@@ -3,7 +3,6 @@
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing
-from functools import partial
 from typing import TypeVar, cast
 
 import trio
@@ -24,7 +23,8 @@ from shoal.node.process.inherited_loop import close_event_loop_in_children
 from shoal.node.process.repeat_limit import REPEATS
 from shoal.node.runtime.host import current_host, new_rng, random_bytes, run_in_thread, wall_time
 from shoal.node.storage.secret_file import is_placeholder
-from shoal.node.storage.state import State, open_state
+from shoal.node.storage.state import Enrollment, State, open_state
+from shoal.node.storage.store import Store
 from shoal.node.transport.driver import CipherLink, Driver
 from shoal.node.transport.nonce_bytes import draw_nonce_bytes
 from shoal.node.transport.resolver import advertise_address
@@ -34,9 +34,10 @@ from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.license import License
 from shoal.protocol.security.datagram import DatagramCipher
-from shoal.protocol.security.identity import StatementSigner
+from shoal.protocol.security.identity import Identity, StatementSigner
 from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.swim.engine import Engine
+from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.members.admission import Terms
 from shoal.protocol.swim.own_record import Profile, first_incarnation
 from shoal.protocol.version import PROTOCOL
@@ -98,7 +99,15 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
     if config.license is not None:
         read_license_file(config.license, trusted_issuers(config))  # refused before anything is created
     key_file = None if config.key_file is None or is_placeholder(config.key_file) else config.key_file
-    state = await open_state(config.data_dir, key_file, partial(enroll, config))
+    has_redeemed_token = False
+
+    async def redeem_token(store: Store, identity: Identity, given: Keyring | None) -> Enrollment | None:
+        nonlocal has_redeemed_token
+        enrollment = await enroll(config, store, identity, given)
+        has_redeemed_token = enrollment is not None
+        return enrollment
+
+    state = await open_state(config.data_dir, key_file, redeem_token)
     config = config.replace(data_dir=state.data_dir)
     try:
         warn_about_exposed_files(config)
@@ -107,7 +116,7 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
         datagrams, listener = bind_pair(config.bind)
         with listener, closing(datagrams):
             advertised = advertise_address(datagrams.address, config.advertise)
-            node = await _make_node(config, state, datagrams, advertised, node_type)
+            node = await _make_node(config, state, datagrams, advertised, node_type, has_redeemed_token)
             stream_listener = trio.SocketListener(current_host().to_trio_socket(listener))
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(REPEATS.run)
@@ -130,7 +139,12 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
 
 
 async def _make_node(
-    config: Config, state: State, datagrams: DatagramSocket, advertised: Address, node_type: type[Node] = Node
+    config: Config,
+    state: State,
+    datagrams: DatagramSocket,
+    advertised: Address,
+    node_type: type[Node] = Node,
+    has_redeemed_token: bool = False,
 ) -> Node:
     """Create the components, and start the engine once its incarnation is reserved on disk."""
 
@@ -164,7 +178,7 @@ async def _make_node(
         change_terms(licensing.current)
     node = node_type(config, state, Driver(engine, cipher, verifier, keyring, datagrams), licensing)
     node.follow_log_level()
-    await node.start_engine(incarnation)
+    await node.start_engine(incarnation, has_redeemed_token=has_redeemed_token)
     return node
 
 

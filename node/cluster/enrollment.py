@@ -2,6 +2,7 @@
 
 A new host redeems its token while the data directory is being opened (`enroll`). A member starts without the issuer,
 and redeems a token only if its keys are rejected (`renew_keys_on_rejection`), so one can stay in the configuration.
+A node that has left and stays out redeems a token only if it is new, which brings the node back.
 """
 
 import logging
@@ -16,10 +17,11 @@ from shoal.node.config.config import Config
 from shoal.node.config.inherited import read_shared_settings
 from shoal.node.config.parse import reported_at
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
+from shoal.node.process.regular_file import read_start
 from shoal.node.runtime.decoding import decode_text
 from shoal.node.runtime.host import random_bytes
 from shoal.node.storage.credential import locate_secret
-from shoal.node.storage.file import sync_path
+from shoal.node.storage.file import replace_file, sync_path
 from shoal.node.storage.secret_file import is_placeholder, parse_secret
 from shoal.node.storage.state import Enrollment, State, find_cluster, may_switch_cluster
 from shoal.node.storage.store import Inheritance, Store
@@ -56,6 +58,8 @@ RETRY_FOR_S = 30.0
 RETRY_EVERY_S = 1.0
 OPTIONAL_ATTEMPT_S = 1.0
 """How long a start that can do without the issuer waits for it."""
+SPARE_TOKEN_FILE_NAME = "spare-token.id"
+"""The ID of a join token that this node had as a member and did not need. After a leave, that token is not new."""
 
 _ADVICE = "create another with `shoal join-token create`"
 _REJECTIONS = {
@@ -102,8 +106,16 @@ async def enroll(config: Config, store: Store, identity: Identity, given: Keyrin
     if given is not None and given.cluster_id != token.cluster_id:
         raise InvalidRequest(f"{config.key_file} and the join token belong to different clusters: remove one of them")
     if cluster_id == token.cluster_id:
-        is_member = store.load_contacts() and (inherited or (given is not None and not store.load_own().left))
-        if is_member or token.issuer == identity.id or (inherited and inherited.token_id == token.id):
+        is_spent = inherited is not None and inherited.token_id == token.id
+        if is_spent or token.issuer == identity.id:
+            return None
+        has_left = store.load_own().left
+        is_member = store.load_contacts() and (inherited or (given is not None and not has_left))
+        stays_out = config.stay_out and has_left
+        if config.stay_out and is_member and not has_left:
+            _record_spare_token(store, token)
+        is_needless = _is_spare_token(store, token) if stays_out and not lacks_settings else is_member
+        if is_needless:
             return None
         if not lacks_settings:  # it never reached a member, has left, or has never inherited any settings
             try:
@@ -120,6 +132,22 @@ async def enroll(config: Config, store: Store, identity: Identity, given: Keyrin
             f"{format_ulid(token.cluster_id)}: remove the token, or use a different --data-dir"
         )
     return await _redeem(config, token, store, identity, RETRY_FOR_S)
+
+
+def _is_spare_token(store: Store, token: JoinToken) -> bool:
+    try:
+        return read_start(store.path.parent / SPARE_TOKEN_FILE_NAME, len(token.id)) == token.id.encode()
+    except OSError:
+        return False
+
+
+def _record_spare_token(store: Store, token: JoinToken) -> None:
+    if _is_spare_token(store, token):
+        return
+    try:
+        replace_file(store.path.parent / SPARE_TOKEN_FILE_NAME, token.id.encode(), sync=True)
+    except OSError as error:
+        _log.warning("cannot record the unused join token, so remove it before this node leaves: %s", error)
 
 
 def renew_keys_on_rejection(config: Config, state: State, driver: Driver, join: Join) -> Join:

@@ -328,8 +328,9 @@ class Config:
     rejoin_after_leave: Annotated[bool, Setting(Kind.FLAG,
         "When restarted after a graceful leave, rejoin through remembered peers, even without --join.")] = False
     stay_out: Annotated[bool, Setting(Kind.FLAG,
-        "When restarted after a graceful leave, stay out of the cluster until `shoal join` or `shoal peers add` "
-        "brings the node back. Overrides --join and --rejoin-after-leave.")] = False
+        "When restarted after a graceful leave, stay out of the cluster until `shoal join`, `shoal peers add` or a "
+        "new join token brings the node back. Overrides --join and --rejoin-after-leave. Under systemd, the variable "
+        "is ignored if --rejoin-after-leave or --leave-on-terminate is on.")] = False
     reap_after: Annotated[float, Setting(Kind.DURATION,
         "How long failed and left members stay on the member list.")] = DAY_S
     """Seconds."""

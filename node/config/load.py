@@ -101,6 +101,9 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
     sources |= {RENAMED.get(key, key): Source("variable", (BY_KEY | ALIASES)[key].variable) for key in variables}
     sources |= {key: Source("flag", BY_KEY[key].flag) for key in from_flags}
     config = Config.from_read({**(files.settings if files else {}), **from_environ, **from_flags}, environ)
+    if _yields_stay_out(config, sources, environ):
+        config = replace(config, stay_out=False)
+        sources["stay_out"] = Source("default")
     if files is not None:
         definitions = files.definitions.finish(scripts_enabled=config.enable_script_checks)
         config = replace(config, definitions=definitions, handlers=files.handlers, files=files.files)
@@ -108,6 +111,15 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
         definitions = replace(config.definitions, warnings=(*doubts, *config.definitions.warnings))
         config = replace(config, definitions=definitions)
     return Loaded(config, sources, files.definitions.files if files else {})
+
+
+def _yields_stay_out(config: Config, sources: Mapping[str, Source], environ: Mapping[str, str]) -> bool:
+    """Return whether `stay_out` is only the systemd unit's default, and the operator's settings contradict it.
+
+    A node that leaves whenever it is stopped would otherwise not come back from a restart.
+    """
+    is_from_unit = sources["stay_out"].kind == "variable" and bool(environ.get("NOTIFY_SOCKET"))
+    return is_from_unit and (config.rejoin_after_leave or config.leave_on_terminate)
 
 
 def _doubt_tags(tags: Mapping[str, str], source: Source) -> list[str]:
