@@ -55,7 +55,7 @@ def configure(level: str, *, as_json: bool) -> None:
 
 def print_error(line: str) -> None:
     """Write a plain line to standard error without blocking on it."""
-    StandardStreamHandler(sys.stderr).handle(logging.makeLogRecord({"msg": line}))
+    StandardStreamHandler(sys.stderr).handle(logging.makeLogRecord({"msg": line, "levelno": logging.ERROR}))
 
 
 def set_level(level: str) -> None:

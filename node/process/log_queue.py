@@ -30,6 +30,8 @@ from io import BytesIO, StringIO
 from queue import SimpleQueue
 from typing import Final, TextIO
 
+from shoal.node.process.systemd import add_priority, is_journal
+
 RECORDS_MAX: Final = 4096
 """Records waiting for one handler, besides the batch that its thread is writing."""
 WAIT_MAX_S: Final = 0.05
@@ -53,6 +55,15 @@ class StandardStreamHandler(logging.StreamHandler[TextIO]):
     """
 
     never_blocks = True
+
+    def __init__(self, stream: TextIO) -> None:
+        super().__init__(stream)
+        self._is_journal = is_journal(stream)
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Format a record, with its priority if the stream is the journal."""
+        text = super().format(record)
+        return add_priority(text, record.levelno) if self._is_journal else text
 
     def handle(self, record: logging.LogRecord) -> bool:
         """Queue a record."""

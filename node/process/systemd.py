@@ -1,4 +1,4 @@
-"""systemd's sd_notify protocol, without libsystemd. See sd_notify(3) and sd_watchdog_enabled(3).
+"""systemd's sd_notify protocol and log priorities, without libsystemd. See sd_notify(3) and sd_watchdog_enabled(3).
 
 Each message is a datagram of KEY=VALUE lines to the Unix socket in $NOTIFY_SOCKET. A leading "@" selects Linux's
 abstract namespace. If the variable is unset, nothing is sent.
@@ -10,11 +10,31 @@ import re
 import socket
 import time
 from collections.abc import Mapping
+from typing import TextIO
 
 STATUS_LENGTH_MAX = 200
 """One line in `systemctl status`."""
 
+_PRIORITIES = ((logging.CRITICAL, 2), (logging.ERROR, 3), (logging.WARNING, 4), (logging.INFO, 6))
+"""The syslog priority from each level up."""
+_DEBUG_PRIORITY = 7
+
 _log = logging.getLogger("shoal.agent")
+
+
+def is_journal(stream: TextIO | None) -> bool:
+    """Return whether a stream is connected to journald. $JOURNAL_STREAM alone may be inherited, so it is compared."""
+    try:
+        status = None if stream is None else os.fstat(stream.fileno())
+    except (OSError, ValueError):  # closed, or in memory
+        return False
+    return status is not None and os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
+
+
+def add_priority(text: str, level: int) -> str:
+    """Start each line with the prefix that journald turns into its priority. See sd-daemon(3)."""
+    priority = next((priority for lowest, priority in _PRIORITIES if level >= lowest), _DEBUG_PRIORITY)
+    return "\n".join(f"<{priority}>{line}" for line in text.split("\n"))
 
 
 class Notifier:

@@ -1,13 +1,16 @@
 """Commands that run nodes: agent, up."""
 
+import logging
 import os
 import sys
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import click
 
 from shoal.cli.lazy_group import print_option
+from shoal.cli.output import print_text
 from shoal.cli.parameter import PathParam
 from shoal.cli.root import Failure
 from shoal.node.config.flags import SettingsCommand, config_flags
@@ -16,6 +19,8 @@ from shoal.node.config.parse import ConfigError
 from shoal.node.process import parent_death
 from shoal.node.process.early_hangup import defer_hangup
 from shoal.node.process.init import fork_if_init
+from shoal.node.process.systemd import add_priority, is_journal
+from shoal.protocol.escape import escape
 
 SUMMARY = """Usage: shoal agent [OPTIONS]
 
@@ -44,6 +49,10 @@ class BadSetting(Failure):
     """An invalid setting. Unlike click's usage errors it prints no usage text, which would bury the message."""
 
     exit_code = 2
+
+    def show(self, file: Any = None) -> None:
+        line = f"shoal: {escape(self.format_message())}"
+        print_text(add_priority(line, logging.ERROR) if is_journal(sys.stderr) else line, err=True)
 
 
 @click.command(cls=SettingsCommand)
