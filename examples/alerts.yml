@@ -114,7 +114,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The HTTPS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          runbook: "Replace the files that `http_tls_cert` and `http_tls_key` name, then send the agent SIGHUP."
+          runbook: "Replace the files that `http_tls_cert` and `http_tls_key` name, then restart the agent. SIGHUP is enough if its user can read the key file."
       - alert: ShoalReloadRefused
         expr: shoal_config_reloaded == 0
         for: 1m

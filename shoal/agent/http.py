@@ -19,7 +19,7 @@ import trio
 from shoal.agent.activation import NO_SOCKETS, Inherited
 from shoal.agent.offering import offer_metrics
 from shoal.agent.reload import PrepareTls
-from shoal.agent.tls import certificate_expiry, leaf_certificate, open_tls
+from shoal.agent.tls import certificate_expiry, leaf_certificate, open_tls, reopen_tls
 from shoal.api.facade import Facade
 from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
 from shoal.api.http.request import Request
@@ -169,7 +169,7 @@ async def open_listeners(
     await offer_metrics(facade, config, facade.http, consul_http)
 
     def prepare_tls(fresh: Config) -> Callable[[], None]:
-        renewed, certificate, expires_at = open_tls(fresh), leaf_certificate(fresh), certificate_expiry(fresh)
+        renewed, certificate, expires_at = reopen_tls(fresh), leaf_certificate(fresh), certificate_expiry(fresh)
 
         def apply() -> None:
             if tls is not None and renewed is not None:

@@ -44,6 +44,22 @@ def open_tls(config: Config) -> ssl.SSLContext | None:
         raise ConfigError(str(error)) from None
 
 
+def reopen_tls(config: Config) -> ssl.SSLContext | None:
+    """Like `open_tls`, for a reload. The error says so if only a restart can read a new key."""
+    key = config.http_tls_key
+    with reported_at("http_tls_key"):
+        is_copy = key is not None and locate_secret(key) != key
+    try:
+        return open_tls(config)
+    except ConfigError as error:
+        if not is_copy:
+            raise
+        raise ConfigError(
+            f"{error}; systemd copies {key} only when the service starts, so to use a new key, "
+            "run `systemctl restart shoal`"
+        ) from None
+
+
 def leaf_certificate(config: Config) -> str | None:
     """Return the server's own certificate as PEM, without the chain or key in the same file. None if TLS is off.
 

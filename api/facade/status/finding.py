@@ -73,7 +73,10 @@ ADVICE: Final[dict[str, str]] = {
     Kind.DISK_FAILING: "Free up space or repair the disk. The node then recovers by itself.",
     Kind.WEBHOOK_BACKLOG: "Check the receiver. `shoal logs` on that member shows the error.",
     Kind.RELOAD_REJECTED: "Run `shoal reload` on that member to see the error, and fix it before the next restart.",
-    Kind.CERTIFICATE_EXPIRING: "Replace the certificate and key files, and run `shoal reload` on that member.",
+    Kind.CERTIFICATE_EXPIRING: (
+        "Replace the certificate and key files, and restart that member's agent. "
+        "`shoal reload` is enough if the agent's user can read the key file."
+    ),
     Kind.TOKEN_EXPIRING: "Replace it with `shoal token create`, and remove the old one with `shoal token revoke`.",
     Kind.LICENSE_EXPIRING: "Run `shoal license apply FILE` with the renewed license on every member.",
 }

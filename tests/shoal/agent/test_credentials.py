@@ -4,15 +4,18 @@ import os
 from dataclasses import replace
 
 import pytest
+import trio
 
 from shoal.agent.handlers.webhook import check_webhook
 from shoal.agent.handlers.webhook_sender import read_secrets
+from shoal.agent.http import open_listeners
 from shoal.agent.rpc import read_rpc_secret
 from shoal.agent.tls import open_tls
 from shoal.node.config.config import Config
 from shoal.node.config.handlers import parse_spec
 from shoal.node.storage.credential import locate_secret
 from shoal.protocol.error import InvalidRequest
+from tests.api.memory_node import MemoryNode
 from tests.support.certificate import make_certificate
 
 SECRET = "A" * 32
@@ -69,3 +72,16 @@ def test_a_stale_credential_is_reported_once(files, caplog):
     os.utime(files[1], (1, 1))
     assert locate_secret(files[0]) == locate_secret(files[0]) == files[1]
     assert [record.levelname for record in caplog.records] == ["WARNING"]
+
+
+async def test_reload_of_a_renewed_certificate_advises_a_restart(files, tmp_path, nursery):
+    certificate, key = make_certificate(tmp_path)
+    key.replace(files[1])
+    config = Config.local(data_dir=tmp_path, http="127.0.0.1:0", http_tls_cert=certificate, http_tls_key=files[0])
+    listening = await open_listeners(nursery, MemoryNode(), config, trio.Event())
+    listening.prepare_tls(config)
+    make_certificate(tmp_path)
+    key.replace(files[0])
+    os.utime(files[0], (1, 1))  # as after `cp -p`, so that its age does not reveal the change
+    with pytest.raises(InvalidRequest, match="systemctl restart"):
+        listening.prepare_tls(config)
