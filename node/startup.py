@@ -27,7 +27,7 @@ from shoal.node.storage.state import Enrollment, State, open_state
 from shoal.node.storage.store import Store
 from shoal.node.transport.driver import CipherLink, Driver
 from shoal.node.transport.nonce_bytes import draw_nonce_bytes
-from shoal.node.transport.resolver import advertise_address
+from shoal.node.transport.resolver import advertise_address, default_bind_host
 from shoal.node.transport.udp import DatagramSocket, bind_pair
 from shoal.node.version import VERSION
 from shoal.protocol.address import Address
@@ -113,7 +113,7 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
         warn_about_exposed_files(config)
         if state.inheritance is not None:
             config = inherit_settings(config, state.inheritance.settings)
-        datagrams, listener = bind_pair(config.bind)
+        datagrams, listener = bind_pair(_choose_bind(config, state))
         with listener, closing(datagrams):
             advertised = advertise_address(datagrams.address, config.advertise)
             node = await _make_node(config, state, datagrams, advertised, node_type, has_redeemed_token)
@@ -136,6 +136,13 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
         if not log_queue.is_flushed():
             with trio.CancelScope(shield=True):  # other nodes may share this event loop, so wait in a thread
                 await run_in_thread(log_queue.flush)
+
+
+def _choose_bind(config: Config, state: State) -> Address:
+    if not config.has_default_bind:
+        return config.bind
+    peer_hosts = [contact.address.host for contact in state.contacts]
+    return Address(default_bind_host(config.advertise, peer_hosts), config.bind.port)
 
 
 async def _make_node(

@@ -49,6 +49,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            # The pod's primary address. If it is an IPv6 address, the node gossips over IPv6.
+            - name: SHOAL_ADVERTISE
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
             - name: SHOAL_JOIN
               value: shoal # the headless service, which resolves to all pods
             - name: SHOAL_STOP_GRACE
@@ -58,7 +63,7 @@ spec:
             # Listen beyond loopback for the kubelet's probes. With ACLs on, most routes need a token, but the probes
             # and a few read-only routes do not; docs/tokens.md lists them.
             - name: SHOAL_HTTP
-              value: 0.0.0.0:4646
+              value: "[::]:4646" # IPv6 and IPv4
             - name: SHOAL_ACL
               value: "true"
             - name: SHOAL_JOIN_REQUIRES_TOKEN

@@ -190,7 +190,7 @@ class Config:
         "the host name")] = field(default_factory=default_name)
     bind: Annotated[Address, Setting(Kind.BIND,
         "Address or interface name to listen on for gossip, over both UDP and TCP. Port 0 picks a free "
-        "port.")] = DEFAULT_BIND
+        "port. On an IPv6-only host, or with an IPv6 --advertise, the default is [::]:7946.")] = DEFAULT_BIND
     advertise: Annotated[Address | None, Setting(Kind.BIND,
         "Address that other members use to reach this node, for example behind NAT, or an interface name. Port 0 means "
         "the bound port.",
@@ -292,7 +292,8 @@ class Config:
     http_tls_cert: Annotated[Path | None, Setting(Kind.PATH,
         "Certificate chain (PEM). Setting it enables HTTPS.", is_reloaded=True)] = None
     http_tls_key: Annotated[Path | None, Setting(Kind.PATH,
-        "Private key (PEM) for the HTTPS certificate.", is_reloaded=True)] = None
+        "Private key (PEM) for the HTTPS certificate. Under systemd, a new key that only root can read needs a "
+        "restart.", is_reloaded=True)] = None
     http_tls_client_ca: Annotated[Path | None, Setting(Kind.PATH,
         "CA certificates (PEM). If set, clients must present a certificate signed by one of them.",
         is_reloaded=True)] = None
@@ -427,6 +428,11 @@ class Config:
         """Return a copy with some settings changed, validated as in `lan`."""
         read = read_values(settings, "Config.replace")
         return replace(self, given=self.given.union(read), **read)
+
+    @property
+    def has_default_bind(self) -> bool:
+        """Whether the node may choose the IP version of its gossip address."""
+        return self.bind == DEFAULT_BIND and "bind" not in self.given
 
     @property
     def serves_http(self) -> bool:

@@ -113,8 +113,16 @@ def bind_both(
 
 
 def listen_tcp(address: Address, *, ipv6_only: bool = False) -> socket.socket:
-    """Return a listening socket. Without `ipv6_only`, `bind_dual_stack` decides whether `::` includes IPv4."""
-    return bind_dual_stack(address, lambda only: bind_socket(address, socket.SOCK_STREAM, only or ipv6_only))
+    """Return a listening socket. Without `ipv6_only`, `bind_dual_stack` decides whether `::` includes IPv4.
+
+    On a kernel without IPv6, every address means every IPv4 address, so one configuration suits all machines.
+    """
+    try:
+        return bind_dual_stack(address, lambda only: bind_socket(address, socket.SOCK_STREAM, only or ipv6_only))
+    except OSError as error:
+        if error.errno != errno.EAFNOSUPPORT or ipv6_only or not is_dual_stack(address):
+            raise
+    return bind_socket(Address("0.0.0.0", address.port), socket.SOCK_STREAM, False)
 
 
 def grow_receive_buffer(udp: socket.socket, size: int) -> None:

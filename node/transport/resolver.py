@@ -1,9 +1,10 @@
 """Name resolution, and the choice of this machine's addresses to bind and advertise."""
 
 import socket
+from collections.abc import Collection
 from contextlib import suppress
 from functools import partial
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 
 import trio
 
@@ -26,7 +27,8 @@ limiter and cannot starve the threads that write files."""
 _ROUTE_PROBES = {4: "192.0.2.1", 6: "2001:db8::1"}
 """Documentation addresses (RFC 5737, RFC 3849): the kernel picks a route to them, and no packet is sent."""
 _ROUTE_PROBE_PORT = 9
-
+_OUTBOUND_ONLY = (ip_network("169.254.0.0/16"), ip_network("192.0.0.0/29"))
+"""IPv6 networks give a host such an address (link-local, or RFC 7335's) so that it can reach IPv4 servers."""
 
 _NO_SUCH_NAME = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
 """The resolver's errors for a name without an address; all others are temporary."""
@@ -40,6 +42,31 @@ def is_wildcard(address: Address) -> bool:
 def ip_versions(bound: Address) -> tuple[int, ...]:
     """Return the IP versions that a socket bound to this address receives, its own first. `::` receives both."""
     return (6, 4) if is_dual_stack(bound) else (ip_address(bound.host).version,)
+
+
+def is_ipv6_only() -> bool:
+    """Return whether this machine has an IPv6 default route, and no IPv4 one with an address that others can reach."""
+    ipv4 = default_route_host(4)
+    has_ipv4 = ipv4 is not None and not any(ip_address(ipv4) in network for network in _OUTBOUND_ONLY)
+    return not has_ipv4 and default_route_host(6) is not None
+
+
+def default_bind_host(advertise: Address | None, peer_hosts: Collection[str] = ()) -> str:
+    """Return the wildcard to bind if none is configured: `::` if the node needs IPv6, and otherwise 0.0.0.0."""
+    if advertise is not None:
+        needs_ipv6 = ":" in advertise.host
+    else:
+        # IPv6 may be up before DHCP has finished, and such peers could not reach an IPv6 address.
+        has_only_ipv4_peers = bool(peer_hosts) and not any(":" in host for host in peer_hosts)
+        needs_ipv6 = not has_only_ipv4_peers and is_ipv6_only()
+    return "::" if needs_ipv6 else "0.0.0.0"
+
+
+def local_listener(address: Address | None) -> Address | None:
+    """Return a listener's address as local clients should see it. `::` can be bound even where `::1` is disabled."""
+    if address is not None and is_dual_stack(address) and not is_own_host("::1"):
+        return Address("0.0.0.0", address.port)
+    return address
 
 
 def advertise_address(bound: Address, advertise: Address | None) -> Address:

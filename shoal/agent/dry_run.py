@@ -17,6 +17,7 @@ from shoal.node.cluster.discovery import require_mdns
 from shoal.node.cluster.license import open_licensing, trusted_issuers
 from shoal.node.cluster.license_file import read_license_file
 from shoal.node.config.config import Config
+from shoal.node.runtime.sockets import is_dual_stack
 from shoal.node.services.inventory import Inventory
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.services.restore import restore_services
@@ -25,7 +26,7 @@ from shoal.node.storage.preview import preview_store
 from shoal.node.storage.services import ServiceStore
 from shoal.node.storage.state import check_cluster, read_stored_keyring, surviving_changes
 from shoal.node.storage.store import Store
-from shoal.node.transport.resolver import advertise_address, ip_versions, is_own_host, is_wildcard
+from shoal.node.transport.resolver import advertise_address, default_bind_host, ip_versions, is_own_host, is_wildcard
 from shoal.node.version import VERSION
 from shoal.protocol.address import PORT_MAX, Address
 from shoal.protocol.error import InvalidRequest
@@ -68,6 +69,8 @@ def check_on_this_machine(config: Config) -> None:
     Raises:
         InvalidRequest, StoreError: the agent would not start.
     """
+    if config.has_default_bind:
+        config = config.replace(bind=Address(default_bind_host(config.advertise), config.bind.port))
     _check_listeners(config)
     advertised = _find_advertised(config)
     if (store := preview_store(config.data_dir)) is not None:
@@ -108,7 +111,8 @@ def _check_listeners(config: Config) -> None:
     given["--dns"] = config.dns
     listeners = {flag: address for flag, address in given.items() if address is not None}
     for flag, address in listeners.items():
-        if not is_own_host(address.host):
+        falls_back_to_ipv4 = is_dual_stack(address) and flag not in ("--bind", "--dns")
+        if not (falls_back_to_ipv4 or is_own_host(address.host)):
             raise InvalidRequest(f"{flag}: cannot listen on {address}: this machine has no such address")
     for (flag, first), (other_flag, second) in combinations(listeners.items(), 2):
         versions = ip_versions(first) if flag == "--bind" else (ip_address(first.host).version,)

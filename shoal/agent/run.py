@@ -31,6 +31,7 @@ from shoal.node.startup import StartFailed, bring_up
 from shoal.node.storage.data_files import KEY_FILE_NAME
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.http_url import local_url, publish_certificate, publish_url
+from shoal.node.transport.resolver import local_listener
 from shoal.protocol.error import InvalidRequest, first_error
 from shoal.protocol.escape import escape
 
@@ -115,7 +116,7 @@ class _Agent:
                         urls = await self._start_listeners(nursery, servers)
                     except InvalidRequest as error:
                         raise StartFailed(str(error)) from None
-                    self._url = local_url(self._facade.http, is_tls=bool(self._config.http_tls_cert))
+                    self._url = local_url(local_listener(self._facade.http), is_tls=bool(self._config.http_tls_cert))
                     # First, so that a command that finds the URL finds both.
                     self._record_certificate(self._certificate)
                     stack.enter_context(publish_url(node.config.data_dir, self._url))

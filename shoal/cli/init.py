@@ -38,7 +38,7 @@ revocation_operator_key = "{public_key}"
 cluster_tokens = true
 
 # Let Prometheus discover and scrape this node from another host.
-http = "0.0.0.0:4646"
+http = "{wildcard}:4646"
 offer_metrics = true
 
 # Without TLS, tokens travel in cleartext. The certificate must list this host's IP address.
@@ -110,6 +110,7 @@ def _write_files(directory: Path, has_sample: bool) -> None:
     """Write all three files, or leave everything as it was."""
     from shoal.node.storage.file import sync_path, write_new_file
     from shoal.node.storage.key_file import write_key_file, write_signing_key
+    from shoal.node.transport.resolver import is_ipv6_only
     from shoal.protocol.license.signing_key import format_public_key
 
     def quoted(name: str) -> str:
@@ -131,6 +132,7 @@ def _write_files(directory: Path, has_sample: bool) -> None:
         text = TEMPLATE.format(
             key_file=quoted(CLUSTER_KEY),
             public_key=format_public_key(operator.public_key),
+            wildcard="[::]" if is_ipv6_only() else "0.0.0.0",
             certificate=quoted("tls.crt"),
             tls_key=quoted("tls.key"),
         )

@@ -41,9 +41,9 @@ def pod_container() -> dict[str, Any]:
     return dict(container)
 
 
-def pod_environ(name: str, namespace: str = "default") -> dict[str, str]:
+def pod_environ(name: str, namespace: str = "default", ip: str = "127.0.0.1") -> dict[str, str]:
     """Return the variables of a pod's container, as Kubernetes sets them: `$(NAME)` refers to an earlier one."""
-    fields = {"metadata.name": name, "metadata.namespace": namespace}
+    fields = {"metadata.name": name, "metadata.namespace": namespace, "status.podIP": ip}
     environ: dict[str, str] = {}
     for each in pod_container()["env"]:
         if "value" in each:

@@ -52,6 +52,7 @@ def pods(network: NamespaceNetwork, tmp_path: Path) -> Iterator[Cluster]:
 def _place(pod: AgentProcess, network: NamespaceNetwork, host: int, address: int) -> None:
     """Change the address of a pod's host, as a rescheduled pod gets another one."""
     network.lease(host, address_of(address))
+    pod.environ = pod.environ | {"SHOAL_ADVERTISE": address_of(address)}
     pod.bind, pod.http_bind = "0.0.0.0:7946", f"{address_of(address)}:4646"
 
 

@@ -1,5 +1,6 @@
 """IPv6 addresses: brackets before a port, and the zone of a link-local address."""
 
+import errno
 import json
 import re
 import shutil
@@ -15,6 +16,7 @@ from shoal import blocking
 from shoal.api.http.server.listener import ListenConfig, listen
 from shoal.cli.services import _join_address
 from shoal.embedding.instance import Instance
+from shoal.node.runtime.sockets import bind_socket
 from shoal.node.transport.udp import bind_pair
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
@@ -100,3 +102,14 @@ async def test_bad_zone_is_named(host, cause):
         bind_pair(Address(host, 0))
     with pytest.raises(InvalidRequest, match=cause):
         listen(ListenConfig(Address(host, 0), beyond_loopback=True))
+
+
+def test_http_on_every_address_works_on_a_kernel_without_ipv6(monkeypatch):
+    def bind_ipv4_only(address, *arguments):
+        if ":" in address.host:
+            raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
+        return bind_socket(address, *arguments)
+
+    monkeypatch.setattr("shoal.node.runtime.sockets.bind_socket", bind_ipv4_only)
+    with listen(ListenConfig(Address("::", 0), beyond_loopback=True)) as endpoint:
+        assert endpoint.address.host == "0.0.0.0"

@@ -26,6 +26,7 @@ from shoal.node.services.checks.result import Tail
 from shoal.node.services.checks.script import read_tail
 from shoal.node.storage.http_url import local_url
 from shoal.node.transport.http.dial import reason_of
+from shoal.node.transport.resolver import local_listener
 from shoal.protocol.error import InvalidRequest
 
 OUTPUT_SIZE_MAX = 65_536
@@ -65,7 +66,7 @@ async def run_script(
 def agent_environment(config: Config) -> dict[str, str]:
     """Return this process's environment, with defaults that point a script's `shoal` commands at this agent."""
     variables = {**os.environ, "SHOAL_DATA_DIR": str(config.data_dir.absolute())}
-    if url := local_url(config.http, is_tls=bool(config.http_tls_cert)):
+    if url := local_url(local_listener(config.http), is_tls=bool(config.http_tls_cert)):
         variables.setdefault("SHOAL_HTTP_ADDR", url)
     return variables
 

@@ -178,3 +178,12 @@ async def test_resolve_rejects_a_long_name_without_a_lookup(monkeypatch: pytest.
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: pytest.fail("it was asked"))
     with pytest.raises(InvalidRequest, match="not a host name"):
         await Resolver().resolve("\u4e00" * (resolver.HOST_LENGTH_MAX + 1), 1)
+
+
+@pytest.mark.parametrize(
+    ("peers", "expected"), [((), "::"), (("fd00::1", "10.0.0.1"), "::"), (("10.0.0.1",), "0.0.0.0")]
+)
+def test_member_of_an_ipv4_cluster_waits_for_its_ipv4_route(monkeypatch, peers, expected) -> None:
+    """Early in a boot, IPv6 may be up while DHCP is not."""
+    monkeypatch.setattr(resolver, "default_route_host", {6: "fd00::3"}.get)
+    assert resolver.default_bind_host(None, peers) == expected
