@@ -30,8 +30,8 @@ CLIENTS_CACHED_MAX: Final = 1_024
 class Forwarder:
     """Decides who may use the recursors, and what becomes of their replies."""
 
-    def __init__(self, options: Options) -> None:
-        self._recursors = Recursors(options.recursors)
+    def __init__(self, options: Options, recursors: Recursors) -> None:
+        self._recursors = recursors
         self._networks = tuple(map(ip_network, options.recursion_networks))
         self._domains = [dns.name.Name((*domain, "")) for domain in options.domains]
         self._first_labels = [encode_name(domain[:1])[:-1] for domain in options.domains]

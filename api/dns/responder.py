@@ -8,6 +8,7 @@ from collections import OrderedDict
 from dataclasses import dataclass
 from typing import Final
 
+import trio
 from dns.rcode import Rcode
 from dns.rdataclass import RdataClass
 from dns.rdatatype import RdataType
@@ -15,6 +16,7 @@ from dns.rdatatype import RdataType
 from shoal.api.dns.forwarder import Forwarder
 from shoal.api.dns.query import OPCODE, Query
 from shoal.api.dns.records import Answer, decode_name
+from shoal.api.dns.recursors import Recursors
 from shoal.api.dns.response import AA, RA, RD, TCP_SIZE_MAX, is_truncated, pack_response, rcode_of, udp_size
 from shoal.api.dns.reverse import REVERSE_ZONES
 from shoal.api.dns.zone import Options, Sources, Zone
@@ -54,7 +56,12 @@ class Responder:
         self._truncate = options.truncate
         self._zone = Zone(facade, options)
         self._cache: OrderedDict[tuple[bytes, int], _Entry] = OrderedDict()
-        self._forwarder = Forwarder(options) if options.recursors else None
+        self._recursors = Recursors(options.recursors)
+        self._forwarder = Forwarder(options, self._recursors) if options.recursors else None
+
+    async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Host the exchanges with recursors until canceled. If there are any, start this before the first query."""
+        await self._recursors.run(task_status)
 
     def respond_now(self, query: Query, *, is_tcp: bool, client: str = "") -> bytes | None:
         """Return the response if it is an error or is cached; otherwise call `respond`."""
@@ -69,8 +76,7 @@ class Responder:
         Args:
             client: The sender's IP address. Without it, outside names are refused.
         """
-        known = self._answer_now(query)
-        answer: Answer = await run_job(self._build, query) if known is None else known
+        answer = await self._answer(query)
         if self._forwarder is None or not self._needs_recursor(query, answer, client):
             return self._pack(query, answer, is_tcp, client)
         reply = await self._forwarder.respond(query, answer, is_tcp, TCP_SIZE_MAX if is_tcp else udp_size(query))
@@ -78,6 +84,12 @@ class Responder:
             return self._pack(query, reply, is_tcp, client, is_own=bool(answer.outside_target))
         self._count(rcode_of(reply), is_truncated(reply))
         return reply
+
+    async def _answer(self, query: Query) -> Answer:
+        """Return what the catalog alone says."""
+        known = self._answer_now(query)
+        answer: Answer = await run_job(self._build, query) if known is None else known
+        return answer
 
     def _answer_now(self, query: Query) -> Answer | None:
         if error := _check(query):

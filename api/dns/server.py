@@ -18,7 +18,7 @@ from typing import Any, Final
 import trio
 
 from shoal.api.dns.query import QUERY_SIZE_MAX, Query, parse_query, receive_message
-from shoal.api.dns.recursors import ATTEMPT_S, WAITING_MAX
+from shoal.api.dns.recursors import WAITING_MAX
 from shoal.api.dns.responder import Responder
 from shoal.node.runtime.endpoint import Endpoint, host_of
 from shoal.node.runtime.scheduler import yield_if_busy, yield_now
@@ -36,8 +36,8 @@ IDLE_S: Final = 8.0
 """The time that a TCP client has after each query to read the response and send another."""
 LAST_QUERY_S: Final = 0.25
 """At shutdown, how long open connections are still read."""
-DRAIN_S: Final = ATTEMPT_S + 0.5
-"""At shutdown, the time to finish accepted queries. It allows only one failover, because new queries wait meanwhile."""
+DRAIN_S: Final = 2.5
+"""At shutdown, the time to finish accepted queries. It covers a failover but not a timeout: new queries wait."""
 IP_PKTINFO: Final = {"linux": 8, "darwin": 26}.get(sys.platform)
 """The socket module has this constant only since Python 3.12."""
 CONTROL_SIZE: Final = socket.CMSG_SPACE(20)
@@ -95,17 +95,23 @@ class Server:
     ) -> None:
         """Serve until canceled, or until `shutdown` is set and accepted queries are answered. Closes the sockets."""
         with self._udp, self._listening:
-            async with trio.open_nursery() as nursery:
-                async with trio.open_nursery() as readers:
-                    readers.start_soon(self._listening.serve_streams, self._serve_connection, nursery)
-                    readers.start_soon(self._udp.serve, partial(self._read_datagrams, nursery))
-                    task_status.started()
-                    await (trio.Event() if shutdown is None else shutdown).wait()
-                    readers.cancel_scope.cancel()
-                nursery.cancel_scope.deadline = trio.current_time() + DRAIN_S
-                self._read_until = trio.current_time() + LAST_QUERY_S
-                for read in self._reads:
-                    read.deadline = self._read_until
+            async with trio.open_nursery() as background:
+                await background.start(self._responder.run)
+                await self._serve(shutdown, task_status)
+                background.cancel_scope.cancel()
+
+    async def _serve(self, shutdown: trio.Event | None, task_status: trio.TaskStatus[None]) -> None:
+        async with trio.open_nursery() as nursery:
+            async with trio.open_nursery() as readers:
+                readers.start_soon(self._listening.serve_streams, self._serve_connection, nursery)
+                readers.start_soon(self._udp.serve, partial(self._read_datagrams, nursery))
+                task_status.started()
+                await (trio.Event() if shutdown is None else shutdown).wait()
+                readers.cancel_scope.cancel()
+            nursery.cancel_scope.deadline = trio.current_time() + DRAIN_S
+            self._read_until = trio.current_time() + LAST_QUERY_S
+            for read in self._reads:
+                read.deadline = self._read_until
 
     # --- UDP ------------------------------------------------------------------------------------
 

@@ -1,7 +1,9 @@
 """Forwarding to recursors, which are mock servers on loopback."""
 
 import socket
+from contextlib import suppress
 from functools import partial
+from math import ceil
 
 import dns.asyncquery
 import dns.edns
@@ -15,57 +17,20 @@ from dns.rcode import Rcode
 
 from shoal.agent.dns import check_dns, read_options, start_dns
 from shoal.agent.dry_run import check_start
-from shoal.api.dns import recursors, server
+from shoal.api.dns import failures, lookup, recursors, server
 from shoal.api.dns.query import receive_message
 from shoal.api.dns.responder import Responder
+from shoal.api.dns.upstream import PORTS_MAX, RESEND_S
 from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError
 from shoal.node.runtime.sockets import bound_address
-from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.peer_table import FirstSync
 from tests.api.dns.client import Client, texts
+from tests.api.dns.network import IDLE_S
+from tests.api.dns.upstream import ANY_PORT, Upstream, forwarding_client
 from tests.api.memory_node import MemoryNode
 from tests.support.polling import until
-
-ANY_PORT = Address("127.0.0.1", 0)
-
-
-class Upstream:
-    """Answers every question with `records`, over UDP and TCP."""
-
-    def __init__(self, nursery):
-        self.queries, self.extra, self.records = [], [], ["192.0.2.1"]
-        self.rcode, self.is_silent, self.sends_noise = Rcode.NOERROR, False, False
-        udp, listening = server.open_sockets(ANY_PORT)
-        self.address = str(bound_address(listening, ANY_PORT))
-        nursery.start_soon(self._serve_udp, trio.socket.from_stdlib_socket(udp))
-        listener = trio.SocketListener(trio.socket.from_stdlib_socket(listening))
-        nursery.start_soon(trio.serve_listeners, self._serve_tcp, [listener])
-
-    def _respond(self, packet):
-        self.queries.append(query := dns.message.from_wire(packet))
-        response, [question] = dns.message.make_response(query), query.question
-        response.set_rcode(self.rcode)
-        if not self.rcode:
-            response.answer = [dns.rrset.from_text(question.name, 60, "IN", question.rdtype, *self.records)]
-            response.answer += self.extra
-        return response
-
-    async def _serve_udp(self, udp):
-        with udp:
-            while True:
-                packet, peer = await udp.recvfrom(512)
-                wire = self._respond(packet).to_wire(max_size=512, prefer_truncation=True)
-                if self.sends_noise:
-                    await udp.sendto(wire[:5], peer)
-                    await udp.sendto(bytes([wire[0] ^ 1]) + wire[1:-1] + b"\x63", peer)
-                if not self.is_silent:
-                    await udp.sendto(wire, peer)
-
-    async def _serve_tcp(self, stream):
-        packet = await receive_message(stream)
-        await stream.send_all(self._respond(packet).to_wire(max_size=65_535, prepend_length=True))
 
 
 @pytest.fixture
@@ -74,8 +39,8 @@ async def upstream(nursery):
 
 
 @pytest.fixture
-async def client(upstream):
-    return Client(dns_recursors=[upstream.address])
+async def client(nursery, upstream):
+    return await forwarding_client(nursery, upstream)
 
 
 async def test_listener_forwards_over_udp_and_tcp(nursery, upstream):
@@ -126,8 +91,8 @@ async def test_only_outside_names_are_forwarded(client, upstream):
         ("::ffff:10.1.2.3", ["fd00::/8", "10.1.0.0/16"], True), ("10.2.0.1", ["10.1.0.0/16"], False),
     ],
 )  # fmt: skip
-async def test_other_hosts_need_a_listed_network(upstream, address, networks, is_allowed):
-    client = Client(dns_recursors=[upstream.address], dns_recursion_networks=networks, dns_allow_open=True)
+async def test_other_hosts_need_a_listed_network(nursery, upstream, address, networks, is_allowed):
+    client = await forwarding_client(nursery, upstream, dns_recursion_networks=networks, dns_allow_open=True)
     client.address = address
     response = await client.ask("example.test")
     assert response.rcode() == (Rcode.NOERROR if is_allowed else Rcode.REFUSED)
@@ -137,8 +102,8 @@ async def test_other_hosts_need_a_listed_network(upstream, address, networks, is
 
 
 @pytest.mark.parametrize("truncate", [True, False])
-async def test_truncation_is_relayed_unless_it_is_turned_off(upstream, truncate):
-    client = Client(dns_recursors=[upstream.address], dns_truncate=truncate)
+async def test_truncation_is_relayed_unless_it_is_turned_off(nursery, upstream, truncate):
+    client = await forwarding_client(nursery, upstream, dns_truncate=truncate)
     upstream.records = [f"192.0.2.{number}" for number in range(100)]
     assert len((await client.ask("example.test", is_tcp=True)).answer) == 100
     response = await client.ask("example.test")
@@ -148,16 +113,10 @@ async def test_truncation_is_relayed_unless_it_is_turned_off(upstream, truncate)
 
 
 async def test_failing_servers_are_skipped_and_the_order_holds(nursery, upstream, mock_clock):
-    mock_clock.rate = 0.1
+    mock_clock.autojump_threshold = IDLE_S
     silent, refusing = Upstream(nursery), Upstream(nursery)
     silent.is_silent, refusing.rcode = True, Rcode.REFUSED
-    client = Client(dns_recursors=[silent.address, refusing.address, upstream.address])
-
-    async def expire():
-        await until(lambda: silent.queries, 10)
-        mock_clock.jump(recursors.ATTEMPT_S)
-
-    nursery.start_soon(expire)
+    client = await forwarding_client(nursery, silent, refusing, upstream)
     assert await client.lookup("a.test") == ["192.0.2.1"]
     silent.is_silent, silent.records = False, ["192.0.2.7"]
     assert await client.lookup("a.test") == ["192.0.2.7"]
@@ -165,11 +124,13 @@ async def test_failing_servers_are_skipped_and_the_order_holds(nursery, upstream
 
 
 @pytest.fixture
-async def raw():
+async def raw(nursery):
     """A recursor's socket, which the test serves itself, and a client of a node that uses it."""
     with trio.socket.socket(type=socket.SOCK_DGRAM) as udp:
         await udp.bind(("127.0.0.1", 0))
-        yield udp, Client(dns="127.0.0.1:0", dns_recursors=[f"127.0.0.1:{udp.getsockname()[1]}"])
+        client = Client(dns="127.0.0.1:0", dns_recursors=[f"127.0.0.1:{udp.getsockname()[1]}"])
+        await nursery.start(client.responder.run)
+        yield udp, client
 
 
 def reply_to(packet, data=b"\1\2\3\4"):
@@ -181,7 +142,7 @@ def reply_to(packet, data=b"\1\2\3\4"):
 
 @pytest.mark.parametrize("name", ["Example.test", "consul.example.test"])
 @pytest.mark.parametrize(("type", "data"), [("TXT", b""), ("TYPE65280", b"\xc0\xff")])
-async def test_each_client_is_relayed_verbatim_and_forgeries_are_ignored(raw, name, type, data):
+async def test_each_client_is_relayed_verbatim_and_forgeries_are_ignored(raw, mock_clock, name, type, data):
     udp, client = raw
     cookies = [dns.edns.GenericOption(10, bytes([number]) * 8) for number in range(2)]
     packets = [dns.message.make_query(name, type, want_dnssec=True, options=[one]).to_wire() for one in cookies]
@@ -203,7 +164,6 @@ async def test_each_client_is_relayed_verbatim_and_forgeries_are_ignored(raw, na
 
 @pytest.mark.slow
 async def test_many_lookups_share_few_sockets_and_delay_no_other(nursery, raw, mock_clock):
-    mock_clock.rate = 0.05
     udp, client = raw
     address = await start_dns(nursery, client.node, client.node.config, client.node.config.dns)
     held = []
@@ -212,7 +172,7 @@ async def test_many_lookups_share_few_sockets_and_delay_no_other(nursery, raw, m
         for number in range(1_100):
             await program.send(query := dns.message.make_query(f"n{number}.test", "A").to_wire())
             held.append((query, *await udp.recvfrom(512)))
-        assert 1 < len({peer for _, _, peer in held}) <= recursors.PORTS_MAX
+        assert 1 < len({peer for _, _, peer in held}) <= PORTS_MAX
         await program.send(dns.message.make_query("n1.node.consul", "A").to_wire())
         assert texts(dns.message.from_wire(await program.recv(512)).answer) == ["127.0.0.1"]
         for query, packet, peer in reversed(held):
@@ -221,14 +181,15 @@ async def test_many_lookups_share_few_sockets_and_delay_no_other(nursery, raw, m
 
 
 @pytest.fixture
-async def connection(nursery, mock_clock):
+async def connection(nursery):
     """A TCP connection to a node, and an event. Until it is set, the node's recursor holds its reply for slow.test."""
-    mock_clock.rate, release = 0.2, trio.Event()
+    release = trio.Event()
 
     async def serve(stream):
-        if b"slow" in (packet := await receive_message(stream)):
-            await release.wait()
-        await stream.send_all(len(reply := reply_to(packet)).to_bytes(2) + reply)
+        with suppress(EOFError, trio.BrokenResourceError):  # the node closes the slower of two connections
+            if b"slow" in (packet := await receive_message(stream)):
+                await release.wait()
+            await stream.send_all(len(reply := reply_to(packet)).to_bytes(2) + reply)
 
     [listener] = await nursery.start(partial(trio.serve_tcp, serve, 0, host="127.0.0.1"))
     node = MemoryNode(dns="127.0.0.1:0", dns_recursors=[f"127.0.0.1:{listener.socket.getsockname()[1]}"])
@@ -245,7 +206,7 @@ async def receive_name(stream):
     return record.name.to_text(omit_final_dot=True)
 
 
-async def test_slow_lookup_delays_no_other_on_its_connection(connection):
+async def test_slow_lookup_delays_no_other_on_its_connection(connection, mock_clock):
     stream, release = connection
     await send_queries(stream, "slow.test", "fast.test", "n1.node.consul")
     await stream.send_eof()
@@ -275,7 +236,7 @@ async def test_shutdown_does_not_wait_until_a_silent_lookup_fails(raw, mock_cloc
             await udp.recv(512)
             shutdown.set()
             mock_clock.autojump_threshold, start = 0, trio.current_time()
-    assert recursors.ATTEMPT_S < trio.current_time() - start < 2 * recursors.ATTEMPT_S
+    assert 2 < trio.current_time() - start < 4
 
 
 async def test_many_lookups_of_one_name_resolve(client):
@@ -308,12 +269,14 @@ async def test_outside_reverse_names_do_not_depend_on_the_cluster(client, upstre
     assert await client.lookup("9.2.0.192.in-addr.arpa", "PTR") == upstream.records
 
 
-async def test_failure_is_cached_briefly(client, upstream, mock_clock):
+async def test_lasting_failure_is_cached_briefly(client, upstream, mock_clock):
     upstream.rcode = Rcode.SERVFAIL
-    assert await client.lookup("a.test") == "SERVFAIL"
+    for _ in range(3):
+        mock_clock.jump(failures.FAILING_MAX_S / 2)
+        assert await client.lookup("a.test") == "SERVFAIL"
     upstream.rcode = Rcode.NOERROR
     assert await client.lookup("a.test") == "SERVFAIL"
-    mock_clock.jump(recursors.FAILURE_TTL_S)
+    mock_clock.jump(failures.FAILURE_TTL_S)
     assert await client.lookup("a.test") == ["192.0.2.1"]
 
 
@@ -334,7 +297,7 @@ async def test_waiting_queries_are_limited_and_local_names_still_resolve(client,
 
 @pytest.mark.slow
 async def test_loop_between_two_agents_ends(nursery, mock_clock):
-    mock_clock.rate = 10
+    mock_clock.autojump_threshold = IDLE_S
     pairs = [server.open_sockets(ANY_PORT) for _ in range(2)]
     addresses = [bound_address(listening, ANY_PORT) for _, listening in pairs]
     nodes = [MemoryNode(dns_recursors=[str(other)]) for other in reversed(addresses)]
@@ -342,8 +305,9 @@ async def test_loop_between_two_agents_ends(nursery, mock_clock):
         await nursery.start(server.Server(Responder(node, read_options(node.config)), *pair).serve)
     ask = partial(dns.asyncquery.udp, where="127.0.0.1", port=addresses[0].port, timeout=300)
     assert (await ask(dns.message.make_query("loop.test", "A"))).rcode() == Rcode.SERVFAIL
-    await trio.sleep(2 * recursors.LOOKUP_S)
-    assert sum(sum(node.dns_stats.responses.values()) for node in nodes) <= 5  # the client's, and two attempts each
+    await trio.sleep(2 * lookup.LOOKUP_S)
+    responses = sum(sum(node.dns_stats.responses.values()) for node in nodes)
+    assert responses <= 1 + 2 * ceil(lookup.LOOKUP_S / RESEND_S)  # the client's, and the datagrams of one lookup each
 
 
 @pytest.mark.parametrize("listener", ["127.0.0.1:53", "0.0.0.0:53", "[::]:53"])
