@@ -5,6 +5,6 @@ type are encoded once, and cached until the catalog changes. Each query only shu
 
 Reading order: `query` (parsing), `records` (encoding), `names` (what a name means), `hosts` (what an address means),
 `zone` and `reverse` (the records, read from the catalog), `response` (packing), `responder` (the cache) and `server`.
-With `--dns-recursor`, `forwarder` relays queries, `recursors` shares lookups and ends
+With `--dns-recursor`, `forwarder` relays queries, `chain` joins CNAME chains, `recursors` shares lookups and ends
 loops, `lookup` chooses the servers, `failures` says which to skip, and `upstream` has the sockets.
 """

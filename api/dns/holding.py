@@ -5,7 +5,7 @@ from typing import Final
 import trio
 
 from shoal.api.dns.query import Query
-from shoal.api.dns.records import decode_name
+from shoal.api.dns.records import Answer, decode_name
 from shoal.api.dns.responder import Responder
 from shoal.api.dns.zone import Options
 from shoal.api.facade import Facade
@@ -24,11 +24,11 @@ class HoldingResponder(Responder):
     def respond_now(self, query: Query, *, is_tcp: bool, client: str = "") -> bytes | None:
         return None if self._is_held(query) else super().respond_now(query, is_tcp=is_tcp, client=client)
 
-    async def respond(self, query: Query, *, is_tcp: bool, client: str = "") -> bytes:
+    async def _answer(self, query: Query) -> Answer:
         if self._is_held(query):
             with trio.move_on_at(self._hold_until):
                 await self._catalog.sync.wait_readable()
-        return await super().respond(query, is_tcp=is_tcp, client=client)
+        return await super()._answer(query)
 
     def _is_held(self, query: Query) -> bool:
         if self._catalog.sync.is_readable or trio.current_time() >= self._hold_until:

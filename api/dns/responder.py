@@ -57,7 +57,7 @@ class Responder:
         self._zone = Zone(facade, options)
         self._cache: OrderedDict[tuple[bytes, int], _Entry] = OrderedDict()
         self._recursors = Recursors(options.recursors)
-        self._forwarder = Forwarder(options, self._recursors) if options.recursors else None
+        self._forwarder = Forwarder(options, self._recursors, self._answer) if options.recursors else None
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Host the exchanges with recursors until canceled. If there are any, start this before the first query."""

@@ -50,6 +50,11 @@ def is_truncated(response: bytes) -> bool:
     return bool(response[2] & TC >> 8)
 
 
+def encode_opt(payload_size: int, rcode: int, flags: int) -> bytes:
+    """Return an OPT record without options."""
+    return _OPT.pack(_OPT_TYPE, payload_size, rcode >> 4, flags)
+
+
 class _Body:
     """The sections of a response after its question. A record is added together with its glue, or not at all."""
 
@@ -98,7 +103,7 @@ def pack_response(query: Query, answer: Answer, size_max: int, *, flags: int, tr
     """
     opt = b""
     if query.edns is not None:
-        opt = _OPT.pack(_OPT_TYPE, UDP_SIZE_MAX, answer.rcode >> 4, query.edns.flags & DNSSEC_OK)
+        opt = encode_opt(UDP_SIZE_MAX, answer.rcode, query.edns.flags & DNSSEC_OK)
     body = _Body(HEADER.size + len(query.question), size_max - len(opt))
     wanted = min(answer.limit or len(answer.records), len(answer.records))
     if all(map(body.add, answer.aliases)):  # the records that follow an alias point into it
