@@ -111,7 +111,7 @@ async def resolve(server, name="a.test", *, is_tcp=False, attempts=ATTEMPTS, tim
     with trio.socket.socket(type=socket.SOCK_DGRAM) as udp:
         await udp.connect(tuple(server))
         for _ in range(attempts):
-            with trio.move_on_after(timeout_s), suppress(EOFError):
+            with trio.move_on_after(timeout_s), suppress(EOFError, trio.BrokenResourceError):
                 reply = await (_exchange_over_tcp(server, packet) if is_tcp else _exchange(udp, packet))
                 response = dns.message.from_wire(reply)
                 result = response.answer[0][0].to_text() if response.answer else response.rcode().name

@@ -76,8 +76,10 @@ def dnsmasq(tmp_path):
     async def start(_nursery, recursors):
         address = Address("127.0.0.1", free_port())
         command = [
-            *(program, "--no-daemon", "--no-resolv", "--no-hosts", f"--conf-file={config}", "--cache-size=0"),
+            *(program, "--keep-in-foreground", "--pid-file=", "--log-facility=-"),
+            *("--no-resolv", "--no-hosts", f"--conf-file={config}", "--cache-size=0"),
             *("--bind-interfaces", f"--listen-address={address.host}", f"--port={address.port}"),
+            "--min-port=32768",  # its random source ports must not take those of `free_port`
             "--host-record=ready.test,192.0.2.0",
             *(f"--server={one.address.host}#{one.address.port}" for one in recursors),
         ]
