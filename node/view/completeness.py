@@ -228,8 +228,10 @@ class Completeness:
         context = self._context
         silence_s = self._driver.now - context.answered_at
         is_long = silence_s >= ANSWERED_INTERVALS * context.settings.probe_interval_s
-        expects_responses = not self._membership.restarting
-        return expects_responses and is_long and context.answered_at < failed.gone_at
+        if not is_long or context.answered_at >= failed.gone_at:
+            return False
+        has_excuse = any(member.record.stop_grace_s for member in self._listed(*PRESENT))  # it announced a stop
+        return not has_excuse
 
     def _on_members_changed(self, effect: MembersChanged) -> None:
         ids = self._members.follow(effect.ids)
