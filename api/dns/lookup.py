@@ -63,18 +63,20 @@ class Lookup:
         self._attempts: list[Attempt] = []
         self._failures: dict[Attempt, Rcode | None] = {}
         """The latest response code of each attempt that has failed, or None after a network error."""
-        self._sleep = trio.CancelScope()
+        self._changed = trio.Event()
 
     async def run(self, nursery: trio.Nursery) -> None:
         """Set `reply` and `answered_by`. Attempts run in `nursery`, because they may outlast the lookup."""
         try:
             while (wake_at := self._advance(nursery)) is not None:
-                with trio.CancelScope() as self._sleep:
-                    await trio.sleep_until(wake_at)
+                self._changed = trio.Event()
+                with trio.move_on_at(wake_at):
+                    await self._changed.wait()
         finally:
             self.done.set()
             for attempt in self._attempts:
-                attempt.recursor.abandon(attempt)
+                if not attempt.reply:
+                    attempt.recursor.abandon(attempt)
 
     def suspects(self) -> Iterator[Recursor]:
         """After `run`, yield the recursors that failed the lookup in a way that a forwarding loop would explain."""
@@ -136,7 +138,7 @@ class Lookup:
         with attempt.scope:
             while not self.done.is_set():
                 await self._exchange(attempt)
-                self._sleep.cancel()
+                self._changed.set()
                 if attempt.reply:
                     return
                 await trio.sleep(reconnect_s if self._failures[attempt] is None else RESEND_S)
