@@ -46,9 +46,9 @@ ln -s ../lib/shoal/bin/shoal "$root/usr/bin/shoal"
 # --- system files and package metadata ---
 sed -e 's|^DynamicUser=yes|User=shoal|' -e 's|/opt/shoal/bin/shoal|/usr/bin/shoal|' \
     node/shoal.service >"$root/usr/lib/systemd/system/shoal.service"
-install -m 644 deploy/shoal.socket "$root/usr/lib/systemd/system"
-install -m 644 "$here/shoal.toml" "$root/etc/shoal/shoal.toml"
-echo /etc/shoal/shoal.toml >"$root/DEBIAN/conffiles"
+install -m 644 deploy/shoal.socket deploy/shoal-resolved.service "$root/usr/lib/systemd/system"
+# postinst copies the sample to /etc/shoal. As a conffile, it would make dpkg offer to replace the host's settings.
+install -D -m 644 "$here/shoal.toml" "$root/usr/share/shoal/shoal.toml"
 install -m 755 "$here/postinst" "$here/prerm" "$here/postrm" "$root/DEBIAN"
 install -m 644 "$here/lintian-overrides" "$root/usr/share/lintian/overrides/shoal"
 install -m 644 "$here/copyright" "$doc/copyright"
