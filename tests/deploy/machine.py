@@ -9,9 +9,8 @@ import shutil
 import stat
 import subprocess
 import uuid
-from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from shoal.simulations.processes.agent_process import ExpectationFailed
@@ -26,8 +25,10 @@ SHARED = "mnt"
 CGROUP = """
 set -e
 mount --make-rprivate /
-mount -t cgroup -o none,name=systemd cgroup "$1/cgroup"
+mounted=$(findmnt --noheadings --first-only --types cgroup2 --output TARGET) || true
+if [ -n "$mounted" ]; then mount --bind "$mounted" "$1/cgroup"; else mount -t cgroup2 cgroup2 "$1/cgroup"; fi
 """
+"""A second mount of the hierarchy would reset the options of the host's."""
 ENTER = f"""{CGROUP}
 mkdir "$1/cgroup/$2"
 echo $$ >"$1/cgroup/$2/cgroup.procs"
@@ -37,12 +38,33 @@ exec unshare --cgroup sh -c "$3" sh "$1"
 CLEAN_UP = f"""{CGROUP}
 test ! -e "$1/cgroup/$2" || find "$1/cgroup/$2" -depth -type d -delete
 """
-MASKED = "timers.target systemd-sysctl.service systemd-modules-load.service systemd-timesyncd.service"
-"""Units that would look for updates, or change the kernel that the machine shares with its host."""
-BOOT = f"""
+DISK = """
 set -e
 mount -t tmpfs tmpfs "$1/layer"
 mkdir "$1/layer/upper" "$1/layer/work" "$1/layer/root"
+echo mounted
+exec cat
+"""
+"""Holds what the machine wrote, across reboots, until standard input closes."""
+MASKED = """timers.target getty.target systemd-logind.service systemd-sysctl.service systemd-modules-load.service \
+    systemd-timesyncd.service"""
+"""Units that would look for updates, or use the kernel and the terminals that the machine shares with its host."""
+FIRST_BOOT = f"""
+rm -rf etc/systemd/system/*.wants etc/systemd/system/*.requires etc/rc?.d/S*  # the host's own services
+rm -rf etc/apt/sources.list etc/apt/sources.list.d/* etc/apt/apt.conf.d/* var/lib/apt/lists/*
+rm -f etc/dpkg/dpkg.cfg etc/dpkg/dpkg.cfg.d/*  # which may answer dpkg's questions
+rm -f var/lib/man-db/auto-update etc/resolv.conf
+touch etc/resolv.conf
+echo 'APT::Get::Assume-Yes "true";' >etc/apt/apt.conf.d/yes
+mkdir -p etc/systemd/resolved.conf.d
+printf '[Resolve]\\nFallbackDNS=\\nLLMNR=no\\nMulticastDNS=no\\n' >etc/systemd/resolved.conf.d/isolated.conf
+cp {SHARED}/hostname etc/hostname
+echo "127.0.1.1 $(cat etc/hostname)" >>etc/hosts
+if [ -n "$(ls {SHARED}/base)" ]; then DEBIAN_FRONTEND=noninteractive apt-get install /{SHARED}/base/*.deb; fi
+rm -f usr/sbin/policy-rc.d
+"""
+BOOT = f"""
+set -e
 mount -t overlay overlay -o "lowerdir=/,upperdir=$1/layer/upper,workdir=$1/layer/work" "$1/layer/root"
 mount --bind "$1/shared" "$1/layer/root/{SHARED}"
 while read -r target source; do
@@ -51,61 +73,124 @@ while read -r target source; do
 done <"$1/mounts"
 cd "$1/layer/root"
 mount -t proc proc proc
+mount --bind -o ro proc/sys proc/sys
 mount -t sysfs -o ro sysfs sys
-mount -t tmpfs tmpfs run
+mount -t tmpfs -o mode=755 tmpfs run
 mount -t tmpfs tmpfs tmp
 mount -t tmpfs -o mode=700 tmpfs root  # hides any data directory that root has on the host
-mount -t tmpfs tmpfs sys/fs/cgroup
-mkdir sys/fs/cgroup/systemd
-mount -t cgroup -o none,name=systemd cgroup sys/fs/cgroup/systemd
+mount -t cgroup2 cgroup2 sys/fs/cgroup
 mount -t tmpfs -o mode=755 tmpfs dev
 mkdir dev/shm dev/pts {LAYER}
 mount -t devpts -o newinstance,ptmxmode=0666 devpts dev/pts
 ln -s pts/ptmx dev/ptmx
 mount --bind "$1/layer/upper" {LAYER}
-rm -f usr/sbin/policy-rc.d
-mkdir -p run/systemd/system
-for unit in {MASKED}; do ln -s /dev/null run/systemd/system/$unit; done
 for device in null zero full random urandom tty; do touch dev/$device; mount --bind /dev/$device dev/$device; done
-ip link set lo up
-ip link add eth0 type veth peer name cable
-ip address add 10.0.0.1/24 dev eth0
-ip link set eth0 up
-ip link set cable up
-ip route add default via 10.0.0.254
 mkdir tmp/former
 pivot_root . tmp/former
 cd /
 umount -l tmp/former
 rmdir tmp/former
 mount --make-rshared /
-exec env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin {SYSTEMD} --unit=basic.target
+ip link set lo up
+read -r _  # until the network is connected
+exec </dev/null
+if [ ! -e etc/apt/apt.conf.d/yes ]; then {FIRST_BOOT} fi
+mkdir -p run/systemd/system
+for unit in {MASKED}; do ln -s /dev/null run/systemd/system/$unit; done
+exec env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin {SYSTEMD} --unit=multi-user.target
+"""
+LOOSE_CABLE = """
+ip link add eth0 type veth peer name cable
+ip address add 10.0.0.1/24 dev eth0
+ip link set eth0 up
+ip link set cable up
+ip route add default via 10.0.0.254
 """
 NAMESPACES = ("--mount", "--pid", "--net", "--uts", "--ipc")
+PATH = "/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/bin"
 COMMAND_TIMEOUT_S = 120.0
-BOOT_TIMEOUT_S = 30.0
+BOOT_TIMEOUT_S = 120.0
+"""The first boot may have to install systemd."""
+
+Connect = Callable[[int], None]
+"""Sets up the network namespace of a process, before each boot."""
 
 
-@dataclass(frozen=True, slots=True)
+def configure_network(pid: int, script: str) -> None:
+    """Run a script in the network namespace of a process."""
+    done = run("nsenter", "--target", pid, "--net", "sh", "-ec", script)
+    if done.returncode != 0:
+        raise ExpectationFailed(f"cannot set up the machine's network: {done.stderr.strip()}")
+
+
+def _connect_to_nothing(pid: int) -> None:
+    configure_network(pid, LOOSE_CABLE)
+
+
 class Machine:
-    """A machine that has booted."""
+    """A machine with a disk. `running_machine` creates one."""
 
-    pid: int
-    """Of its systemd."""
-    directory: Path
+    def __init__(self, directory: Path, disk_pid: int, connect: Connect) -> None:
+        self.directory = directory
+        self.pid = 0
+        """Of its systemd. It changes with each boot."""
+        self._disk_pid = disk_pid
+        self._connect = connect
+        self._power = ExitStack()
 
     @property
     def shared(self) -> Path:
         """The folder that the machine has at /mnt."""
         return self.directory / "shared"
 
+    def power_on(self) -> None:
+        """Boot, and wait until every enabled unit has started or failed."""
+        log = self.directory / "boot.log"
+        arguments = ["sh", str(self.directory), f"shoal-test-{uuid.uuid4()}"]
+        with_disk = ["nsenter", "--target", str(self._disk_pid), "--mount"]
+        command = [*with_disk, "unshare", *NAMESPACES, "--fork", "--kill-child", "sh", "-c", ENTER, *arguments, BOOT]
+
+        def find_first() -> int:
+            if process.poll() is not None:
+                raise ExpectationFailed(f"no machine boots here: {log.read_text()[-300:].strip()}")
+            return int(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text() or 0)
+
+        def has_booted() -> bool:
+            # Until the first process is systemd, `systemctl` might reach the host's.
+            if Path(f"/proc/{find_first()}/comm").read_text().strip() != "systemd":
+                return False
+            return self.run("systemctl", "is-system-running").stdout.strip() in ("running", "degraded")
+
+        def is_cleaned_up() -> bool:
+            return run("unshare", "--mount", "sh", "-c", CLEAN_UP, *arguments).returncode == 0
+
+        options = {"stdin": subprocess.PIPE, "bufsize": 0, "env": {"PATH": PATH}}
+        process = self._process = self._power.enter_context(running(command, log=log, **options))
+        wait_until("the machine has a first process", find_first)
+        self.pid = find_first()
+        self._connect(self.pid)
+        with suppress(BrokenPipeError):  # `find_first` reports why
+            process.stdin.write(b"\n")
+        wait_until("systemd has booted", has_booted, BOOT_TIMEOUT_S)
+        self._power.callback(wait_until, "the machine's processes have ended", is_cleaned_up, BOOT_TIMEOUT_S)
+        self._power.callback(process.kill)
+
+    def power_off(self) -> None:
+        """Kill every process."""
+        self._power.close()
+
+    def reboot(self) -> None:
+        """Stop every unit in order, and boot again with the same disk and a new network namespace."""
+        self.run("systemctl", "exit")
+        self._process.wait(BOOT_TIMEOUT_S)
+        self.power_off()
+        self.power_on()
+
     def run(self, *command: str) -> subprocess.CompletedProcess[str]:
         """Run a program in the machine to its end."""
         words = ["nsenter", "--target", str(self.pid), "--all", "--root", "--wd", *command]
-        environ = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
-        return subprocess.run(
-            words, env=environ, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S, check=False
-        )
+        environ = {"PATH": PATH, "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
+        return run(*words, env=environ, stdin=subprocess.DEVNULL, timeout_s=COMMAND_TIMEOUT_S)
 
     def output(self, *command: str) -> str:
         """Run a program that must succeed; return what it printed."""
@@ -130,46 +215,48 @@ def _digest(path: Path) -> str:
 
 
 @contextmanager
-def running_machine(directory: Path, mounts: Mapping[str, Path] | None = None) -> Iterator[Machine]:
-    """Boot a machine for as long as the block lasts. `mounts` maps its paths to read-only directories of the host.
+def running_machine(
+    directory: Path,
+    mounts: Mapping[str, Path] | None = None,
+    *,
+    name: str = "machine",
+    packages: Sequence[Path] = (),
+    connect: Connect = _connect_to_nothing,
+) -> Iterator[Machine]:
+    """Boot a machine for as long as the block lasts.
+
+    Args:
+        mounts: maps the machine's paths to read-only directories of the host.
+        packages: Debian packages to install before systemd first starts. They may include systemd itself.
 
     Raises:
         ExpectationFailed: it does not boot; with the reason of the kernel or of a tool.
     """
-    (directory / "layer").mkdir()
-    (directory / "shared").mkdir()
-    (directory / "cgroup").mkdir()
+    for folder in ("layer", "cgroup", "shared", "shared/base"):
+        (directory / folder).mkdir()
+    for package in packages:
+        shutil.copy(package, directory / "shared" / "base")
+    (directory / "shared" / "hostname").write_text(f"{name}\n")
     (directory / "mounts").write_text("".join(f"{target} {source}\n" for target, source in (mounts or {}).items()))
-    log = directory / "boot.log"
-    arguments = ["sh", str(directory), f"shoal-test-{uuid.uuid4()}"]
-    command = ["unshare", *NAMESPACES, "--fork", "--kill-child", "sh", "-c", ENTER, *arguments, BOOT]
 
-    def find_first() -> int:
-        if process.poll() is not None:
-            raise ExpectationFailed(f"no machine boots here: {log.read_text()[-300:].strip()}")
-        return int(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text() or 0)
-
-    def has_booted() -> bool:
-        state = Machine(find_first(), directory).run("systemctl", "is-system-running").stdout.strip()
-        return state in ("running", "degraded")
-
-    def is_cleaned_up() -> bool:
-        return run("unshare", "--mount", "sh", "-c", CLEAN_UP, *arguments).returncode == 0
-
-    with ExitStack() as stack:
-        process = stack.enter_context(running(command, log=log))
-        wait_until("the machine has a first process", find_first)
-        wait_until("systemd has booted", has_booted, BOOT_TIMEOUT_S)
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    with running(["unshare", "--mount", "sh", "-c", DISK, "sh", directory], text=True, **pipes) as disk:
+        if (line := disk.stdout.readline().strip()) != "mounted":
+            raise ExpectationFailed(f"no machine boots here: {line}")
+        machine = Machine(directory, disk.pid, connect)
         try:
-            yield Machine(find_first(), directory)
+            machine.power_on()
+            yield machine
         finally:
-            stack.close()
-            wait_until("the machine's processes have ended", is_cleaned_up)
+            machine.power_off()
 
 
-def why_no_machine() -> str:
+def why_no_machine(*, brings_systemd: bool = False) -> str:
     """Return what a machine needs and this one has not; empty if it has all."""
     if os.geteuid() != 0:
         return "a machine inside this one needs root"
-    missing = [tool for tool in ("unshare", "nsenter", "dpkg", "ip", SYSTEMD) if shutil.which(tool) is None]
+    tools = ["unshare", "nsenter", "findmnt", "dpkg", "ip"]
+    if not brings_systemd:
+        tools.append(SYSTEMD)
+    missing = [tool for tool in tools if shutil.which(tool) is None]
     return f"{' and '.join(missing)} is not installed" if missing else ""

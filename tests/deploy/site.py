@@ -1,14 +1,17 @@
 """Machines with systemd on one private network, and a workstation that reaches them with `ssh` and `scp`."""
 
+import re
 import shutil
 import sys
 import sysconfig
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 
 from shoal.simulations.processes.private_network import PrivateNetwork
-from tests.deploy.machine import Machine, running_machine
+from tests.deploy.machine import PATH, Machine, configure_network, running_machine
+from tests.deploy.manual import Manual
 from tests.support import ROOT
 from tests.support.programs import run
 
@@ -24,17 +27,10 @@ LAUNCHER = f"""#!/bin/sh
 export LD_LIBRARY_PATH=/opt/shoal/python/lib PYTHONPATH=/opt/shoal/source:/opt/shoal/packages
 exec /opt/shoal/python/bin/python3.{sys.version_info.minor} -S -P -m shoal "$@"
 """
-INSTALL = """
-install -D -m 755 /mnt/shoal /opt/shoal/bin/shoal
-ln -sf /opt/shoal/bin/shoal /usr/bin/shoal
-install -D -m 644 /opt/shoal/source/deploy/debian/shoal.toml /etc/shoal/shoal.toml
-install -m 644 /opt/shoal/source/node/shoal.service /etc/systemd/system/
-systemctl daemon-reload
-"""
-SSH = """#!/bin/sh
-pid=$(cat "$HOME/hosts/${1#root@}") || exit 255
+SSH = f"""#!/bin/sh
+pid=$(cat "$HOME/hosts/${{1#root@}}") || exit 255
 shift
-exec env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root nsenter --target "$pid" --all --root --wd sh -c "$*"
+exec env -i PATH={PATH} HOME=/root nsenter --target "$pid" --all --root --wd sh -c "$*"
 """
 """Like the real one, it joins its arguments for a remote shell, and passes on no variables."""
 SCP = """#!/bin/sh
@@ -57,22 +53,37 @@ class Site:
         for name, script in (("ssh", SSH), ("scp", SCP), ("shoal", shoal)):
             (directory / "bin" / name).write_text(script)
             (directory / "bin" / name).chmod(0o755)
-        self.shell(f"ip link add br0 type bridge; ip address add {GATEWAY}/24 dev br0; ip link set br0 up")
+        self.shell(f"""
+            ip link add br0 address 02:00:00:00:00:fe type bridge  # or else the address changes with the ports
+            ip address add {GATEWAY}/24 dev br0
+            ip link set br0 up
+        """)
 
     def boot(self, address: str, name: str) -> Machine:
-        """Start a machine that has Shoal and its unit installed."""
+        """Start a machine that has this source tree in /opt/shoal, and its units installed without the package."""
+        machine = self.boot_bare(address, name)
+        install_without_package(machine, Manual())
+        return machine
+
+    def boot_bare(self, address: str, name: str, packages: Sequence[Path] = ()) -> Machine:
+        """Start a machine with these packages of the distribution, and without Shoal."""
         directory = self._directory / f"machine-{address}"
         directory.mkdir()
         power = self._power[address] = self._stack.enter_context(ExitStack())
-        machine = self.machines[address] = power.enter_context(running_machine(directory, MOUNTS))
-        (machine.shared / "shoal").write_text(LAUNCHER)
-        machine.output("sh", "-ec", f"{INSTALL} hostname {name}; ip link delete eth0")
-        port = f"v{address.rpartition('.')[2]}"
-        self.shell(f"ip link add {port} type veth peer name eth0 netns {machine.pid}; ip link set {port} master br0 up")
-        setup = f"ip address add {address}/24 dev eth0; ip link set eth0 up; ip route add default via {GATEWAY}"
-        machine.output("sh", "-ec", setup)
-        (self._directory / "hosts" / address).write_text(str(machine.pid))
+        booting = running_machine(directory, MOUNTS, name=name, packages=packages, connect=partial(self._plug, address))
+        machine = self.machines[address] = power.enter_context(booting)
         return machine
+
+    def _plug(self, address: str, pid: int) -> None:
+        number = int(address.rpartition(".")[2])
+        self.shell(f"""
+            ip link delete v{number} || true  # the kernel may not yet have removed the link of the last boot
+            ip link add v{number} type veth peer name eth0 address 02:00:00:00:00:{number:02x} netns {pid}
+            ip link set v{number} master br0 up
+        """)
+        setup = f"ip address add {address}/24 dev eth0; ip link set eth0 up; ip route add default via {GATEWAY}"
+        configure_network(pid, setup)
+        (self._directory / "hosts" / address).write_text(str(pid))
 
     def power_off(self, address: str) -> None:
         """Kill a machine and discard its disk."""
@@ -92,6 +103,32 @@ class Site:
         """Return the end of each machine's service logs."""
         command = ("journalctl", "--unit=shoal", "--unit=prometheus", "--lines=12", "--output=cat")
         return "".join(f"\n{address}:\n{machine.run(*command).stdout}" for address, machine in self.machines.items())
+
+
+class Reader:
+    """Pastes a page's blocks into one shell session on the workstation, whose exported variables persist."""
+
+    def __init__(self, site: Site) -> None:
+        self.site = site
+        self.pasted: list[str] = []
+        self._exports = ""
+
+    def paste(self, *scripts: str) -> str:
+        self.pasted += scripts
+        output = self.shell("".join(scripts))
+        self._exports += "".join(re.findall(r"^export .*\n", "".join(scripts), re.MULTILINE))
+        return output
+
+    def shell(self, script: str) -> str:
+        return self.site.shell(self._exports + script)
+
+
+def install_without_package(machine: Machine, manual: Manual) -> None:
+    """Put this source tree in /opt/shoal, and install its units with the manual's commands."""
+    (machine.shared / "shoal").write_text(LAUNCHER)
+    machine.output("install", "-D", "-m", "755", "/mnt/shoal", "/opt/shoal/bin/shoal")
+    (commands,) = manual.blocks("deploy/README.md", "systemd without the package")
+    machine.output("sh", "-ec", f"cd /opt/shoal/source\n{commands}")
 
 
 @contextmanager

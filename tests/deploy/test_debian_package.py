@@ -14,13 +14,11 @@ import pytest
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from tests.deploy.machine import Machine, running_machine, why_no_machine
 from tests.deploy.manifest import DEPLOY
-from tests.deploy.source import copy_source
+from tests.deploy.packages import build_current, repack_as_later, why_no_build
 from tests.support.polling import wait_until
-from tests.support.programs import run
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
-BUILD_TIMEOUT_S = 600.0
 OWN_OF_DPKG = ("/var/lib/dpkg/status-old", "/var/log/", "/var/cache/man/")
 OWN_OF_USERS = ("/etc/passwd-", "/etc/group-", "/etc/shadow-", "/etc/gshadow-")
 """Backups that every change of a user leaves."""
@@ -31,14 +29,9 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Build the package from a copy of the source tree."""
     if "SHOAL_PACKAGES" not in os.environ:
         pytest.skip("it takes minutes: `make test-packages` runs it")
-    if shutil.which("dpkg-deb") is None or not Path("/usr/bin/python3").exists():
-        pytest.skip("no Debian here: dpkg-deb or its Python is missing")
-    source = copy_source(tmp_path_factory.mktemp("package") / "source")
-    environ = {key: value for key, value in os.environ.items() if key != "MAKEFLAGS"}
-    built = run("make", "deb", cwd=source, env=environ, timeout_s=BUILD_TIMEOUT_S)
-    assert built.returncode == 0, built.stderr[-3000:]
-    (package,) = (source / "dist").glob("shoal_*.deb")
-    return package
+    if reason := why_no_build():
+        pytest.skip(reason)
+    return build_current(tmp_path_factory.mktemp("package"))
 
 
 @pytest.fixture(scope="module")
@@ -52,18 +45,8 @@ def machine(package: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator
         except ExpectationFailed as error:
             pytest.skip(str(error))
         shutil.copy(package, machine.shared / "shoal.deb")
-        _repack(package, machine.shared / "later.deb")
+        repack_as_later(package, machine.shared / "later.deb")
         yield machine
-
-
-def _repack(package: Path, later: Path) -> None:
-    """Write the same package with a higher version."""
-    tree = later.parent / "later"
-    subprocess.run(["dpkg-deb", "-R", package, tree], check=True)
-    control = tree / "DEBIAN" / "control"
-    control.write_text(control.read_text().replace("\nVersion: ", "\nVersion: 1:"))
-    subprocess.run(["dpkg-deb", "--root-owner-group", "-Znone", "-b", tree, later], check=True, capture_output=True)
-    shutil.rmtree(tree)
 
 
 def _members(machine: Machine) -> list[dict[str, object]]:
@@ -144,6 +127,18 @@ def test_documented_debian_and_backup_commands_work(machine: Machine, package: P
         if command == "systemctl start shoal":
             ids.add(_members(machine)[0]["id"])
     assert len(ids) == 1
+    machine.output("dpkg", "--purge", "shoal")
+
+
+def test_only_a_first_installation_creates_the_configuration(machine: Machine) -> None:
+    """A file that provisioning put there first is kept, and a missing one is not replaced with open defaults."""
+    machine.output("sh", "-ec", "mkdir /etc/shoal; echo 'acl = true' >/etc/shoal/shoal.toml")
+    machine.output("dpkg", "-i", "/mnt/shoal.deb")
+    assert machine.output("cat", "/etc/shoal/shoal.toml") == "acl = true"
+
+    machine.output("rm", "/etc/shoal/shoal.toml")
+    machine.output("dpkg", "-i", "/mnt/later.deb")
+    assert machine.output("ls", "/etc/shoal") == ""
     machine.output("dpkg", "--purge", "shoal")
 
 

@@ -14,7 +14,7 @@ import yaml
 
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from tests.deploy.machine import why_no_machine
-from tests.deploy.site import running_site
+from tests.deploy.site import Reader, running_site
 from tests.support import ROOT
 from tests.support.polling import wait_until
 
@@ -28,22 +28,6 @@ REVOCATION_BOUND_S = 5.0
 def blocks(heading, language="sh"):
     section = PAGE.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     return re.findall(rf"^```{language}\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
-
-
-class Reader:
-    """Pastes the page's blocks into one shell session, whose exported variables persist."""
-
-    def __init__(self, site):
-        self.site, self.pasted, self._exports = site, [], ""
-
-    def paste(self, *scripts):
-        self.pasted += scripts
-        output = self.shell("".join(scripts))
-        self._exports += "".join(re.findall(r"^export .*\n", "".join(scripts), re.MULTILINE))
-        return output
-
-    def shell(self, script):
-        return self.site.shell(self._exports + script)
 
 
 @pytest.fixture
