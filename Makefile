@@ -4,6 +4,8 @@
 #               the other tests that CI runs: simulations, real processes, and the Python clients of Consul and Serf
 # make test-interop
 #               a short selection of the browser, dig and mixed-version tests; needs Chromium, dig and git
+# make test-host
+#               the manual's commands on three systemd machines, from installation to purge; needs root and Debian
 # make test-long
 #               the tests that are too slow for CI: seed sweeps, whole benchmarks, mixed-version clusters, the
 #               lowest and newest dependencies on each installed Python, and package builds (those need root, lintian,
@@ -44,8 +46,8 @@ PY_PEER := kinship==0.4.0
 # Always cache bytecode; otherwise every test worker and child process compiles its imports again.
 export PYTHONDONTWRITEBYTECODE =
 
-.PHONY: setup up test test-slow test-interop test-long test-packages coverage style lint format docs pictures release
-.PHONY: python-clients clients go-api peers deb clean
+.PHONY: setup up test test-slow test-interop test-host test-long test-packages coverage style lint format docs
+.PHONY: pictures release python-clients clients go-api peers deb clean
 
 # $(call install,LOCK): install a lock file, with a progress line on a terminal.
 define install
@@ -127,6 +129,10 @@ test-interop: setup
 	else \
 	    $(PYTEST_NO_SKIPS) $(MIXED_VERSION_TESTS); \
 	fi
+
+test-host: export SHOAL_PACKAGES = 1
+test-host: setup
+	$(PYTEST) --verbose --durations 5 tests/deploy/test_host_life.py
 
 test-long: export SHOAL_PACKAGES = 1
 test-long: export SHOAL_EXAMPLES ?= 3

@@ -1,0 +1,323 @@
+"""A host's whole life by the manual's own commands, with the socket, systemd-resolved, ACLs and TLS all on.
+
+Each test has three machines with systemd. A client on each resolves a service throughout, and none of its lookups may
+fail unless its own agent is meant to be down.
+"""
+
+import os
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from shoal.simulations.processes.agent_process import ExpectationFailed
+from tests.deploy.hosts import ADDRESSES, DEPLOY, DNS, N1, N2, N3, PRODUCTION, running_hosts
+from tests.deploy.machine import running_machine, why_no_machine
+from tests.deploy.manual import Manual
+from tests.deploy.packages import build_current, build_release, download_systemd, repack_as_later, why_no_build
+from tests.deploy.site import install_without_package
+from tests.support.polling import hold_for
+
+pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
+
+MANUAL = Manual()
+RELEASES = {"0.2.0": "602bdcf9", "0.3.0": "e2c9dfd5"}
+CONFIG = "/etc/shoal/shoal.toml"
+GLOBAL_SERVER = "/etc/systemd/resolved.conf.d/shoal.conf"
+"""Where the manual of 0.3.0 puts its recipe for systemd-resolved."""
+REJOIN_S = 3.0
+"""A node that is going to rejoin has done so this long after its start."""
+
+
+@pytest.fixture(scope="module")
+def systemd(tmp_path_factory):
+    """Return the packages that give a machine systemd and systemd-resolved, once such a machine has booted."""
+    if "SHOAL_PACKAGES" not in os.environ:
+        pytest.skip("it takes minutes: `make test-host` runs it")
+    if reason := why_no_build() or why_no_machine(brings_systemd=True):
+        pytest.skip(reason)
+    for program in ("openssl", "dig"):
+        if shutil.which(program) is None:
+            pytest.skip(f"{program} is not installed")
+    packages = download_systemd(tmp_path_factory.mktemp("systemd"))
+    try:
+        with running_machine(tmp_path_factory.mktemp("trial"), packages=packages):
+            return packages
+    except ExpectationFailed as error:
+        pytest.skip(str(error))
+
+
+@pytest.fixture(scope="module")
+def builds(systemd, tmp_path_factory):
+    """Build two packages at a time, this tree's first. A result raises the skip of a commit that git lacks."""
+
+    def build_later(directory):
+        return repack_as_later(build_current(directory), directory / "shoal_later.deb")
+
+    with ThreadPoolExecutor(max_workers=2) as pool:
+        started = {"current": pool.submit(build_later, tmp_path_factory.mktemp("current"))}
+        for version, commit in RELEASES.items():
+            started[version] = pool.submit(build_release, commit, tmp_path_factory.mktemp("release"))
+    return started
+
+
+@pytest.fixture
+def package(builds):
+    return builds["current"].result()
+
+
+@pytest.fixture
+def released(builds, version):
+    return builds[version].result()
+
+
+@pytest.fixture
+def hosts(systemd, tmp_path):
+    with running_hosts(tmp_path, systemd) as hosts:
+        yield hosts
+
+
+def test_packaged_hosts_from_installation_to_purge(package, hosts):
+    for address in ADDRESSES:
+        hosts.install(address, package, MANUAL)
+    assert hosts.type(N1, "dpkg --listfiles shoal | grep ^/etc/") == "/etc/shoal"
+    set_up_cluster(hosts)
+    ids = hosts.ids()
+    move_to_port_53(hosts, N3)
+    stall(hosts, N2)
+
+    for address in (N1, N2):  # one was set up by `shoal init`, and the other joined by token
+        hosts.type(address, "systemctl restart shoal")
+        reboot(hosts, address)
+    stall(hosts, N2)
+    recover_from_a_typo(hosts, N3)
+    restore(hosts, N2)
+    reinstall(hosts, N3, package)
+    assert hosts.ids() == ids
+    check_options(hosts)
+
+    leave(hosts, N3)
+    purge(hosts, N3)
+    hosts.check_clients(N1, N2)
+
+
+def test_hosts_without_the_package_restore_and_leave(hosts):
+    for address in ADDRESSES:
+        install_without_package(hosts[address], MANUAL)
+    set_up_cluster(hosts)
+    ids = hosts.ids()
+
+    for address in (N1, N2):
+        assert hosts.unit(address, "shoal", "DynamicUser") == "yes"
+        restore(hosts, address)
+    reboot(hosts, N2)
+    assert hosts.ids() == ids
+    check_options(hosts)
+
+    with hosts.outage(N3):
+        leave(hosts, N3)
+        hosts.type(N3, f"shoal join {N1}")
+    hosts.wait_for_instances()
+    assert hosts.ids() == ids
+    hosts.check_clients(*ADDRESSES)
+
+
+@pytest.mark.parametrize("version", RELEASES)
+def test_unattended_upgrade_keeps_the_settings(version, released, package, hosts):
+    """The first host's shoal.toml is from `shoal init`, the second's is edited, and the third's is untouched."""
+    has_socket = version != "0.2.0"
+    set_up_released_cluster(hosts, released, Manual(RELEASES[version]), has_socket)
+    ids = hosts.ids()
+
+    for address in ADDRESSES:
+        if has_socket:
+            upgrade(hosts, address, package)
+        else:
+            with hosts.outage(address):
+                upgrade(hosts, address, package)
+        hosts.wait_for_instances()
+    hosts.check_clients(*ADDRESSES)
+
+    for address in ADDRESSES:
+        with hosts.outage(address):
+            hosts.type(address, f"rm {GLOBAL_SERVER}; systemctl restart systemd-resolved")
+            hosts.type(address, *MANUAL.blocks(DNS, "systemd-resolved"))
+            if has_socket:  # it starts with the service, without being enabled again
+                hosts.type(address, "systemctl stop shoal.socket shoal; systemctl start shoal")
+            else:
+                hosts.follow(address, MANUAL, "Restarts without downtime")
+    reboot(hosts, N3)
+    assert hosts.ids() == ids
+    check_options(hosts)
+
+    hosts.follow(N3, MANUAL, "Remove a host")
+    check_purged(hosts, N3)
+
+
+# --- setting up ---
+
+
+def set_up_cluster(hosts):
+    hosts.form_cluster(MANUAL)
+    for address in ADDRESSES:
+        hosts.follow(address, MANUAL, "Restarts without downtime")
+    hosts.register_service(MANUAL)
+    for address in ADDRESSES:
+        hosts.type(address, "shoal wait --service web\n", *MANUAL.blocks(DNS, "systemd-resolved"))
+    hosts.start_clients()
+    check_options(hosts)
+
+
+def set_up_released_cluster(hosts, package, manual, has_socket):
+    for address in ADDRESSES:
+        hosts.install(address, package, manual)
+    hosts.type(N3, f"cp {CONFIG} sample")
+    hosts.reader.paste(*manual.blocks(PRODUCTION, "Create the cluster"))
+    hosts.reader.paste(*manual.blocks(PRODUCTION, "Issue certificates"))
+    for address in ADDRESSES:  # the guide of 0.2.0 does not turn on DNS
+        hosts.type(address, f"""grep -q ^dns {CONFIG} || echo 'dns = "127.0.0.1:8600"' >>{CONFIG}""")
+    hosts.type(N3, rf"sed -En 's/^(\w+) = /SHOAL_\U\1=/p' {CONFIG} >/etc/shoal/environment; cp sample {CONFIG}")
+    hosts.reader.paste(*manual.blocks(PRODUCTION, "Start the hosts"))
+
+    (recipe,) = Manual(RELEASES["0.3.0"]).blocks(DNS, "systemd-resolved", "ini")
+    for address in ADDRESSES:
+        hosts.write(address, GLOBAL_SERVER, recipe)
+        hosts.type(address, "systemctl restart systemd-resolved")
+        if has_socket:  # 0.3.0 does not start with a socket on loopback and `http` on every address
+            dns_only = "[Socket]\nListenStream=\nListenStream=127.0.0.1:8600\nListenDatagram=127.0.0.1:8600\n"
+            hosts.override(address, "shoal.socket", dns_only)
+            hosts.follow(address, manual, "Restarts without downtime")
+    hosts.register_service(MANUAL)
+    hosts.start_clients()
+
+
+def move_to_port_53(hosts, address):
+    heading = "Port 53 and other sockets"
+    with hosts.outage(address):
+        hosts.type(address, f"sed -i 's/127.0.0.1:8600/127.0.0.1:53/' {CONFIG}")
+        hosts.override(address, "shoal.socket", *MANUAL.blocks(DEPLOY, heading, "ini"))
+        hosts.follow(address, MANUAL, heading)
+        hosts.override(address, "shoal-resolved.service", *MANUAL.blocks(DNS, "systemd-resolved", "ini"))
+        hosts.type(address, "systemctl restart shoal-resolved")
+
+
+def check_options(hosts):
+    """Check that every host has its socket, serves the other hosts over TLS, requires a token, and resolves."""
+    token = (hosts.site.workdir / "operator.token").read_text().strip()
+    for address in ADDRESSES:
+        assert hosts.unit(address, "shoal.socket") == "active"
+        assert hosts.http_status(address) in (401, 403)
+        assert hosts.http_status(address, token) == 200
+    hosts.check_clients(*ADDRESSES)
+
+
+# --- events in a host's life ---
+
+
+def reboot(hosts, address):
+    hosts.reboot(address, MANUAL)
+    hosts.wait_for_instances()
+    hosts.check_clients(*ADDRESSES)
+
+
+def stall(hosts, address):
+    """Look up an outside name while the agent is paused. systemd-resolved returns NXDOMAIN once all servers agree."""
+    hosts.outside_queries.clear()
+    hosts.type(address, "systemctl kill --signal=STOP shoal")
+    try:
+        response = hosts[address].run("dig", "@127.0.0.53", "+tries=1", "+time=10", "outside.test").stdout
+    finally:
+        hosts.type(address, "systemctl kill --signal=CONT shoal")
+    assert "status: NXDOMAIN" in response
+    hosts.wait_for_instances()
+    assert any(b"\x07outside\x04test" in query for query in hosts.outside_queries)
+    assert not any(b"\x06consul" in query for query in hosts.outside_queries)
+
+
+def recover_from_a_typo(hosts, address):
+    with hosts.outage(address):
+        hosts.type(address, f"echo 'log_levle = \"info\"' >>{CONFIG}; systemctl restart --no-block shoal")
+        hosts.wait_until("systemd gives up", lambda: hosts.unit(address, "shoal.socket") == "failed")
+        assert "log_levle" in hosts.type(address, "journalctl --unit shoal")
+
+        hosts.type(address, f"sed -i s/log_levle/log_level/ {CONFIG}")
+        hosts.follow(address, MANUAL, "Recover from a crash loop")
+        assert hosts.unit(address, "shoal.socket") == "active"
+    hosts.wait_for_instances()
+    assert N1 in hosts.type(address, "dig @127.0.0.1 -p 53 +tcp +short web.service.consul")
+
+
+def restore(hosts, address):
+    """Back up, change the node's state, and restore."""
+    (commands,) = MANUAL.blocks(DEPLOY, "Back up and restore")
+    back_up, *others = commands.splitlines(keepends=True)
+    hosts.type(address, back_up, "touch /var/lib/shoal/after-the-backup")
+    with hosts.outage(address):
+        hosts.type(address, *others)
+    hosts.type(address, "test ! -e /var/lib/shoal/after-the-backup")
+    assert hosts.unit(address, "shoal.socket") == "active"
+    hosts.wait_for_instances()  # the service is registered only in the data directory
+
+
+def settings(hosts, address):
+    """Return the name, mode, owner and digest of each file in /etc/shoal."""
+    return hosts.type(address, "stat -c '%n %a %U:%G' /etc/shoal /etc/shoal/*; sha256sum /etc/shoal/*")
+
+
+def upgrade(hosts, address, package):
+    before, process = settings(hosts, address), hosts.unit(address, "shoal", "MainPID")
+    hosts.install(address, package, MANUAL)
+    assert settings(hosts, address) == before
+    assert hosts.unit(address, "shoal") == "active"
+    assert hosts.unit(address, "shoal", "MainPID") != process
+
+
+def reinstall(hosts, address, package):
+    before = settings(hosts, address)
+    with hosts.outage(address):
+        hosts.type(address, "apt-get remove shoal")
+        check_nothing_runs(hosts, address)
+        hosts.install(address, package, MANUAL)
+        hosts.type(address, "systemctl start shoal")
+    assert settings(hosts, address) == before
+    hosts.wait_for_instances()
+
+
+def leave(hosts, address):
+    """Leave from a host whose client keeps making lookups, and reboot it."""
+
+    def has_left():
+        return all(hosts.statuses(other)["n3"] == "left" for other in (N1, N2))
+
+    def is_running_again():
+        return hosts.unit(address, "shoal", "MainPID") != process and hosts.unit(address, "shoal") == "active"
+
+    hosts.check_clients(address)
+    process = hosts.unit(address, "shoal", "MainPID")
+    hosts.type(address, "shoal leave")
+    hosts.wait_until("a lookup has started the agent", is_running_again)
+    hosts.wait_until("the others list the node as left", has_left)
+    hold_for(REJOIN_S, "the node stays out after a lookup", has_left)
+
+    hosts.reboot(address, MANUAL)
+    assert hosts.unit(address, "shoal") == "active"
+    hold_for(REJOIN_S, "the node stays out after a reboot", has_left)
+
+
+def purge(hosts, address):
+    (commands,) = MANUAL.blocks(DEPLOY, "Remove a host")
+    hosts.type(address, commands.removeprefix("shoal leave\n"))
+    check_purged(hosts, address)
+
+
+def check_purged(hosts, address):
+    check_nothing_runs(hosts, address)
+    places = "/etc/shoal /var/lib/shoal /usr/lib/shoal /usr/share/shoal /etc/systemd/system/*.wants/shoal*"
+    assert hosts[address].run("sh", "-c", f"ls -d {places}").stdout == ""
+    for other in (N1, N2):
+        assert hosts.statuses(other) == {"n1": "alive", "n2": "alive", "n3": "left"}
+
+
+def check_nothing_runs(hosts, address):
+    assert hosts.type(address, "systemctl list-units --no-legend --state=active 'shoal*'") == ""
+    assert "shoal" not in hosts.type(address, "ip link")
