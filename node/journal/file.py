@@ -9,8 +9,8 @@ import logging
 import os
 import sqlite3
 import threading
-from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, ExitStack, closing, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from itertools import count
 from pathlib import Path
 from typing import TypeVar
@@ -23,7 +23,7 @@ from shoal.node.journal.tables import PAGE_SIZE, VERSION, Tables
 from shoal.node.process import inherited
 from shoal.node.runtime.host import run_in_thread, wall_time
 from shoal.node.storage.error import StoreError, store_errors
-from shoal.node.storage.schema import BUSY_TIMEOUT_S, remove_database
+from shoal.node.storage.schema import BUSY_TIMEOUT_S, disconnect, remove_database
 
 T = TypeVar("T")
 
@@ -112,13 +112,18 @@ class JournalFile:
         self._whole_since = wall_time()
         return result
 
-    def _connect(self) -> AbstractContextManager[sqlite3.Connection]:
+    @contextmanager
+    def _connect(self) -> Iterator[sqlite3.Connection]:
         if not self._is_in_place():
             raise StoreError(f"{self.path} cannot be used: the data directory was deleted, moved or replaced")
         os.close(os.open(self.path, os.O_RDONLY | os.O_CREAT | os.O_NONBLOCK, 0o600))
         if self.found_modified_at is None:
             self.found_modified_at = self.path.stat().st_mtime
-        return closing(sqlite3.connect(self.path, timeout=BUSY_TIMEOUT_S, isolation_level=None))
+        connection = sqlite3.connect(self.path, timeout=BUSY_TIMEOUT_S, isolation_level=None)
+        try:
+            yield connection
+        finally:
+            disconnect(connection)
 
     def prepare_fork(self, until_forked: ExitStack) -> None:
         """Wait until the file is closed, and keep it so until the fork is done."""

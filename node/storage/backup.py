@@ -28,7 +28,7 @@ from shoal.node.storage.file import create_file, draft_of, publish
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, ROOT, explain_exposure, is_read_only
 from shoal.node.storage.lock import LOCK_FILE_NAME, DirectoryLock, prepare_directory
 from shoal.node.storage.new_files import NewFiles
-from shoal.node.storage.schema import BUSY_TIMEOUT_S, connect
+from shoal.node.storage.schema import BUSY_TIMEOUT_S, connect, finish_draft
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, read_secret, write_secret
 from shoal.node.storage.state import find_cluster
 from shoal.node.storage.store import Store
@@ -231,11 +231,13 @@ def _install(secrets: Secrets, database: Path, origin: Path, lock: DirectoryLock
     for name, data in sorted(secrets.items()):
         write_secret(database.with_name(name), data, sync_directory=False)
     try:
-        with closing(connect(draft_of(database))) as connection:
+        with closing(connect(draft_of(database), is_draft=True)) as connection:
             store = Store(draft_of(database), lock, connection, is_draft=False)
             tokens = list(list_tokens(store))
             if cluster_id := find_cluster(store):
                 renew_inheritance_file(database.parent, cluster_id, store.load_inheritance())
+            with store_errors(database):
+                finish_draft(connection)
     except StoreError as error:
         raise StoreError(f"{origin} cannot be restored: {error}") from None
     with store_errors(database):

@@ -29,7 +29,7 @@ from shoal.node.storage.error import StoreError, describe_sqlite_error, store_er
 from shoal.node.storage.file import draft_of, publish, sync_path
 from shoal.node.storage.lock import DirectoryLock, prepare_directory
 from shoal.node.storage.new_files import NewFiles
-from shoal.node.storage.schema import connect, migrate
+from shoal.node.storage.schema import connect, disconnect, finish_draft, migrate, remove_database
 
 DATABASE_NAME = "state.db"
 LOG_SUFFIX = "-wal"
@@ -143,8 +143,9 @@ class Database:
             if is_draft:
                 new_files.on_locked(path)
                 undo.callback(new_files.remove)
+                remove_database(draft_of(path))  # left by a crash
             connection = connect(draft_of(path) if is_draft else path, is_draft=is_draft)
-            undo.callback(connection.close)
+            undo.callback(disconnect, connection)
             migrate(connection, path)
             undo.pop_all()
         return cls(path, lock, connection, is_draft=is_draft, new_files=new_files if is_draft else None)
@@ -162,7 +163,7 @@ class Database:
                 sync_path(self.path.parent)
             self._connection.execute("COMMIT")
             if self._is_draft:
-                self._connection.close()
+                finish_draft(self._connection)
                 publish(draft_of(self.path), self.path)
                 self._connection = connect(self.path)
             self._is_starting = False
@@ -188,7 +189,9 @@ class Database:
         finally:
             self._closed = True
             with self._connection_lock:
-                self._connection.close()
+                if not self._is_starting:
+                    self._checkpoint()
+                disconnect(self._connection)
                 if self._new_files is not None and (self._is_starting or self._is_abandoned):
                     self._new_files.remove()
             self._lock.release()
@@ -292,8 +295,7 @@ class Database:
                 if not self._is_starting:
                     self._connection.execute("COMMIT")
                     if batch.is_checkpointed:
-                        with suppress(sqlite3.Error):  # the commit stands, and a later checkpoint will copy it
-                            self._connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+                        self._checkpoint()
                 batch.failure = ""
             except sqlite3.Error as error:
                 batch.failure = describe_sqlite_error(error, self.path)
@@ -304,6 +306,11 @@ class Database:
                 if batch.failure:
                     with suppress(sqlite3.Error):  # SQLite rolls back by itself after some errors
                         self._connection.execute("ROLLBACK")
+
+    def _checkpoint(self) -> None:
+        """Copy the WAL into the main file. If that fails, the commits stand, and a later checkpoint copies them."""
+        with suppress(sqlite3.Error):
+            self._connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
 
     # --- checking the files ---------------------------------------------------------------------
 
@@ -364,6 +371,8 @@ class Database:
         with suppress(sqlite3.ProgrammingError):  # closed already, by an earlier attempt that failed
             if self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]:
                 raise StoreError(f"{log} is missing, and another program has locked {self.path}: stop that program")
+            # Leaving WAL mode releases the WAL's index, which the next connection would otherwise share.
+            self._connection.execute("PRAGMA journal_mode = DELETE").fetchall()
             self._connection.close()
         self._connection = connect(self.path)
         self._remember_files()

@@ -2,6 +2,10 @@
 
 The version is SQLite's `user_version`, and `MIGRATIONS[n]` upgrades version n to n + 1. To change the schema, append a
 migration. Never edit one that was released.
+
+`Connection.close` has no effect until the connection's last statement is finalized, and free-threaded Python leaves
+that to the thread that prepared the statement. Rollbacks and checkpoints are therefore explicit, and a file that will
+be renamed has no WAL.
 """
 
 import os
@@ -97,25 +101,39 @@ MIGRATIONS: tuple[tuple[str, ...], ...] = (
 
 
 def connect(path: Path, *, is_draft: bool = False) -> sqlite3.Connection:
-    """Open or create a database in WAL mode, and check it. Any thread may use the connection, one at a time.
+    """Open or create a database, and check it. Any thread may use the connection, one at a time.
 
-    Every commit is synced, except in a draft, which also starts out empty.
+    It is in WAL mode, and every commit is synced. A draft is instead a single unsynced file; see `finish_draft`.
 
     Raises:
         StoreError: the database is damaged, foreign, from a newer version, read-only or locked, or the disk is full.
     """
-    if is_draft:
-        remove_database(path)
     with store_errors(path, "opened"), ExitStack() as undo:
         os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))  # SQLite gives its other files the same mode
         connection = sqlite3.connect(path, timeout=BUSY_TIMEOUT_S, isolation_level=None, check_same_thread=False)
         undo.callback(connection.close)
         check_database(connection, path)
         connection.execute(f"PRAGMA synchronous = {'OFF' if is_draft else 'FULL'}")
-        connection.execute("PRAGMA journal_mode = WAL")
+        connection.execute(f"PRAGMA journal_mode = {'MEMORY' if is_draft else 'WAL'}").fetchall()
         connection.execute("PRAGMA fullfsync = ON")  # macOS: fsync alone stops at the drive's cache
         undo.pop_all()
     return connection
+
+
+def finish_draft(connection: sqlite3.Connection) -> None:
+    """Close a committed draft, so that it can be renamed.
+
+    Switching to WAL mode only marks the file's header. Doing it here saves the fsyncs that it would cost later.
+    """
+    connection.execute("PRAGMA journal_mode = WAL").fetchall()
+    connection.close()
+
+
+def disconnect(connection: sqlite3.Connection) -> None:
+    """Roll back any open transaction, which releases its locks, and close the connection."""
+    with suppress(sqlite3.Error):
+        connection.rollback()
+    connection.close()
 
 
 def check_database(connection: sqlite3.Connection, path: Path) -> None:
