@@ -191,6 +191,9 @@ class _MemoryJournalFile(JournalFile):
     async def transact(self, work: Any) -> Any:
         return self._attempt(work)
 
+    async def save_queue(self, *_: Any) -> bool:
+        return False
+
     @contextmanager
     def _connect(self) -> Any:
         with closing(sqlite3.connect(":memory:", isolation_level=None)) as connection:
@@ -278,6 +281,8 @@ class MemoryNode(Facade):
         datagrams: Any = _Datagrams(member_address(1))
         self.node = node = await startup._make_node(config, state, datagrams, datagrams.address)
         node.history.file = _MemoryJournalFile(node.history.file.path, config.name)
+        states: Any = node.services._states
+        states._wait_for = lambda *_: states._write_batch()  # no task runs the writer
         self._now = node.driver.now
         node.driver.clock = node.event_log._clock = lambda: self._now
         node._resolver.resolve = _resolve  # type: ignore[method-assign]

@@ -4,12 +4,16 @@ A TTL report is written before the call returns if it is the first, changes the 
 about to expire. There is no fsync: kill -9 loses nothing, but a power failure may. A report that only repeats the
 status is written behind, in one batch per second.
 
+One task does all the writing, and a report waits for it only briefly. A service sends its next report after the
+response to the last one, so a slow disk would otherwise make its check expire.
+
 The result of any other check is written only when its status changes. A single heartbeat row records until when those
 results were current, so the write rate does not grow with the number of checks.
 """
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
+from dataclasses import dataclass, field
 from math import inf
 
 import trio
@@ -22,8 +26,20 @@ from shoal.protocol.catalog.check import CheckStatus
 
 WRITTEN_EVERY_S = 1.0
 HEARTBEAT_EVERY_S = 30.0
+WAIT_SHARE = 0.1
+"""The part of its TTL that a report may wait for the disk. Services usually report after half of the TTL or sooner."""
+WAIT_S_MAX = 1.0
+"""The limit for long TTLs: far more than an unsynced write takes, and less than the timeouts of clients."""
 
 _log = logging.getLogger("shoal.check")
+
+
+@dataclass(slots=True)
+class _Write:
+    """The result of writing one batch."""
+
+    done: trio.Event = field(default_factory=trio.Event)
+    failure: str = ""
 
 
 class CheckStates:
@@ -38,6 +54,9 @@ class CheckStates:
         self._statuses: dict[str, CheckStatus] = {}
         """The last status of each check that depends on the heartbeat."""
         self._heartbeat_due = -inf
+        self._next_write = _Write()
+        self._busy_since = inf
+        """When the write in progress began. Waits count from then, so no report waits for one that is already late."""
         self._work = trio.Event()
         self._urgent = trio.Event()
 
@@ -64,7 +83,7 @@ class CheckStates:
             states.pop(id, None)
 
     async def save(self, id: str, ttl_s: float, status: CheckStatus, output: str) -> None:
-        """Store a report, now or in the next batch.
+        """Queue a report. If the stored state cannot stand in for it, wait for the write unless the disk is slow.
 
         Raises:
             StoreError: the write failed. It is retried with the next batch.
@@ -75,9 +94,17 @@ class CheckStates:
         if stored is not None and stored.status is status and stored.expires_at > now + 2 * WRITTEN_EVERY_S:
             self._waiting[id] = state
             self._work.set()
-        else:
-            self._waiting.pop(id, None)
-            await self._write({id: state})
+            return
+        self._write_soon(id, state)
+        write = self._next_write
+        await self._wait_for(write, min(WAIT_S_MAX, ttl_s * WAIT_SHARE))
+        if write.failure:
+            raise StoreError(write.failure)
+
+    async def _wait_for(self, write: _Write, timeout_s: float) -> None:
+        waiting_since = min(self._busy_since, trio.current_time())
+        with trio.move_on_at(waiting_since + timeout_s):
+            await write.done.wait()
 
     async def run(self) -> None:
         """Write batches until canceled, and then write the last one."""
@@ -85,46 +112,45 @@ class CheckStates:
             while True:
                 with trio.move_on_at(self._heartbeat_due if self._statuses else inf):
                     await self._work.wait()
-                if await self._write_batch():
-                    with trio.move_on_after(WRITTEN_EVERY_S):
-                        await self._urgent.wait()
-                else:
-                    await trio.sleep(RETRY_S)
+                is_written = await self._write_batch()
+                with trio.move_on_after(WRITTEN_EVERY_S if is_written else RETRY_S):
+                    await self._urgent.wait()
         finally:
             await self._write_batch()
 
     async def _write_batch(self) -> bool:
         """Write the waiting states, and return whether that succeeded."""
         self._work, self._urgent = trio.Event(), trio.Event()
-        waiting, self._waiting = self._waiting, {}
+        write, self._next_write = self._next_write, _Write()
+        self._busy_since = trio.current_time()
         try:
-            await self._write(waiting)
-            if self._statuses and self._heartbeat_due <= trio.current_time():
-                with trio.CancelScope(shield=True):
+            with trio.CancelScope(shield=True):
+                await self._write_states(write)
+                if self._statuses and self._heartbeat_due <= trio.current_time():
                     await self._store.save_heartbeat(self._unix_time())
-                self._heartbeat_due = trio.current_time() + HEARTBEAT_EVERY_S
+                    self._heartbeat_due = trio.current_time() + HEARTBEAT_EVERY_S
         except StoreError as error:
             _log.debug("cannot save the state of checks: %s", error)
             return False
+        finally:
+            self._busy_since = inf
         return True
 
-    async def _write(self, states: Mapping[str, StoredState]) -> None:
+    async def _write_states(self, write: _Write) -> None:
         """Write states. After a failure they wait again, unless they were replaced or their check was removed."""
-        if not states:
-            return
-        for id, state in states.items():
-            self._stored.pop(id, None)
-            self._writing[id] = state
+        self._writing, self._waiting = self._waiting, {}
         try:
-            with trio.CancelScope(shield=True):
-                await self._store.save_states(states)
-        except StoreError:
-            self._finish(states, self._waiting)
+            if self._writing:
+                await self._store.save_states(dict(self._writing))
+        except StoreError as error:
+            write.failure = str(error)
+            for id in self._writing:
+                self._stored.pop(id, None)
+            self._waiting = self._writing | self._waiting
             self._work.set()
             raise
-        self._finish(states, self._stored)
-
-    def _finish(self, states: Mapping[str, StoredState], target: dict[str, StoredState]) -> None:
-        for id, state in states.items():
-            if self._writing.get(id) is state:
-                target[id] = self._writing.pop(id)
+        else:
+            self._stored |= self._writing
+        finally:
+            self._writing = {}
+            write.done.set()

@@ -249,7 +249,7 @@ async def test_repeated_ttl_status_is_written_once_a_second(
         await real(store, states)
 
     monkeypatch.setattr(ServiceStore, "save_states", count)
-    for number in range(100):
+    for number in range(110):
         await registry.update_ttl("c", PASSING, str(number))
         await trio.sleep(0.05)
     assert 5 <= len(saves) <= 6
@@ -260,7 +260,7 @@ async def test_repeated_ttl_status_is_written_once_a_second(
 
 
 @pytest.mark.slow
-async def test_new_ttl_statuses_are_written_together(tmp_path: Path) -> None:
+async def test_new_ttl_statuses_are_written_together(tmp_path: Path, mock_clock: MockClock) -> None:
     """New statuses of a thousand checks at once are written in a few commits."""
     with Store.open(tmp_path) as store:
         registry = await open_services(Config(data_dir=tmp_path), store, Random(1))
@@ -268,9 +268,12 @@ async def test_new_ttl_statuses_are_written_together(tmp_path: Path) -> None:
             registry.add_check(Check(str(number), "n", CRITICAL), ttl(str(number)))
         executed: list[str] = []
         store._connection.set_trace_callback(executed.append)
-        async with trio.open_nursery() as owners:
-            for number in range(1_000):
-                owners.start_soon(registry.update_ttl, str(number), PASSING, "")
+        async with trio.open_nursery() as running:
+            running.start_soon(registry.run)
+            async with trio.open_nursery() as owners:
+                for number in range(1_000):
+                    owners.start_soon(registry.update_ttl, str(number), PASSING, "")
+            running.cancel_scope.cancel()
         assert executed.count("COMMIT") <= 3
         assert len(ServiceStore(store).load().states) == 1_000
 
