@@ -137,7 +137,7 @@ class Components:
         self._create_cluster_operations(config, state, driver, events)
 
     def _create_cluster_operations(self, config: Config, state: State, driver: Driver, events: EventBus) -> None:
-        self.join_tokens = JoinTokens(driver, state.store, self._describe_cluster, self.history.record_action)
+        self.join_tokens = JoinTokens(driver, state.store, self._describe_cluster, self.history)
         self.keyring = ClusterKeys(driver, state, self.join_tokens.check_keys)
         self.streams = StreamServer(driver, state.identity, self.join_tokens.secrets, self.join_tokens.redeem)
         self.caller = Caller(driver, self.streams)
@@ -188,8 +188,10 @@ class Components:
         self.presence.start_catalog_sync()
         driver.keys.update_engine(driver.now)
 
-    async def run_components(self, nursery: trio.Nursery, stream_listener: trio.SocketListener) -> None:
-        """Start the components' tasks. `open_node` calls this."""
+    async def run_components(
+        self, nursery: trio.Nursery, stream_listener: trio.SocketListener, journal_nursery: trio.Nursery
+    ) -> None:
+        """Start the components' tasks. `open_node` calls this. The journal stops after the others."""
         nursery.start_soon(self._state.run)
         nursery.start_soon(self._state.files.run)
         nursery.start_soon(self._state.tokens.run)
@@ -201,7 +203,7 @@ class Components:
         await nursery.start(self.streams.run, stream_listener)  # else a join made at once could not dial
         # After the last checkpoint, so that the caller can attach a journal before any event is delivered.
         nursery.start_soon(self.messaging.events.run)
-        nursery.start_soon(self.history.run)
+        journal_nursery.start_soon(self.history.run)
         nursery.start_soon(self._recorder.run)
         nursery.start_soon(self.keyring.run)
         nursery.start_soon(self.revoker.run)

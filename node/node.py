@@ -262,14 +262,26 @@ class Node(Components):
             stay: Keep running, so that `join` can bring the node back. Otherwise `ending` is set.
             why: The reason to write to the log.
         """
-        if not self.is_leaving:
-            self.history.record_action("leave", self.config.name, "left the cluster")
-        await self.presence.announce_leave(stay=stay, why=why)
+        await self._announce_leave(stay=stay, why=why)
         try:
             await self._state.flush("this node has left")
+            await self.history.save_actions()
         finally:
             if not stay:
                 self.ending.set()
+
+    async def leave_on_signal(self, name: str) -> None:
+        """Like `leave`, but nobody awaits a response, so the journal's write is left to the stop. For the agent."""
+        await self._announce_leave(stay=False, why=name)
+        try:
+            await self._state.flush("this node has left")
+        finally:
+            self.ending.set()
+
+    async def _announce_leave(self, *, stay: bool, why: str) -> None:
+        if not self.is_leaving:
+            self.history.record_action("leave", self.config.name, "left the cluster")
+        await self.presence.announce_leave(stay=stay, why=why)
 
     async def announce_restart(self, grace_s: float | None = None) -> None:
         """Announce that this node is about to stop and will be back. Returns within 3 s; then close the node.
@@ -309,7 +321,7 @@ class Node(Components):
             return False
         await self._state.flush("the member was removed from the list" if prune else "the member was marked as left")
         text = "was pruned" if prune else "was forced to leave"
-        self.history.record_action("force-leave", name, text, id=format_ulid(id))
+        await self.history.commit_action("force-leave", name, text, id=format_ulid(id))
         return True
 
     # --- tags and published values --------------------------------------------------------------

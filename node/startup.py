@@ -118,9 +118,9 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
             advertised = advertise_address(datagrams.address, config.advertise)
             node = await _make_node(config, state, datagrams, advertised, node_type, has_redeemed_token)
             stream_listener = trio.SocketListener(current_host().to_trio_socket(listener))
-            async with trio.open_nursery() as nursery:
+            async with _open_journal_nursery(state) as journal_nursery, trio.open_nursery() as nursery:
                 nursery.start_soon(REPEATS.run)
-                await node.run_components(nursery, stream_listener)
+                await node.run_components(nursery, stream_listener, journal_nursery)
                 try:
                     yield node
                 except* StartFailed:
@@ -143,6 +143,17 @@ def _choose_bind(config: Config, state: State) -> Address:
         return config.bind
     peer_hosts = [contact.address.host for contact in state.contacts]
     return Address(default_bind_host(config.advertise, peer_hosts), config.bind.port)
+
+
+@asynccontextmanager
+async def _open_journal_nursery(state: State) -> AsyncIterator[trio.Nursery]:
+    """Open a nursery whose tasks stop while the state is written, so that the two files' last fsyncs overlap."""
+    async with trio.open_nursery() as nursery:
+        try:
+            yield nursery
+        finally:
+            nursery.cancel_scope.cancel()
+            await state.checkpoint()
 
 
 async def _make_node(

@@ -26,7 +26,7 @@ class Keys:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._keys = node.keyring
-        self._record = node.history.record_action
+        self._record = node.history.commit_action
 
     def list(self) -> tuple[KeyAnswer, ...]:
         """Return the keys, oldest first."""
@@ -35,7 +35,7 @@ class Keys:
     async def add(self, key: bytes | None) -> KeyAnswer:
         """Add a key of 32 bytes, or a random one."""
         added = self._view(await self._keys.add(key))
-        self._record("key-add", added["id"], "was added as a cluster key")
+        await self._record("key-add", added["id"], "was added as a cluster key")
         return added
 
     async def use(self, key_id: str, force: bool) -> KeyAnswer | None:
@@ -44,7 +44,7 @@ class Keys:
         if found is None:
             return None
         await self._keys.use(found, force=force)
-        self._record("key-use", found.hex(), "became the primary cluster key")
+        await self._record("key-use", found.hex(), "became the primary cluster key")
         return self._view(found)
 
     async def retire(self, key_id: str, force: bool) -> bool:
@@ -52,7 +52,7 @@ class Keys:
         found = self._find(key_id)
         if found is not None:
             await self._keys.retire(found, force=force)
-            self._record("key-retire", found.hex(), "was retired as a cluster key")
+            await self._record("key-retire", found.hex(), "was retired as a cluster key")
         return found is not None
 
     async def confirm(self, timeout_s: float) -> int:
@@ -63,7 +63,7 @@ class Keys:
         """Apply a change signed with the operator key; return the key, or its ID if the change retired it."""
         change = await self._keys.apply_statement(statement, force=force)
         key_id, verb = change.key_id, change.step.name.lower()
-        self._record(f"key-{verb}", key_id.hex(), f"had a key change applied that the operator signed: {verb}")
+        await self._record(f"key-{verb}", key_id.hex(), f"had a key change applied that the operator signed: {verb}")
         return self._view(key_id) if key_id in self._keys.keyring.key_ids else key_id.hex()
 
     async def rotate(self, statements: Sequence[bytes]) -> RotationAnswer:
@@ -77,7 +77,7 @@ class Keys:
         """
         self._node.revoker.check_active()
         done = await self._keys.rotate([self._keys.open_change(raw) for raw in statements])
-        self._record("key-rotate", done.key_id.hex(), "became the cluster key in a rotation")
+        await self._record("key-rotate", done.key_id.hex(), "became the cluster key in a rotation")
         return RotationAnswer(
             key=done.key_id.hex(),
             retired=[key_id.hex() for key_id in done.retired],

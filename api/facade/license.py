@@ -27,5 +27,5 @@ class Licensing:
     async def apply(self, text: str) -> License:
         """Replace the license with a later one of the same identity, given as the text of its file."""
         license = await self._node.licensing.apply(text)
-        self._node.history.record_action("license-apply", self._node.config.name, "had a license applied")
+        await self._node.history.commit_action("license-apply", self._node.config.name, "had a license applied")
         return license

@@ -86,7 +86,7 @@ class Peers:
             raise _failure(address, invitation)
         if invitation.was_member:
             raise AlreadyMember(f"the peer at {address} is already in the cluster")
-        self._record("peer-add", invitation.peer, "was invited")
+        await self._record("peer-add", invitation.peer, "was invited")
         peer = self.get(format_ulid(invitation.peer))
         if peer is not None:
             return peer
@@ -102,7 +102,9 @@ class Peers:
             return None
         if not await self._node.peer_names.change(member.id, name):
             return None
-        self._record("peer-rename", member.id, f"got the display name {name}" if name else "lost its display name")
+        await self._record(
+            "peer-rename", member.id, f"got the display name {name}" if name else "lost its display name"
+        )
         return self.get(id)
 
     async def delete(self, id: str) -> bool:
@@ -115,7 +117,7 @@ class Peers:
         if member_id == self._node.local.id:
             raise CannotDeleteLocal("cannot delete the local peer")
         if is_deleted := await self._node.revoker.delete(member_id):
-            self._record_revocation(member_id, revoked=True)
+            await self._record_revocation(member_id, revoked=True)
         return is_deleted
 
     def revocations(self) -> Sequence[Revocation]:
@@ -128,7 +130,7 @@ class Peers:
         if member_id is None:
             raise InvalidRequest("invalid ID: expected 26 characters, as shown by `shoal peers list`")
         held = await self._node.revoker.revoke(member_id, revoked=revoked)
-        self._record_revocation(member_id, revoked=revoked)
+        await self._record_revocation(member_id, revoked=revoked)
         return held
 
     async def apply_statement(self, raw: bytes) -> Revocation:
@@ -136,16 +138,16 @@ class Peers:
         held = await self._node.revoker.apply_statement(raw)
         if held.raw != raw:
             raise InvalidRequest(f"the revocation is older than the stored record for {format_ulid(held.subject)}")
-        self._record_revocation(held.subject, revoked=held.revoked)
+        await self._record_revocation(held.subject, revoked=held.revoked)
         return held
 
-    def _record_revocation(self, id: MemberId, *, revoked: bool) -> None:
+    async def _record_revocation(self, id: MemberId, *, revoked: bool) -> None:
         verb = "revoke" if revoked else "reinstate"
-        self._record(f"peer-{verb}", id, f"was {verb}d")
+        await self._record(f"peer-{verb}", id, f"was {verb}d")
 
-    def _record(self, event: str, id: MemberId, text: str) -> None:
+    async def _record(self, event: str, id: MemberId, text: str) -> None:
         name = self._node.driver.names.find(id) or format_ulid(id)
-        self._node.history.record_action(event, name, text, id=format_ulid(id))
+        await self._node.history.commit_action(event, name, text, id=format_ulid(id))
 
 
 def _failure(address: str, invitation: Invitation) -> InvitationFailed:

@@ -42,7 +42,7 @@ class Tokens:
 
     def __init__(self, store: TokenStore, journal: Journal, cluster: ClusterTokens) -> None:
         self._store = store
-        self._record = journal.record_action
+        self._record = journal.commit_action
         self._cluster = cluster
 
     def authorize(self, secret: str, scope: Scope) -> str:
@@ -90,7 +90,7 @@ class Tokens:
         """Create a token, and return its secret and the token."""
         _check_scopes(scopes)
         secret, token = await self._store.create(name, scopes, expires_in_s)
-        self._record("token-create", name, f"was created as a token for {', '.join(scopes)}", id=token.id)
+        await self._record("token-create", name, f"was created as a token for {', '.join(scopes)}", id=token.id)
         return secret, token
 
     async def register(self, raw_grant: bytes) -> HeldToken:
@@ -102,7 +102,7 @@ class Tokens:
         _check_scopes(grant.scopes)
         token = await self._cluster.register(grant)
         text = f"was created as a cluster token for {', '.join(grant.scopes)}"
-        self._record("token-create", token.stored.name, text, id=token.id)
+        await self._record("token-create", token.stored.name, text, id=token.id)
         return token
 
     async def revoke(self, id: str) -> bool:
@@ -119,7 +119,7 @@ class Tokens:
             return await self._store.revoke(id) or await self._cluster.revoke(id)
         finally:
             if token.is_revoked:
-                self._record("token-revoke", token.stored.name, "was revoked as a token", id=id)
+                await self._record("token-revoke", token.stored.name, "was revoked as a token", id=id)
 
 
 def _check_scopes(scopes: Sequence[str]) -> None:

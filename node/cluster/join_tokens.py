@@ -18,6 +18,7 @@ import trio
 from msgspec.structs import replace
 
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
+from shoal.node.journal.journal import Journal
 from shoal.node.runtime.host import random_bytes, wall_time
 from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.store import Store, StoredJoinToken
@@ -68,12 +69,12 @@ class JoinTokens:
         driver: Driver,
         store: Store,
         describe_cluster: Callable[[], tuple[str, str]],
-        record_action: Callable[[str, str, str], None],
+        history: Journal,
     ) -> None:
-        """`describe_cluster` returns the license and settings for a `Handover`. `record_action` is the journal's."""
+        """`describe_cluster` returns the license and settings for a `Handover`."""
         self._driver = driver
         self._store = store
-        self._record_action = record_action
+        self._history = history
         self._describe_cluster = describe_cluster
         self._tokens = {token.id: token for token in store.load_join_tokens()}
         self._lock = trio.Lock()
@@ -141,7 +142,7 @@ class JoinTokens:
             self._tokens[token.id], self._deadlines[token.id] = stored, self._driver.now + expires_in_s
             self._changed.set()
         _log.info("join token %s was created: uses=%d", token.id, uses)
-        self._record_action("join-token-create", token.id, f"was created as a join token (uses: {uses})")
+        await self._history.commit_action("join-token-create", token.id, f"was created as a join token (uses: {uses})")
         return encode_join_token(token), stored
 
     async def revoke(self, id: str) -> bool:
@@ -157,6 +158,7 @@ class JoinTokens:
             self._unsaved.discard(id)
             with already_in_effect("the join token is revoked"):
                 await self._save(self._tokens[id])
+        await self._history.save_actions()
         return True
 
     async def redeem(self, peer: PeerHello) -> bytes:
@@ -172,7 +174,8 @@ class JoinTokens:
                     rejection = Rejection.NOT_STORED
                 else:
                     self._tokens[id] = replace(self._tokens[id], used_by=used_by)
-                    self._record_action("join-token-use", peer.name, f"used join token {id} from {peer.address.host}")
+                    text = f"used join token {id} from {peer.address.host}"
+                    await self._history.commit_action("join-token-use", peer.name, text)
         rejection = rejection or self._check_use(peer)  # a key may have arrived during the write
         if rejection is not None:
             _log.warning("rejected join token %s from %s (%s): %s", id, peer.name, peer.address.host, rejection.value)
@@ -222,7 +225,7 @@ class JoinTokens:
     def _revoke(self, token: StoredJoinToken, reason: str) -> None:
         self._update(replace(token, is_revoked=True, revocations=()))
         _log.info("join token %s was revoked (%s)", token.id, reason)
-        self._record_action("join-token-revoke", token.id, f"was revoked as a join token ({reason})")
+        self._history.record_action("join-token-revoke", token.id, f"was revoked as a join token ({reason})")
 
     def _expire(self, unix_time: float = -inf) -> None:
         """Mark the tokens that are past their deadline, or that are about to be reported as expired at a Unix time."""

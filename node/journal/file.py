@@ -59,13 +59,13 @@ class JournalFile:
         """
         return await run_in_thread(self._transact, work, limiter=self._limiter)
 
-    async def save_queue(self, queue: Sequence[Observation]) -> bool:
+    async def save_queue(self, queue: Sequence[Observation], stopped_at: float | None = None) -> bool:
         """Make the observations since the last write survive a crash. Return False if that needs a transaction."""
-        return await run_in_thread(self._save_queue, queue, limiter=self._limiter)
+        return await run_in_thread(self._save_queue, queue, stopped_at, limiter=self._limiter)
 
-    def _save_queue(self, queue: Sequence[Observation]) -> bool:
+    def _save_queue(self, queue: Sequence[Observation], stopped_at: float | None) -> bool:
         with self._lock:
-            return self._is_in_place() and self.spool.save(queue)
+            return self._is_in_place() and self.spool.save(queue, stopped_at)
 
     async def touch(self) -> None:
         """Set the modification time, from which the next run learns when this one crashed. It needs no free space."""
@@ -102,13 +102,14 @@ class JournalFile:
                 connection.executescript(
                     f"PRAGMA synchronous = OFF; PRAGMA page_size = {PAGE_SIZE}; PRAGMA auto_vacuum = FULL"
                 )
+            connection.executescript("PRAGMA fullfsync = ON")  # macOS: fsync alone stops at the drive's cache
             connection.executescript("PRAGMA synchronous = NORMAL; PRAGMA temp_store = MEMORY; BEGIN")
             if not version:
                 tables.create(self._whole_since)
             result = work(tables)
             connection.execute("COMMIT")
             if connection.total_changes:
-                self.spool.clear()
+                self.spool.clear(sync_commit=tables.has_action)
         self._whole_since = wall_time()
         return result
 

@@ -1,7 +1,7 @@
 """Queues entries in memory, writes them in batches, and keeps track of when the node was running.
 
-What the node observes of members, services and checks goes to the spool, and stays queued until there is a reason for a
-transaction: a long queue, a search, an administrative action, or an entry about the node itself.
+Administrative actions, and what the node observes of members, services and checks, go to the spool. They stay queued
+until there is a reason for a transaction: a long queue, a search, a routine action, or an entry about the node itself.
 """
 
 import logging
@@ -14,6 +14,7 @@ import trio
 from shoal.node.journal.actions import Requester, current_requester
 from shoal.node.journal.entry import ADMIN, AGENT, ROUTINE, Budget, Entry, Observation, Page, Retention, Search
 from shoal.node.journal.file import JournalFile
+from shoal.node.journal.spool import has_action
 from shoal.node.journal.tables import Tables
 from shoal.node.process.periodic import sleep_until_due
 from shoal.node.runtime.host import current_host, wall_time
@@ -21,13 +22,15 @@ from shoal.node.storage.error import StoreError
 from shoal.node.version import VERSION
 
 BATCH_S = 0.5
-"""How long a transaction waits for more entries. This and one write are what kill -9 can lose of actions."""
+"""How long a transaction waits for more entries. This and one write are what kill -9 can lose of routine actions."""
 SPOOL_S = 4.5
 """The same for the spool, and so for observations."""
 SPOOLED_MAX = 256
 """A longer queue is worth a transaction."""
 SPOOLED_S_MAX = 300.0
 """How long entries stay in the spool, where a search cannot find them once the disk is full."""
+SLOW_APPEND_S = 1.0
+"""If the last append takes this long, a stopping node skips the transaction, which would take four times as long."""
 RETRY_S = 5.0
 QUEUE_MAX = 16_384
 """Unwritten entries of each budget: about 8 MB, and more than a sync delivers between two writes."""
@@ -37,6 +40,9 @@ PAUSE_MIN_S = 3 * TOUCH_S
 """A longer time between two marks means that the process was suspended."""
 EVICT_S = 3_600.0
 """How often an idle node deletes expired entries."""
+
+_URGENT = (ADMIN, ROUTINE, AGENT)
+"""The budgets whose entries are on disk within `BATCH_S`."""
 
 _log = logging.getLogger("shoal.journal")
 
@@ -80,13 +86,16 @@ class Journal:
             now, text = wall_time(), f"dropped {budget.kind} entries that could not be written in time"
             since = self._gaps[budget].at if budget in self._gaps else now
             self._gaps[budget] = Entry(AGENT, since, "journal-gap", self._node_name, text, until=now)
-        if budget in (ADMIN, ROUTINE, AGENT) or len(self._queue) > SPOOLED_MAX:
+        if budget in _URGENT or len(self._queue) > SPOOLED_MAX:
             self._is_due.set()
         else:
             self._has_unsaved.set()
 
     def record_action(self, event: str, name: str, text: str, *, id: str = "", is_routine: bool = False) -> None:
-        """Record an administrative action and who requested it. No argument may contain a secret."""
+        """Queue an administrative action and who requested it. No argument may contain a secret.
+
+        Unless the action is routine, call `save_actions` before acknowledging it.
+        """
         by = current_requester() or Requester("")
         entry = Entry(
             ROUTINE if is_routine else ADMIN, wall_time(), event, name, text, id, address=by.address, via=by.via
@@ -94,6 +103,18 @@ class Journal:
         if token := by.find_token():
             entry = entry._replace(token=token.stored.name, token_id=token.id)
         self.record(Observation(entry))
+
+    async def commit_action(self, event: str, name: str, text: str, *, id: str = "") -> None:
+        """Call `record_action` and `save_actions`."""
+        self.record_action(event, name, text, id=id)
+        await self.save_actions()
+
+    async def save_actions(self) -> None:
+        """Wait until the queued actions, except routine ones, would survive a power cut, or until the write fails."""
+        with trio.CancelScope(shield=True):
+            async with self._lock:
+                if has_action(self._unsaved()) and not await self._spool():
+                    await self._flush()
 
     def settle(self, epoch: int, failed: Collection[str] = ()) -> None:
         """Declare that everything that still exists has been observed in this epoch, except on the `failed` nodes."""
@@ -121,10 +142,45 @@ class Journal:
                 while True:
                     await self._is_due.wait()
                     await trio.sleep(RETRY_S if self.failure else BATCH_S)
-                    await self.flush()
+                    if not self.failure:
+                        await self.save_actions()
+                    if self._needs_transaction():
+                        await self.flush()
+                    else:
+                        self._is_due = trio.Event()
         finally:
-            self._is_due.set()
-            await self.flush(stopped_at=wall_time())
+            await self._record_stop()
+
+    def _unsaved(self) -> list[Observation]:
+        return self._queue[self.file.spool.count :]
+
+    def _can_spool(self) -> bool:
+        """Return whether an append could save everything that is queued."""
+        return self._is_start_written and not (self.failure or self._gaps) and len(self._queue) <= SPOOLED_MAX
+
+    def _is_overdue(self) -> bool:
+        return self._uptime_s() - self._written_at > (SPOOLED_S_MAX if self._queue else EVICT_S)
+
+    def _needs_transaction(self) -> bool:
+        if not self._can_spool() or self._settled is not None or self._is_overdue():
+            return True
+        return any(seen.entry.budget in _URGENT for seen in self._unsaved())
+
+    async def _spool(self, stopped_at: float | None = None) -> bool:
+        """Append the unsaved entries, with the lock held. Return False if they need a transaction instead."""
+        with suppress(Exception):  # the transaction reports the error if it fails too
+            return self._can_spool() and await self.file.save_queue(self._queue.copy(), stopped_at)
+        return False
+
+    async def _record_stop(self) -> None:
+        """Save the queue and the time. The transaction is only for copies and older releases that lack the spool."""
+        stopped_at = wall_time()
+        with trio.CancelScope(shield=True):
+            async with self._lock:
+                began = trio.current_time()
+                is_saved = await self._spool(stopped_at)
+                if not is_saved or trio.current_time() - began < SLOW_APPEND_S:
+                    await self._flush(stopped_at)
 
     async def _spool_queue(self) -> None:
         while True:
@@ -132,10 +188,10 @@ class Journal:
             await trio.sleep(SPOOL_S)
             async with self._lock:
                 self._has_unsaved = trio.Event()
-                with suppress(Exception):  # `flush` reports the error if it fails too
-                    if not self._queue or self.failure or await self.file.save_queue(self._queue[:SPOOLED_MAX]):
-                        continue
-                self._is_due.set()
+                if self._unsaved() and not self.failure:
+                    with trio.CancelScope(shield=True):
+                        if not await self._spool():
+                            await self._flush()
 
     async def _mark_running(self) -> None:
         while True:
@@ -145,7 +201,7 @@ class Journal:
             if now - before > PAUSE_MIN_S:
                 text = "was suspended, or its clock was set forward"
                 self.record(Observation(Entry(AGENT, before, "agent-down", self._node_name, text, until=now)))
-            if self._uptime_s() - self._written_at > (SPOOLED_S_MAX if self._queue else EVICT_S):
+            if self._is_overdue():
                 self._is_due.set()
             if self._is_start_written:
                 await self.file.touch()
@@ -154,32 +210,41 @@ class Journal:
         """Write what is queued. If that fails, set `failure` and keep the queue for the next attempt."""
         with trio.CancelScope(shield=True):
             async with self._lock:
-                if self._is_due.is_set():
-                    self._is_due = trio.Event()
-                elif not self._queue:
-                    return
-                try:
-                    await self._write(stopped_at)
-                except Exception as error:  # nothing that happens to the journal may stop the node
-                    self._is_due.set()
-                    self.failure_count += 1
-                    if not self.failure:
-                        _log.warning("cannot write the journal: %s", error, exc_info=not isinstance(error, StoreError))
-                    self.failure = str(error) or repr(error)
-                else:
-                    if self.failure:
-                        _log.info("the journal is being written again")
-                    self.failure = ""
+                if self._is_due.is_set() or self._queue:
+                    await self._flush(stopped_at)
+
+    async def _flush(self, stopped_at: float | None = None) -> None:
+        if self._is_due.is_set():  # otherwise `run` is waiting for this event
+            self._is_due = trio.Event()
+        try:
+            await self._write(stopped_at)
+        except Exception as error:  # nothing that happens to the journal may stop the node
+            self._is_due.set()
+            self.failure_count += 1
+            if not self.failure:
+                _log.warning("cannot write the journal: %s", error, exc_info=not isinstance(error, StoreError))
+            self.failure = str(error) or repr(error)
+        else:
+            if self.failure:
+                _log.info("the journal is being written again")
+            self.failure = ""
 
     async def _write(self, stopped_at: float | None) -> None:
         batch, counts, gaps, settled = self._queue.copy(), self._counts.copy(), self._gaps.copy(), self._settled
         retention, now, uptime_s = self._retention(), wall_time(), self._uptime_s()
 
         def write(tables: Tables) -> dict[str, list[str]]:
-            tables.advance_clock(uptime_s - self._written_at)
             earlier = self.earlier_services
-            if not self._is_start_written:
-                tables.observe(self.file.spool.read(), retention)
+            if self._is_start_written:
+                tables.advance_clock(uptime_s - self._written_at)
+            else:
+                spool = self.file.spool
+                spool.create()
+                spooled, spooled_stop = spool.read(), spool.read_stop()  # before SQLite takes a lock
+                tables.advance_clock(uptime_s - self._written_at)
+                tables.observe(spooled, retention)
+                if spooled_stop is not None:
+                    tables.set_run(spooled_stop)
                 earlier = tables.unobserved_services(None)
                 if last_run := tables.last_run():
                     tables.add([self._describe_downtime(*last_run)])

@@ -20,6 +20,7 @@ from typing import Any
 
 from shoal.node.journal.baseline import Known, compare, describe_missing
 from shoal.node.journal.entry import (
+    ADMIN,
     AGENT,
     BASELINE_SHARE,
     BUDGETS,
@@ -55,6 +56,8 @@ class Tables:
     def __init__(self, connection: sqlite3.Connection, serials: Iterator[int]) -> None:
         self._execute = connection.execute
         self._serials = serials
+        self.has_action = False
+        """Whether this transaction has added an entry of the `ADMIN` budget, which must survive a power cut."""
 
     def create(self, whole_since: float) -> None:
         """Create the tables in an empty database."""
@@ -144,6 +147,7 @@ class Tables:
             rows.setdefault(entry.budget.table, []).append(row)
         for table, added in rows.items():
             self._insert(table, added)
+        self.has_action |= ADMIN.table in rows
 
     def evict(self, retention: Retention, now: float) -> None:
         """Delete the entries that are too old, and the oldest of each budget that is exceeded."""

@@ -307,6 +307,14 @@ class Database:
                     with suppress(sqlite3.Error):  # SQLite rolls back by itself after some errors
                         self._connection.execute("ROLLBACK")
 
+    async def checkpoint(self) -> None:
+        """Copy the WAL into the main file. `close` does that too, but blocks the event loop for the two fsyncs."""
+        await run_in_thread(self._lock_and_checkpoint, limiter=self._limiter)
+
+    def _lock_and_checkpoint(self) -> None:
+        with self._connection_lock:
+            self._checkpoint()
+
     def _checkpoint(self) -> None:
         """Copy the WAL into the main file. If that fails, the commits stand, and a later checkpoint copies them."""
         with suppress(sqlite3.Error):

@@ -263,12 +263,21 @@ class State:
             await self.store.save_keyring(keyring.encode())
             await self.files.write_key_file(keyring)
 
+    async def checkpoint(self) -> None:
+        """Write what is queued and copy the WAL into the main file, after which closing needs no fsync."""
+        with trio.CancelScope(shield=True):
+            await self._write_last()
+            await self.store.checkpoint()
+
+    async def _write_last(self) -> None:
+        await self.tokens.write_uses()  # first, because it takes the queue along
+        if self._written < self._queued:
+            await self.write()
+
     async def aclose(self) -> None:
         """Write what is queued and close. Before `commit_start`, this rolls back the whole start."""
         with trio.CancelScope(shield=True):
-            if self._written < self._queued:
-                await self.write()
-            await self.tokens.write_uses()
+            await self._write_last()
             try:
                 self.store.close()
             except StoreError as error:

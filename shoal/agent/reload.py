@@ -53,6 +53,7 @@ class Reloader:
                 self._record("reload-failed", "rejected a new configuration: its log has the reason")
                 refusal = f"reload failed, so the configuration is unchanged: {error}"
                 _log.error("%s", refusal)
+                await self._node.history.save_actions()
                 raise InvalidRequest(refusal) from None
             finally:
                 self._notifier.ready()
@@ -67,6 +68,7 @@ class Reloader:
                 _log.warning("restart the agent to apply: %s", ", ".join(restart))
             log.set_level(fresh.log_level)
             self._node.follow_log_level()
+            await self._node.history.save_actions()
             return ReloadReport(changes, tuple(restart))
 
     def _record(self, event: str, text: str) -> None:

@@ -263,7 +263,7 @@ class _Agent:
                 self._shutdown.set()
                 await trio.sleep(RESPONSE_GRACE_S)
             with requested_via(received.name):
-                await self._node.leave(why=received.name)
+                await self._node.leave_on_signal(received.name)
         else:
             _log.info("exiting without leaving the cluster: %s", received.name)
             self._is_restarting = True

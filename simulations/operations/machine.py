@@ -164,7 +164,7 @@ class Machine:
         """Leave the cluster and exit, as on SIGINT."""
         process = self._responsive
         with running_on(process.host):
-            await process.node.leave()
+            await process.node.leave_on_signal("SIGINT")
         process.node.ending.set()
         await process.exited.wait()
 

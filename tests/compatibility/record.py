@@ -39,7 +39,9 @@ MODULES = ("shoal", "shoal.aio", "shoal.blocking", "shoal.ring", "shoal.client",
 PROTOCOL_METHODS = ("__aenter__", "__aiter__", "__contains__", "__enter__", "__getitem__", "__iter__", "__len__")
 NODE_ATTRIBUTES = ("config", "started_at", "ended", "ending", "services", "catalog", "event_log", "journal")
 """Instance attributes of a Node that programs use. The others connect its internal parts."""
-UNDOCUMENTED = re.compile(r"\.Node\.(inherit|run_components|start_engine)$|\.Config\.(given|masked_join)$")
+UNDOCUMENTED = re.compile(
+    r"\.Node\.(inherit|leave_on_signal|run_components|start_engine)$|\.Config\.(given|masked_join)$"
+)
 """Attributes without an underscore that only Shoal's own packages use."""
 STRANGER = "01M7YK369WX3QVW8RXX885F0H2"
 """The id of a node that never joins."""

@@ -5,6 +5,8 @@ import trio
 
 from shoal.node.journal.entry import CHECK, Entry, Observation
 from shoal.node.journal.journal import SPOOLED_MAX
+from shoal.node.runtime.host import running_on
+from shoal.protocol.ulid import format_ulid
 from shoal.simulations.operations import simulated
 
 
@@ -45,7 +47,7 @@ async def test_entries_are_recovered_once(cluster):
 async def test_transaction_replaces_an_impossible_append(cluster, fault):
     n1, database, spool = await settle(cluster)
     older = database.read_bytes()
-    n1.node.history.record_action("reload", "n1", "text")
+    n1.node.history.record_action("join", "n1", "text", is_routine=True)
     await trio.sleep(1)
     await observe(n1, "a")
     if fault == "other database":
@@ -74,3 +76,22 @@ async def test_action_does_not_wait_for_the_spool(cluster, is_routine):
     n1.node.history.record_action("reload", "urgent", "text", is_routine=is_routine)
     await trio.sleep(0.6)
     assert "urgent" in await after_crash(n1, "admin")
+
+
+@pytest.mark.parametrize("event", ["token-create", "join-token-create", "key-add", "peer-revoke", "leave"])
+@simulated(nodes=2)
+async def test_acknowledged_action_survives_an_immediate_crash(cluster, event):
+    n1, _, _ = await settle(cluster)
+    facade = n1.node.facade
+    actions = {
+        "token-create": lambda: facade.tokens.create("ci", ["node:read"], None),
+        "join-token-create": lambda: n1.node.join_tokens.create(60, 1),
+        "key-add": lambda: facade.keys.add(None),
+        "peer-revoke": lambda: facade.peers.delete(format_ulid(cluster["n2"].node.local.id)),
+        "leave": lambda: n1.node.leave(stay=True),
+    }
+    with running_on(n1.host):
+        await actions[event]()
+    await n1.crash()
+    await n1.start()
+    assert [entry["event"] for entry in await n1.journal("kind=admin")] == [event]
