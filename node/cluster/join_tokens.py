@@ -13,12 +13,12 @@ import logging
 from collections.abc import Callable
 from contextlib import suppress
 from math import inf
+from typing import Protocol
 
 import trio
 from msgspec.structs import replace
 
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
-from shoal.node.journal.journal import Journal
 from shoal.node.runtime.host import random_bytes, wall_time
 from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.store import Store, StoredJoinToken
@@ -61,6 +61,19 @@ def find_rejection(token: StoredJoinToken, now: float, member: str = "") -> Reje
     return Rejection.EXPIRED if token.is_expired or now >= token.expires_at else None
 
 
+class History(Protocol):
+    """The part of the journal that records administrative actions."""
+
+    def record_action(self, event: str, name: str, text: str) -> None:
+        """Queue an action."""
+
+    async def commit_action(self, event: str, name: str, text: str) -> None:
+        """Queue an action, and wait until it is on disk."""
+
+    async def save_actions(self) -> None:
+        """Wait until the queued actions are on disk."""
+
+
 class JoinTokens:
     """Creates, revokes and redeems join tokens."""
 
@@ -69,7 +82,7 @@ class JoinTokens:
         driver: Driver,
         store: Store,
         describe_cluster: Callable[[], tuple[str, str]],
-        history: Journal,
+        history: History,
     ) -> None:
         """`describe_cluster` returns the license and settings for a `Handover`."""
         self._driver = driver

@@ -4,7 +4,7 @@ import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -33,7 +33,7 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
 def licensing_of(current: License | None, store: Store) -> Licensing:
     """Return the license of a node with seven members."""
     membership = SimpleNamespace(seats_taken=7)
-    return Licensing(Mock(licensing=cluster_license_of(current, store), membership=membership))
+    return Licensing(Mock(licensing=cluster_license_of(current, store), membership=membership, history=AsyncMock()))
 
 
 @pytest.fixture
