@@ -56,7 +56,9 @@ async def main():
             queue.put(name, b"body")
             await queue.flush()
             end_step(name)
+        queue.remove("delivery")
         nursery.cancel_scope.cancel()
+    end_step("queue stopped")
 
 trio.run(main)
 """
@@ -110,4 +112,5 @@ def test_other_databases_sync_their_commits(steps, step, name):
 
 def test_fsyncs_of_each_step(steps):
     expected = {"routine": 3, "action": 2, "next action": 1, "actions moved": 4, "save": 1, "checkpoint": 2, "close": 0}
+    expected |= {"delivery": 1, "queue stopped": 0}
     assert {name: steps[name].sync_count for name in expected} == expected

@@ -5,6 +5,7 @@ webhook_slack      an event as a Slack message
 webhook_sender     signs and sends one request
 webhook_rejection  interprets an error response
 webhook_queue      the queue on disk
+webhook_file       its SQLite file
 webhook_courier    the sink: delivers the queue in order, with retries
 webhook_alerts     the sink for Alertmanager
 """

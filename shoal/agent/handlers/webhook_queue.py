@@ -6,24 +6,17 @@ the file cannot be used, the queue works in memory alone.
 """
 
 import logging
-import os
-import sqlite3
 from collections import OrderedDict
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
 from pathlib import Path
 
 import trio
 
-from shoal.node.storage.error import StoreError, store_errors
-from shoal.node.storage.file import sync_path
+from shoal.agent.handlers.webhook_file import QueueFile
+from shoal.node.storage.error import StoreError
 
 SIZE_MAX = 64 << 20
 """Bytes in one queue."""
 RETRY_S = 5.0
-
-_CREATE = "CREATE TABLE IF NOT EXISTS entries (position INTEGER PRIMARY KEY, id TEXT UNIQUE, body BLOB NOT NULL)"
-_PUT = "INSERT INTO entries VALUES (NULL, ?, ?) ON CONFLICT (id) DO UPDATE SET body = excluded.body"
 
 _log = logging.getLogger("shoal.handler")
 
@@ -34,7 +27,7 @@ class DiskQueue:
     def __init__(self, path: Path, count_max: int) -> None:
         self.entries: OrderedDict[str, bytes] = OrderedDict()
         """Oldest first. Treat it as read-only."""
-        self._path = path
+        self._file = QueueFile(path)
         self._count_max = count_max
         self._size = 0
         self._changes: dict[str, bytes | None] = {}
@@ -87,6 +80,8 @@ class DiskQueue:
                 await self._sync()
         finally:
             await self._sync()
+            with trio.CancelScope(shield=True):
+                await trio.to_thread.run_sync(self._file.close, limiter=self._limiter)
 
     async def _sync(self) -> None:
         self._changed = trio.Event()
@@ -106,7 +101,7 @@ class DiskQueue:
         self._written.unpark_all()
 
     async def _load(self) -> set[str]:
-        stored = await trio.to_thread.run_sync(self._read, limiter=self._limiter)
+        stored = await trio.to_thread.run_sync(self._file.read, limiter=self._limiter)
         self.entries = OrderedDict(stored | self.entries)
         self._size = sum(map(len, self.entries.values()))
         return set(stored)
@@ -115,38 +110,10 @@ class DiskQueue:
         changes, self._changes, count = self._changes, {}, self._change_count
         try:
             if changes:
-                await trio.to_thread.run_sync(self._write, changes, limiter=self._limiter)
+                await trio.to_thread.run_sync(self._file.write, changes, limiter=self._limiter)
         except StoreError:
             self._changes = changes | self._changes
             raise
         for id, body in changes.items():
             (stored.discard if body is None else stored.add)(id)
         self._written_count = count
-
-    # --- in the writer thread -------------------------------------------------------------------
-
-    def _read(self) -> dict[str, bytes]:
-        with self._transaction() as connection:
-            return dict(connection.execute("SELECT id, body FROM entries ORDER BY position"))
-
-    def _write(self, changes: dict[str, bytes | None]) -> None:
-        with self._transaction() as connection:
-            for id, body in changes.items():
-                if body is None:
-                    connection.execute("DELETE FROM entries WHERE id = ?", (id,))
-                else:
-                    connection.execute(_PUT, (id, body))
-
-    @contextmanager
-    def _transaction(self) -> Iterator[sqlite3.Connection]:
-        """Connect anew each time, so that writes never go to a file that has been deleted or replaced."""
-        with store_errors(self._path):
-            if not self._path.exists():
-                self._path.parent.mkdir(0o700, exist_ok=True)
-                os.close(os.open(self._path, os.O_RDWR | os.O_CREAT, 0o600))
-                sync_path(self._path.parent.parent)
-            with closing(sqlite3.connect(self._path)) as connection, connection:
-                connection.execute("PRAGMA journal_mode = TRUNCATE")
-                connection.execute("PRAGMA fullfsync = ON")
-                connection.execute(_CREATE)
-                yield connection

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 import time
 from base64 import b64decode
 from contextlib import asynccontextmanager, suppress
@@ -165,6 +166,22 @@ async def test_a_damaged_queue_file_is_reported_and_replaced_once_it_is_removed(
     await until(lambda: not queue._failure, 10)
     await nursery.start((reopened := webhook_queue.DiskQueue(path, 10)).run)
     assert reopened.entries == {"a": b"1"}
+
+
+@pytest.mark.parametrize("lost", ["queue.db", "queue.db-*", "queue.db*"])
+async def test_a_queue_is_stored_again_after_its_files_were_deleted(tmp_path, nursery, lost):
+    (directory := tmp_path / "webhooks").mkdir()
+    queue = webhook_queue.DiskQueue(directory / "queue.db", 10)
+    await nursery.start(queue.run)
+    queue.put("a", b"1")
+    await queue.flush()
+    for file in directory.glob(lost):
+        file.unlink()
+    queue.put("b", b"2")
+    await queue.flush()
+    crashed = shutil.copytree(directory, tmp_path / "crashed")
+    await nursery.start((reopened := webhook_queue.DiskQueue(crashed / "queue.db", 10)).run)
+    assert list(reopened.entries) == (["a", "b"] if lost == "queue.db-*" else ["b"])
 
 
 @pytest.mark.parametrize(("text", "mode"), [("", 0o600), ("c2hvcnQ=", 0o600), ("not base64!", 0o600), (SECRET, 0o644)])

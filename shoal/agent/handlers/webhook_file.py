@@ -1,0 +1,91 @@
+"""The SQLite file of a webhook's queue. Every method blocks, and only one thread may call them at a time.
+
+The file stays open in WAL mode, where a commit takes one fsync instead of five. On a slow disk, that lets a stopping
+agent store its last events within its stop timeout.
+"""
+
+import os
+import sqlite3
+from collections.abc import Mapping
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+
+from shoal.node.storage.database import LOG_SUFFIX, FileNumber, file_number
+from shoal.node.storage.error import store_errors
+from shoal.node.storage.file import sync_path
+from shoal.node.storage.schema import disconnect, remove_database
+
+_CREATE = "CREATE TABLE IF NOT EXISTS entries (position INTEGER PRIMARY KEY, id TEXT UNIQUE, body BLOB NOT NULL)"
+_PUT = "INSERT INTO entries VALUES (NULL, ?, ?) ON CONFLICT (id) DO UPDATE SET body = excluded.body"
+
+
+class QueueFile:
+    """Bodies by ID, in the order in which they were added. Reads and writes raise StoreError."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._connection: sqlite3.Connection | None = None
+        self._opened_files: list[FileNumber | None] = []
+
+    def read(self) -> dict[str, bytes]:
+        """Return all entries, oldest first."""
+        with store_errors(self._path):
+            return dict(self._connect().execute("SELECT id, body FROM entries ORDER BY position").fetchall())
+
+    def write(self, changes: Mapping[str, bytes | None]) -> None:
+        """Apply changes atomically. None deletes an entry.
+
+        Deletions alone are not synced: a power cut then repeats a delivery, as any crash during one does.
+        """
+        has_bodies = any(body is not None for body in changes.values())
+        with store_errors(self._path), self._connect() as connection:
+            connection.execute(f"PRAGMA synchronous = {'FULL' if has_bodies else 'NORMAL'}")
+            for id, body in changes.items():
+                if body is None:
+                    connection.execute("DELETE FROM entries WHERE id = ?", (id,))
+                else:
+                    connection.execute(_PUT, (id, body))
+
+    def close(self) -> None:
+        """Close the file, and leave its WAL for the next run."""
+        if self._connection is None:
+            return
+        with ExitStack() as stack:
+            # The last connection to close makes a checkpoint, with two fsyncs, unless it is read-only.
+            with suppress(sqlite3.Error):
+                uri = f"{self._path.absolute().as_uri()}?mode=ro"
+                reader = stack.enter_context(closing(sqlite3.connect(uri, uri=True)))
+                reader.execute("PRAGMA schema_version").fetchall()
+            disconnect(self._connection)
+            self._connection = None
+
+    def _connect(self) -> sqlite3.Connection:
+        """Return the connection, or a new one if its files have been deleted or replaced."""
+        if self._connection is not None and self._find_files() != self._opened_files:
+            with suppress(sqlite3.Error):  # empties and releases the WAL, which a later `close` might not
+                self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+                self._connection.execute("PRAGMA journal_mode = DELETE").fetchall()
+            disconnect(self._connection)
+            self._connection = None
+        if self._connection is None:
+            self._connection = self._open()
+            self._opened_files = self._find_files()
+        return self._connection
+
+    def _open(self) -> sqlite3.Connection:
+        if not self._path.exists():
+            self._path.parent.mkdir(0o700, exist_ok=True)
+            remove_database(self._path)  # the WAL of a deleted file
+            os.close(os.open(self._path, os.O_RDWR | os.O_CREAT, 0o600))
+            sync_path(self._path.parent.parent)
+        with ExitStack() as undo:
+            connection = sqlite3.connect(self._path, check_same_thread=False)
+            undo.callback(disconnect, connection)
+            connection.execute("PRAGMA fullfsync = ON")  # macOS: fsync alone stops at the drive's cache
+            connection.execute("PRAGMA journal_mode = WAL").fetchall()
+            connection.execute(_CREATE)
+            undo.pop_all()
+        return connection
+
+    def _find_files(self) -> list[FileNumber | None]:
+        return [file_number(self._path), file_number(Path(f"{self._path}{LOG_SUFFIX}"))]
