@@ -21,12 +21,12 @@ def test_a_failure_keeps_its_time_after_the_observer_is_killed(tmp_path):
         events = observer.client().history()["events"]
         failed_at = [one["time"] for one in events if (one["event"], one["name"]) == ("member-failed", "n3")]
         observer.send_signal(signal.SIGHUP)
-        wait_until(
-            "the journal is committed without being read",
-            lambda: (
-                file.exists() and b"SIGHUP" in file.read_bytes() and not file.with_suffix(".db-journal").read_bytes()
-            ),
-        )
+
+        def is_saved():
+            is_committed = b"SIGHUP" in file.read_bytes() and not file.with_suffix(".db-journal").read_bytes()
+            return is_committed or b"SIGHUP" in file.with_suffix(".db-spool").read_bytes()
+
+        wait_until("the action is on disk without being read", is_saved)
         observer.kill()
         killed_at = time.time()
         observer.start()
