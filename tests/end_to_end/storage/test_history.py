@@ -7,10 +7,18 @@ from datetime import datetime
 
 import pytest
 
+from shoal.node.storage.preview import preview_store
+from shoal.protocol.status import Status
 from shoal.simulations.processes.cluster import running_cluster
 from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
+
+
+def stored_statuses(data_dir):
+    with preview_store(data_dir) as store:
+        _, members = store.load_members()
+    return [member.status for member in members.values()]
 
 
 def test_a_failure_keeps_its_time_after_the_observer_is_killed(tmp_path):
@@ -20,6 +28,8 @@ def test_a_failure_keeps_its_time_after_the_observer_is_killed(tmp_path):
         cluster.wait_seen("n3", "failed")
         events = observer.client().history()["events"]
         failed_at = [one["time"] for one in events if (one["event"], one["name"]) == ("member-failed", "n3")]
+        # A node that is killed before it stores a verdict may hear the last gossip of the suspicion as news.
+        wait_until("the verdict is stored", lambda: Status.FAILED in stored_statuses(observer.data_dir), 60)
         observer.send_signal(signal.SIGHUP)
 
         def is_saved():
