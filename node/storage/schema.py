@@ -10,6 +10,7 @@ be renamed has no WAL.
 
 import os
 import sqlite3
+import sys
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
@@ -19,6 +20,8 @@ APPLICATION_ID = 0x53484F41
 """"SHOA" in ASCII: distinguishes this database from another program's."""
 BUSY_TIMEOUT_S = 2.0
 """A backup tool that reads the database may hold it for a moment."""
+CACHED_STATEMENTS = 0 if "t" in sys.abiflags else 128
+"""For connections that threads share. Without the GIL, cached statements keep the files open after `close`."""
 
 _CREATE = (
     "CREATE TABLE meta (key TEXT PRIMARY KEY, value NOT NULL) WITHOUT ROWID",
@@ -110,7 +113,13 @@ def connect(path: Path, *, is_draft: bool = False) -> sqlite3.Connection:
     """
     with store_errors(path, "opened"), ExitStack() as undo:
         os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))  # SQLite gives its other files the same mode
-        connection = sqlite3.connect(path, timeout=BUSY_TIMEOUT_S, isolation_level=None, check_same_thread=False)
+        connection = sqlite3.connect(
+            path,
+            timeout=BUSY_TIMEOUT_S,
+            isolation_level=None,
+            check_same_thread=False,
+            cached_statements=CACHED_STATEMENTS,
+        )
         undo.callback(connection.close)
         check_database(connection, path)
         connection.execute(f"PRAGMA synchronous = {'OFF' if is_draft else 'FULL'}")

@@ -13,7 +13,7 @@ from pathlib import Path
 from shoal.node.storage.database import LOG_SUFFIX, FileNumber, file_number
 from shoal.node.storage.error import store_errors
 from shoal.node.storage.file import sync_path
-from shoal.node.storage.schema import disconnect, remove_database
+from shoal.node.storage.schema import CACHED_STATEMENTS, disconnect, remove_database
 
 _CREATE = "CREATE TABLE IF NOT EXISTS entries (position INTEGER PRIMARY KEY, id TEXT UNIQUE, body BLOB NOT NULL)"
 _PUT = "INSERT INTO entries VALUES (NULL, ?, ?) ON CONFLICT (id) DO UPDATE SET body = excluded.body"
@@ -79,7 +79,7 @@ class QueueFile:
             os.close(os.open(self._path, os.O_RDWR | os.O_CREAT, 0o600))
             sync_path(self._path.parent.parent)
         with ExitStack() as undo:
-            connection = sqlite3.connect(self._path, check_same_thread=False)
+            connection = sqlite3.connect(self._path, check_same_thread=False, cached_statements=CACHED_STATEMENTS)
             undo.callback(disconnect, connection)
             connection.execute("PRAGMA fullfsync = ON")  # macOS: fsync alone stops at the drive's cache
             connection.execute("PRAGMA journal_mode = WAL").fetchall()
