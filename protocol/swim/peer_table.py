@@ -109,7 +109,7 @@ class _Loss:
     """The current loss, whose peers are SILENT until they return."""
 
     size: int = 0
-    """How many peers have failed, including those that have returned. One that has ended no longer counts."""
+    """How many peers have failed, including those that have returned or ended since."""
     seen_alive: set[MemberId] = field(default_factory=set)
     """The SILENT peers that this run has seen alive. Only those can isolate the node."""
     doubted_since: float | None = None
@@ -255,9 +255,7 @@ class PeerTable:
                 loss.since_return += 1
         if before is SILENT:
             loss.seen_alive.discard(id)
-            if after is GONE:
-                loss.size -= 1
-            else:
+            if after in PRESENT:
                 loss.since_return = 0
 
     def set_suspected(self, id: MemberId, *, is_suspected: bool) -> None:
@@ -317,11 +315,13 @@ class PeerTable:
 
     def handle_contact(self, at: float) -> None:
         """Record that a member was heard from at some time. A node that was cut off starts counting its doubt then."""
-        loss = self._loss
-        if loss.cut_off_at is not None and at > loss.cut_off_at:
-            loss.cut_off_at = None
-            loss.doubted_since = at
-            loss.seen_alive.clear()
+        if self._loss.cut_off_at is not None and at > self._loss.cut_off_at:
+            self._end_isolation(at)
+
+    def _end_isolation(self, at: float) -> None:
+        self._loss.cut_off_at = None
+        self._loss.doubted_since = at
+        self._loss.seen_alive.clear()
 
     def handle_synced(self, now: float, delivered: list[MemberId]) -> None:
         """Handle a sync, after which this node has the facts of some peers."""
@@ -343,8 +343,8 @@ class PeerTable:
         elif self.first_sync is FirstSync.JOINING and is_awaiting and now < self._wait_until:
             self._wait_until = self._started_at + GIVE_UP_S  # a seed has responded, and a large catalog takes a while
 
-        if not self._may_be_isolated:  # its peers were forced to leave
-            self._loss.cut_off_at = None
+        if self._loss.cut_off_at is not None and not self._may_be_isolated:  # its peers were forced to leave
+            self._end_isolation(now)
         believed = []
         if self._is_loss_over(now):
             believed = self.ids(SILENT)

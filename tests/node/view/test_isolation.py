@@ -92,7 +92,8 @@ async def test_node_is_simply_alone(how):
     for number in range(2, len(view.node.membership) + 1):
         view.set_status(number, Status.LEFT) if how == "left" else lose(view, number, has_exited=how == "exited")
     if how == "forced":
-        await view.cluster.force_leave("n2", False)
+        for name in ("n2", "n3"):
+            assert await view.cluster.force_leave(name, False)
     assert not view.node.is_partial
 
 

@@ -227,8 +227,7 @@ async def test_isolation_outlasts_the_reap_until_a_force_leave(cluster, prune):
     assert sorted(listing["missing"].values()) == ["n2", "n3", "n4"]
     by_name, *by_id = listing["missing"].items()
     for member in (by_name[1], *(id for id, _ in by_id)):
-        await n1.force_leave(member, prune=prune)
-        assert (await n1.members()).get("missing", {}).keys() < listing["missing"].keys()
+        assert (await n1.force_leave(member, prune=prune)).status == 200
     assert (await rcode(n1, n2), await verdict(n1)) == ("NXDOMAIN", "healthy")
 
 
