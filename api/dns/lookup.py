@@ -11,6 +11,8 @@ only until it fails, or for a limited time:
 
 These times count from the start of the lookup, or from the start of the recursor's silence if that is earlier. A
 recursor that is known to be silent therefore costs only `HEAD_START_S`, and any reply restores its full priority.
+One dead domain also makes a recursor silent, so a reply without records needs more: the recursors before it must have
+ignored that very name, or several, for `PATIENCE_S`.
 """
 
 import logging
@@ -22,7 +24,7 @@ import trio
 from dns.rcode import Rcode
 
 from shoal.api.dns.query import Query
-from shoal.api.dns.response import rcode_of
+from shoal.api.dns.response import has_records, rcode_of
 from shoal.api.dns.upstream import NETWORK_ERRORS, RESEND_S, Attempt, Recursor
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.protocol.bounded import back_off
@@ -95,8 +97,7 @@ class Lookup:
         now = trio.current_time()
         for rank, attempt in enumerate(self._attempts):
             if attempt.reply:
-                is_denial = rcode_of(attempt.reply) == Rcode.NXDOMAIN
-                usable_at = self._overdue_at(self._attempts[:rank], NXDOMAIN_S if is_denial else PATIENCE_S)
+                usable_at = self._usable_at(attempt.reply, self._attempts[:rank])
                 if now < usable_at:
                     return usable_at
                 self.reply = attempt.reply
@@ -111,6 +112,15 @@ class Lookup:
             self._attempts.append(attempt)
             nursery.start_soon(self._ask, attempt)
         return self._deadline
+
+    def _usable_at(self, reply: bytes, earlier: Sequence[Attempt]) -> float:
+        """Return when a reply may be used although the earlier recursors have not answered."""
+        overdue_at = self._overdue_at(earlier, NXDOMAIN_S if rcode_of(reply) == Rcode.NXDOMAIN else PATIENCE_S)
+        if has_records(reply):
+            return overdue_at
+        ignored = [one.recursor.ignores_since(self.query.name) for one in earlier if one not in self._failures]
+        ignored_since = min(max(ignored, default=-inf), self.started_at)
+        return max(overdue_at, ignored_since + PATIENCE_S)
 
     def _overdue_at(self, attempts: Sequence[Attempt], wait_s: float) -> float:
         """Return when all of these attempts will have failed, or have been waited for long enough."""

@@ -23,6 +23,8 @@ STREAMS_MAX: Final = 128
 """TCP connections. The recursors share them equally, so that a silent one cannot starve the rest."""
 LATE_MAX: Final = 4
 """Attempts per recursor that go on listening after their lookup is over. One reply shows that it is back."""
+IGNORED_NAMES_MAX: Final = 3
+"""A recursor that ignores this many names in a row is down. Fewer may be in a dead domain."""
 RESEND_S: Final = 1.0
 """A stub's retries wait for the lookup in flight, so the lookup retransmits as often as the most impatient stub."""
 NETWORK_ERRORS: Final = (OSError, EOFError, trio.BrokenResourceError)
@@ -44,8 +46,8 @@ class Recursor:
 
     def __init__(self, address: Address, ports: "list[_Port]", streams_max: int) -> None:
         self.address = address
-        self.silent_since = inf
-        """When the first query since its last reply or network error was sent."""
+        self._ignored: dict[bytes, float] = {}
+        """When each of the first names since its last reply or network error was first sent."""
         self.failures = FailureCache()
         self._ports = ports
         """The ports of all recursors."""
@@ -53,21 +55,32 @@ class Recursor:
         self._in_flight: set[Attempt] = set()
         self._late: set[Attempt] = set()
 
+    @property
+    def silent_since(self) -> float:
+        """When the first query since its last reply or network error was sent."""
+        return min(self._ignored.values(), default=inf)
+
+    def ignores_since(self, name: bytes) -> float:
+        """Return since when it has ignored this name, or so many that it is down."""
+        is_down = len(self._ignored) == IGNORED_NAMES_MAX
+        return self._ignored.get(name, max(self._ignored.values()) if is_down else inf)
+
     async def exchange(self, attempt: Attempt, is_tcp: bool) -> bytes:
         """Send the query, and wait for its reply without a time limit. Raises one of `NETWORK_ERRORS`."""
-        self.silent_since = min(self.silent_since, trio.current_time())
+        if len(self._ignored) < IGNORED_NAMES_MAX:
+            self._ignored.setdefault(attempt.query.name, trio.current_time())
         self._in_flight.add(attempt)
         try:
             reply = await (self._exchange_over_tcp(attempt) if is_tcp else self._exchange_over_udp(attempt))
         except NETWORK_ERRORS:
-            self.silent_since = inf
+            self._ignored.clear()
             raise
         finally:
             self._in_flight.remove(attempt)
             self._late.discard(attempt)
         if is_answer(reply) and trio.current_time() - self.silent_since >= FAILING_MAX_S:
             self.failures.clear()  # it was down, which explains them
-        self.silent_since = inf
+        self._ignored.clear()
         return reply
 
     def abandon(self, attempt: Attempt) -> None:

@@ -66,6 +66,27 @@ async def test_missing_name_is_reported_while_the_first_recursor_is_silent(start
 
 
 @both_transports
+@pytest.mark.parametrize("lost", [["x.test"], ["x.test", "x.test", "y.test"]])
+async def test_dead_domain_does_not_hide_a_private_name(start, mock_clock, lost, is_tcp):
+    agent, first, second = await start(2)
+    first.fall_silent()
+    for name in lost:
+        assert await resolve(agent, name, is_tcp=is_tcp) == second.answer
+    await trio.sleep(60)
+    first.delay_s, second.rcode = 0.2, Rcode.NXDOMAIN
+    assert await resolve(agent, is_tcp=is_tcp) == first.answer
+
+
+async def test_missing_names_are_reported_promptly_once_a_recursor_ignores_many(start, mock_clock):
+    agent, first, second = await start(2)
+    first.fall_silent()
+    second.rcode = Rcode.NXDOMAIN
+    for name in "abc":
+        assert await resolve(agent, f"{name}.test") == "NXDOMAIN"
+    assert await resolve(agent, "d.test", attempts=1, timeout_s=0.2) == "NXDOMAIN"
+
+
+@both_transports
 @pytest.mark.parametrize("delay_s", [0.0, 0.5])
 async def test_recursor_that_comes_back_gets_its_place_again(start, mock_clock, delay_s, is_tcp):
     agent, first, second = await start(2)
