@@ -96,14 +96,18 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
         from shoal.node.config.files import ConfigFiles  # slow to import
 
         files = ConfigFiles(file, directories)
+    is_units_stay_out = variables.get("stay_out") is True and bool(environ.get("NOTIFY_SOCKET"))
+    if is_units_stay_out:
+        del variables["stay_out"]  # the systemd unit's value is only a default
+        from_environ.pop("stay_out", None)
     sources = dict.fromkeys(BY_KEY, Source("default"))
     sources |= {key: Source("file", name) for key, name in files.sources.items()} if files else {}
     sources |= {RENAMED.get(key, key): Source("variable", (BY_KEY | ALIASES)[key].variable) for key in variables}
     sources |= {key: Source("flag", BY_KEY[key].flag) for key in from_flags}
     config = Config.from_read({**(files.settings if files else {}), **from_environ, **from_flags}, environ)
-    if _yields_stay_out(config, sources, environ):
-        config = replace(config, stay_out=False)
-        sources["stay_out"] = Source("default")
+    if is_units_stay_out and _leaves_stay_out_open(config, sources):
+        config = replace(config, stay_out=True)
+        sources["stay_out"] = Source("variable", BY_KEY["stay_out"].variable)
     if files is not None:
         definitions = files.definitions.finish(scripts_enabled=config.enable_script_checks)
         config = replace(config, definitions=definitions, handlers=files.handlers, files=files.files)
@@ -113,13 +117,12 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
     return Loaded(config, sources, files.definitions.files if files else {})
 
 
-def _yields_stay_out(config: Config, sources: Mapping[str, Source], environ: Mapping[str, str]) -> bool:
-    """Return whether `stay_out` is only the systemd unit's default, and the operator's settings contradict it.
+def _leaves_stay_out_open(config: Config, sources: Mapping[str, Source]) -> bool:
+    """Return whether the operator's settings neither set `stay_out` nor contradict it.
 
     A node that leaves whenever it is stopped would otherwise not come back from a restart.
     """
-    is_from_unit = sources["stay_out"].kind == "variable" and bool(environ.get("NOTIFY_SOCKET"))
-    return is_from_unit and (config.rejoin_after_leave or config.leave_on_terminate)
+    return sources["stay_out"].kind == "default" and not (config.rejoin_after_leave or config.leave_on_terminate)
 
 
 def _doubt_tags(tags: Mapping[str, str], source: Source) -> list[str]:

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from shoal.node.config.config import SETTINGS
 from shoal.node.config.files import FILE_SIZE_MAX
 from shoal.node.config.flags import SettingsCommand, config_flags
-from shoal.node.config.load import load_config
+from shoal.node.config.load import load, load_config
 from shoal.node.config.parse import ConfigError, parse_duration
 from shoal.node.config.schema import GROUPS, Kind
 from shoal.protocol.address import Address
@@ -244,3 +244,12 @@ def test_arbitrary_text_is_a_nonnegative_duration_or_rejected(text: str) -> None
         assert parse_duration(text) >= 0
     except ValueError as error:
         assert "is not a duration" in str(error)
+
+
+@pytest.mark.parametrize("other", ["", "leave_on_terminate = true", "rejoin_after_leave = true"])
+@pytest.mark.parametrize("stay_out", [False, True])
+def test_stay_out_in_a_file_overrides_the_systemd_unit(tmp_path, stay_out, other):
+    path = tmp_path / "shoal.toml"
+    path.write_text(f"stay_out = {str(stay_out).lower()}\n{other}")
+    loaded = load({}, {"SHOAL_CONFIG": str(path), "SHOAL_STAY_OUT": "true", "NOTIFY_SOCKET": "/run/notify"})
+    assert (loaded.config.stay_out, loaded.sources["stay_out"].kind) == (stay_out, "file")
