@@ -141,8 +141,9 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
 def _choose_bind(config: Config, state: State) -> Address:
     if not config.has_default_bind:
         return config.bind
-    peer_hosts = [contact.address.host for contact in state.contacts]
-    return Address(default_bind_host(config.advertise, peer_hosts), config.bind.port)
+    addresses = [*state.seeds, *(contact.address for contact in state.contacts)]
+    peers = [*config.join, *map(str, addresses)]
+    return Address(default_bind_host(config.advertise, peers), config.bind.port)
 
 
 @asynccontextmanager

@@ -70,7 +70,7 @@ def check_on_this_machine(config: Config) -> None:
         InvalidRequest, StoreError: the agent would not start.
     """
     if config.has_default_bind:
-        config = config.replace(bind=Address(default_bind_host(config.advertise), config.bind.port))
+        config = config.replace(bind=Address(default_bind_host(config.advertise, config.join), config.bind.port))
     _check_listeners(config)
     advertised = _find_advertised(config)
     if (store := preview_store(config.data_dir)) is not None:

@@ -181,7 +181,14 @@ async def test_resolve_rejects_a_long_name_without_a_lookup(monkeypatch: pytest.
 
 
 @pytest.mark.parametrize(
-    ("peers", "expected"), [((), "::"), (("fd00::1", "10.0.0.1"), "::"), (("10.0.0.1",), "0.0.0.0")]
+    ("peers", "expected"),
+    [
+        ((), "::"),
+        (("[fd00::1]:7946", "10.0.0.1:7946"), "::"),
+        (("10.0.0.1:7946",), "0.0.0.0"),
+        (("10.0.0.1", "srv+seeds.test", "file:/etc/seeds"), "0.0.0.0"),
+        (("seed.test",), "::"),
+    ],
 )
 def test_member_of_an_ipv4_cluster_waits_for_its_ipv4_route(monkeypatch, peers, expected) -> None:
     """Early in a boot, IPv6 may be up while DHCP is not."""
