@@ -14,7 +14,7 @@ from pathlib import Path
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from tests.deploy.machine import Machine
 from tests.deploy.manual import Manual
-from tests.deploy.site import GATEWAY, Reader, Site, running_site
+from tests.deploy.site import GATEWAY, Reader, Site, install_without_package, running_site
 from tests.support.polling import wait_until
 
 N1, N2, N3 = ADDRESSES = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
@@ -112,6 +112,12 @@ class Hosts:
         command = manual.blocks(DEPLOY, "Debian")[0].splitlines()[0]
         return self.type(address, command)
 
+    def install_without_package(self, address: str, package: Path, manual: Manual) -> None:
+        """Install the units by hand. Of the package, only the virtual environment is unpacked."""
+        shutil.copy(package, self[address].shared / "environment.deb")
+        self.type(address, "dpkg-deb --fsys-tarfile environment.deb | tar -x -C / ./usr/lib/shoal")
+        install_without_package(self[address], "/usr/lib/shoal/bin/shoal", manual)
+
     def form_cluster(self, manual: Manual) -> None:
         """Run `shoal init` on the first host, turn on TLS, and join the others by token."""
         for heading in ("Create the cluster", "Issue certificates", "Start the hosts"):
@@ -130,6 +136,7 @@ class Hosts:
         (commands,) = manual.blocks(PRODUCTION, "Register a service")
         if address in (N1, N2):
             self.reader.shell(commands.splitlines()[0].replace(N2, address))
+            self.wait_until("the web server listens", lambda: self.type(address, "ss -Hltn sport = 8080"))
 
     # --- what users see ---
 

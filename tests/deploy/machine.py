@@ -108,6 +108,8 @@ ip route add default via 10.0.0.254
 """
 NAMESPACES = ("--mount", "--pid", "--net", "--uts", "--ipc")
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/bin"
+UMASK = 0o022
+"""Debian's default, whatever the tests run with."""
 COMMAND_TIMEOUT_S = 120.0
 BOOT_TIMEOUT_S = 120.0
 """The first boot may have to install systemd."""
@@ -121,6 +123,13 @@ def configure_network(pid: int, script: str) -> None:
     done = run("nsenter", "--target", pid, "--net", "sh", "-ec", script)
     if done.returncode != 0:
         raise ExpectationFailed(f"cannot set up the machine's network: {done.stderr.strip()}")
+
+
+def _program_name(pid: int) -> str:
+    try:
+        return Path(f"/proc/{pid}/comm").read_text().strip()
+    except OSError:  # it has exited
+        return ""
 
 
 def _connect_to_nothing(pid: int) -> None:
@@ -157,14 +166,14 @@ class Machine:
 
         def has_booted() -> bool:
             # Until the first process is systemd, `systemctl` might reach the host's.
-            if Path(f"/proc/{find_first()}/comm").read_text().strip() != "systemd":
+            if _program_name(find_first()) != "systemd":
                 return False
             return self.run("systemctl", "is-system-running").stdout.strip() in ("running", "degraded")
 
         def is_cleaned_up() -> bool:
             return run("unshare", "--mount", "sh", "-c", CLEAN_UP, *arguments).returncode == 0
 
-        options = {"stdin": subprocess.PIPE, "bufsize": 0, "env": {"PATH": PATH}}
+        options = {"stdin": subprocess.PIPE, "bufsize": 0, "env": {"PATH": PATH}, "umask": UMASK}
         process = self._process = self._power.enter_context(running(command, log=log, **options))
         wait_until("the machine has a first process", find_first)
         self.pid = find_first()
@@ -190,7 +199,7 @@ class Machine:
         """Run a program in the machine to its end."""
         words = ["nsenter", "--target", str(self.pid), "--all", "--root", "--wd", *command]
         environ = {"PATH": PATH, "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
-        return run(*words, env=environ, stdin=subprocess.DEVNULL, timeout_s=COMMAND_TIMEOUT_S)
+        return run(*words, env=environ, stdin=subprocess.DEVNULL, umask=UMASK, timeout_s=COMMAND_TIMEOUT_S)
 
     def output(self, *command: str) -> str:
         """Run a program that must succeed; return what it printed."""
@@ -240,7 +249,7 @@ def running_machine(
     (directory / "mounts").write_text("".join(f"{target} {source}\n" for target, source in (mounts or {}).items()))
 
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-    with running(["unshare", "--mount", "sh", "-c", DISK, "sh", directory], text=True, **pipes) as disk:
+    with running(["unshare", "--mount", "sh", "-c", DISK, "sh", directory], text=True, umask=UMASK, **pipes) as disk:
         if (line := disk.stdout.readline().strip()) != "mounted":
             raise ExpectationFailed(f"no machine boots here: {line}")
         machine = Machine(directory, disk.pid, connect)

@@ -30,6 +30,7 @@ exec /opt/shoal/python/bin/python3.{sys.version_info.minor} -S -P -m shoal "$@"
 SSH = f"""#!/bin/sh
 pid=$(cat "$HOME/hosts/${{1#root@}}") || exit 255
 shift
+umask 022
 exec env -i PATH={PATH} HOME=/root nsenter --target "$pid" --all --root --wd sh -c "$*"
 """
 """Like the real one, it joins its arguments for a remote shell, and passes on no variables."""
@@ -62,7 +63,8 @@ class Site:
     def boot(self, address: str, name: str) -> Machine:
         """Start a machine that has this source tree in /opt/shoal, and its units installed without the package."""
         machine = self.boot_bare(address, name)
-        install_without_package(machine, Manual())
+        (machine.shared / "shoal").write_text(LAUNCHER)
+        install_without_package(machine, "/mnt/shoal", Manual())
         return machine
 
     def boot_bare(self, address: str, name: str, packages: Sequence[Path] = ()) -> Machine:
@@ -123,10 +125,9 @@ class Reader:
         return self.site.shell(self._exports + script)
 
 
-def install_without_package(machine: Machine, manual: Manual) -> None:
-    """Put this source tree in /opt/shoal, and install its units with the manual's commands."""
-    (machine.shared / "shoal").write_text(LAUNCHER)
-    machine.output("install", "-D", "-m", "755", "/mnt/shoal", "/opt/shoal/bin/shoal")
+def install_without_package(machine: Machine, program: str, manual: Manual) -> None:
+    """Copy a program to /opt/shoal/bin/shoal, and install this tree's units with the manual's commands."""
+    machine.output("install", "-D", "-m", "755", program, "/opt/shoal/bin/shoal")
     (commands,) = manual.blocks("deploy/README.md", "systemd without the package")
     machine.output("sh", "-ec", f"cd /opt/shoal/source\n{commands}")
 

@@ -15,7 +15,6 @@ from tests.deploy.hosts import ADDRESSES, DEPLOY, DNS, N1, N2, N3, PRODUCTION, r
 from tests.deploy.machine import running_machine, why_no_machine
 from tests.deploy.manual import Manual
 from tests.deploy.packages import build_current, build_release, download_systemd, repack_as_later, why_no_build
-from tests.deploy.site import install_without_package
 from tests.support.polling import hold_for
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
@@ -101,9 +100,9 @@ def test_packaged_hosts_from_installation_to_purge(package, hosts):
     hosts.check_clients(N1, N2)
 
 
-def test_hosts_without_the_package_restore_and_leave(hosts):
+def test_hosts_without_the_package_restore_and_leave(package, hosts):
     for address in ADDRESSES:
-        install_without_package(hosts[address], MANUAL)
+        hosts.install_without_package(address, package, MANUAL)
     set_up_cluster(hosts)
     ids = hosts.ids()
 
@@ -146,6 +145,7 @@ def test_unattended_upgrade_keeps_the_settings(version, released, package, hosts
                 hosts.type(address, "systemctl stop shoal.socket shoal; systemctl start shoal")
             else:
                 hosts.follow(address, MANUAL, "Restarts without downtime")
+        hosts.wait_for_instances()
     reboot(hosts, N3)
     assert hosts.ids() == ids
     check_options(hosts)
