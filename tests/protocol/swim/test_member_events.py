@@ -10,7 +10,7 @@ TABLE = {
         "Reconnector.handle_alive, Prober.watch, Watches.handle_alive, Streams.handle_alive, Tunnels.handle_alive, "
         "SeatConflict.handle_alive"
     ),
-    "SUSPECTED": "Prober.handle_suspected, Corroborator.begin, RingCheck.handle_suspected",
+    "SUSPECTED": "Prober.handle_suspected, Corroborator.begin, RingCheck.handle_suspected, Streams.handle_suspected",
     "FAILED": "Watches.forget, DatagramCheck.forget, Tunnels.close_with, Reaper.handle_failed",
     "UNREACHABLE": "Reconnector.handle_failed",
     "LEFT": "Reconnector.forget, Watches.forget, DatagramCheck.forget",
