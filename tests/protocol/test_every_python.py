@@ -86,6 +86,7 @@ def test_coordinates_are_the_same_under_every_python(python: str) -> None:
     assert coordinate == ask(sys.executable, SEEDS[0])["coordinate"]
 
 
+@pytest.mark.slow
 def test_seals_are_the_same_under_every_python(python: str) -> None:
     """Every Python computes the examples of docs/protocol.md."""
     seals = ask(python, SEEDS[0])["seals"]
