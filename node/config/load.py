@@ -96,7 +96,8 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
         from shoal.node.config.files import ConfigFiles  # slow to import
 
         files = ConfigFiles(file, directories)
-    is_units_stay_out = variables.get("stay_out") is True and bool(environ.get("NOTIFY_SOCKET"))
+    is_under_systemd = bool(environ.get("NOTIFY_SOCKET"))
+    is_units_stay_out = is_under_systemd and variables.get("stay_out") is True
     if is_units_stay_out:
         del variables["stay_out"]  # the systemd unit's value is only a default
         from_environ.pop("stay_out", None)

@@ -159,7 +159,7 @@ class RealMachine:
         self._site.network.lease(self.number, self.address)
 
     def add_sidecar(self) -> None:
-        raise NotImplementedError
+        raise NotImplementedError("only simulated machines can have a sidecar")
 
     async def read(self, services: Sequence[str]) -> View:
         """Read the view until it is the same as the one before."""
