@@ -37,6 +37,10 @@ class HttpSettings:
     """Whether routes require a token with their scope. Some always do; see `api.http.auth`."""
     join_requires_token: bool = False
     """Whether `acl` also covers Nomad's join. It always covers Consul's."""
+    loopback_reads: bool = False
+    """Whether clients on this machine may read nodes, services and health without a token, in spite of `acl`."""
+    dns_domains: tuple[str, ...] = ()
+    """The domains that this agent serves over DNS, if it does."""
 
 
 def build_http_app(

@@ -1,5 +1,6 @@
 """IP addresses with ports: parsing, formatting and normalization."""
 
+from collections.abc import Iterable
 from ipaddress import IPv6Address, ip_address
 from typing import NamedTuple
 
@@ -19,6 +20,33 @@ class Address(NamedTuple):
     def packed_host(self) -> bytes:
         """Return the 4 or 16 bytes of the IP address."""
         return ip_address(self.host).packed
+
+
+class AddressList(Address):
+    """The first address of a listener that has several. `each_address` returns them all.
+
+    It prints and compares as that first address, so code that expects a single one keeps working. The others travel in
+    the value and not in a field beside it, so that replacing a listener's address replaces all of them.
+    """
+
+    others: tuple[Address, ...] = ()
+
+
+def each_address(listener: Address | None) -> tuple[Address, ...]:
+    """Return all the addresses of a listener, or none if it is off."""
+    if isinstance(listener, AddressList):
+        return (Address(*listener), *listener.others)
+    return () if listener is None else (listener,)
+
+
+def join_addresses(listeners: Iterable[Address]) -> Address:
+    """Return one value for the addresses of one or more listeners. This is the inverse of `each_address`."""
+    first, *others = (address for listener in listeners for address in each_address(listener))
+    if not others:
+        return first
+    joined = AddressList(*first)
+    joined.others = tuple(others)
+    return joined
 
 
 def canonical_host(text: str) -> str:

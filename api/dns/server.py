@@ -8,7 +8,8 @@ cached names do not wait for it.
 import logging
 import socket
 import sys
-from contextlib import suppress
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
 from functools import partial
 from ipaddress import ip_address
 from math import inf
@@ -50,9 +51,9 @@ Control = list[tuple[int, int, bytes]]
 _log: Final = logging.getLogger("shoal.dns")
 
 
-def open_sockets(address: Address) -> tuple[socket.socket, socket.socket]:
+def open_sockets(address: Address, *, ipv6_only: bool = False) -> tuple[socket.socket, socket.socket]:
     """Return a UDP socket and a listening TCP socket on the same port. After an OSError, neither is left open."""
-    return bind_dual_stack(address, lambda only: bind_both(address, partial(bind_socket, ipv6_only=only)))
+    return bind_dual_stack(address, lambda only: bind_both(address, partial(bind_socket, ipv6_only=only or ipv6_only)))
 
 
 def _request_destinations(udp: socket.socket) -> None:
@@ -94,10 +95,25 @@ class Server:
         self, shutdown: trio.Event | None = None, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
         """Serve until canceled, or until `shutdown` is set and accepted queries are answered. Closes the sockets."""
-        with self._udp, self._listening:
+        await self.serve_with((), shutdown, task_status)
+
+    async def serve_with(
+        self,
+        others: Sequence["Server"],
+        shutdown: trio.Event | None = None,
+        task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+    ) -> None:
+        """Like `serve`, together with servers on other addresses that have the same responder."""
+        with ExitStack() as sockets:
+            for server in (self, *others):
+                sockets.enter_context(server._udp)
+                sockets.enter_context(server._listening)
             async with trio.open_nursery() as background:
                 await background.start(self._responder.run)
-                await self._serve(shutdown, task_status)
+                async with trio.open_nursery() as serving:
+                    for server in (self, *others):
+                        await serving.start(server._serve, shutdown)
+                    task_status.started()
                 background.cancel_scope.cancel()
 
     async def _serve(self, shutdown: trio.Event | None, task_status: trio.TaskStatus[None]) -> None:

@@ -7,7 +7,7 @@ import inspect
 import os
 import re
 import socket
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from functools import wraps
 from pathlib import Path
@@ -21,7 +21,7 @@ from shoal.node.config.seed_source import mask_seed
 from shoal.node.config.suggestion import describe_unknown
 from shoal.node.config.text import unquote
 from shoal.node.deprecation import warn_deprecated
-from shoal.protocol.address import Address
+from shoal.protocol.address import Address, AddressList, each_address
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.swim.settings import DAY_S, ProfileName, Settings
@@ -110,11 +110,11 @@ class Given(TypedDict, total=False):
     name: str
     bind: str | Address
     advertise: str | Address | None
-    http: str | Address | None
-    consul_http: str | Address | None
+    http: str | Address | Sequence[str | Address] | None
+    consul_http: str | Address | Sequence[str | Address] | None
     rpc: str | Address | None
     rpc_auth_file: str | Path | None
-    dns: str | Address | None
+    dns: str | Address | Sequence[str | Address] | None
     dns_allow_open: bool
     dns_domains: list[str] | tuple[str, ...]
     dns_node_ttl: str | float
@@ -141,6 +141,7 @@ class Given(TypedDict, total=False):
     datacenter: str
     display_name: str
     acl: bool
+    loopback_reads: bool
     cluster_tokens: bool
     join_requires_token: bool
     http_allow_open: bool
@@ -177,7 +178,7 @@ class Given(TypedDict, total=False):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config:
+class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
     """The settings of one node. Create one with `Config.lan`, `Config.wan` or `Config.local`.
 
     docs/settings.md describes each field. Only the syntax of the values is validated here: no file is opened, no DNS
@@ -196,16 +197,20 @@ class Config:
         "the bound port.",
         "the bound address")] = None
     http: Annotated[Address | None, Setting(Kind.LISTENER,
-        "Address to serve the native API, Nomad's API and the dashboard on.")] = DEFAULT_HTTP
+        "Address to serve the native API, Nomad's API and the dashboard on. Separate several with commas.",
+        has_several_addresses=True)] = DEFAULT_HTTP
+    """The first address. `addresses` returns them all, as it does for `consul_http` and `dns`."""
     consul_http: Annotated[Address | None, Setting(Kind.LISTENER,
-        "Address to serve Consul's API on, along with the native API.")] = None
+        "Address to serve Consul's API on, along with the native API. Separate several with commas.",
+        has_several_addresses=True)] = None
     rpc: Annotated[Address | None, Setting(Kind.LISTENER,
         "Address to serve Serf's RPC on, for the `serf` command and Serf's client libraries.")] = None
     rpc_auth_file: Annotated[Path | None, Setting(Kind.PATH,
         "File with the secret that RPC clients must send. Required with --acl or a non-loopback --rpc address. Without "
         "it, any local user can control the node through the RPC.")] = None
     dns: Annotated[Address | None, Setting(Kind.LISTENER,
-        "Address to serve DNS on, over both UDP and TCP, for names such as web.service.consul.")] = None
+        "Address to serve DNS on, over both UDP and TCP, for names such as web.service.consul. Separate several with "
+        "commas.", has_several_addresses=True)] = None
     dns_allow_open: Annotated[bool, Setting(Kind.FLAG,
         "Allow DNS to listen on a non-loopback address. DNS queries carry no token, even with --acl.")] = False
     dns_domains: Annotated[tuple[str, ...], Setting(Kind.DOMAINS,
@@ -277,6 +282,9 @@ class Config:
         "Human-readable name, up to 128 characters.")] = ""
     acl: Annotated[bool, Setting(Kind.FLAG,
         "Require a token with the appropriate scope for most HTTP requests. See `shoal token`.")] = False
+    loopback_reads: Annotated[bool, Setting(Kind.FLAG,
+        "With --acl, let clients that connect from a loopback address read nodes, services and health without a "
+        "token.")] = False
     cluster_tokens: Annotated[bool, Setting(Kind.FLAG,
         "Accept API tokens that are signed with the operator key, and so are valid on every node. See `shoal token "
         "create --cluster`.")] = False
@@ -388,6 +396,11 @@ class Config:
         if self.http_tls_client_ca is not None and self.http_tls_cert is None:
             raise ConfigError("http_tls_client_ca needs http_tls_cert: client certificates require TLS")
 
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Config):
+            return NotImplemented
+        return all(self.has_value(one.name, getattr(other, one.name)) for one in fields(self) if one.compare)
+
     @classmethod
     def lan(cls, **settings: Unpack[Given]) -> Self:
         """Return a configuration with the `lan` profile, for members in one datacenter.
@@ -428,6 +441,15 @@ class Config:
         """Return a copy with some settings changed, validated as in `lan`."""
         read = read_values(settings, "Config.replace")
         return replace(self, given=self.given.union(read), **read)
+
+    def addresses(self, key: Literal["http", "consul_http", "dns", "rpc"]) -> tuple[Address, ...]:
+        """Return all the addresses of a listener, or none if it is off."""
+        return each_address(getattr(self, key))
+
+    def has_value(self, key: str, value: object) -> bool:
+        """Return whether a setting equals a value. Unlike `==`, this compares every address of a listener."""
+        own, other = (each_address(one) if isinstance(one, AddressList) else one for one in (getattr(self, key), value))
+        return own == other
 
     @property
     def has_default_bind(self) -> bool:
@@ -481,7 +503,7 @@ class Config:
         return [
             setting.key
             for setting in SETTINGS
-            if getattr(self, setting.key) != getattr(fresh, setting.key)
+            if not self.has_value(setting.key, getattr(fresh, setting.key))
             and not setting.key.startswith("join_token")  # a running node has no use for one
             and (not setting.is_reloaded or (begins_or_ends_tls and setting.key.startswith("http_tls_")))
         ]
@@ -531,7 +553,10 @@ _TEXT_KINDS = frozenset({Kind.NAME, Kind.PLACE, Kind.TEXT, Kind.SECRET, Kind.KEY
 
 
 def _parse_argument(key: str, value: object) -> Any:
-    """Parse a string that the constructor gets in place of a typed value, as `Config.lan` would."""
+    """Parse a string or list that the constructor gets in place of a typed value, as `Config.lan` would."""
+    is_list = isinstance(value, list | tuple) and all(isinstance(part, str | Address) for part in value)
+    if is_list and key in BY_KEY and BY_KEY[key].has_several_addresses:
+        return read_value(BY_KEY[key], value, f"Config: {key}")
     if isinstance(value, str) and value and key in BY_KEY and BY_KEY[key].kind not in _TEXT_KINDS:
         return read_value(BY_KEY[key], value, f"Config: {key}")
     return guard_path(value, holds_secret=key.endswith("_file")) if isinstance(value, Path) else value

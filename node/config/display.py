@@ -7,6 +7,7 @@ from typing import Any
 
 from shoal.node.config.schema import MANY, OFF, Kind
 from shoal.node.config.seed_source import mask_seed
+from shoal.protocol.address import AddressList, each_address
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 
@@ -23,6 +24,8 @@ def value_as_json(kind: Kind, value: object) -> Any:
             return MASK
         case bool() | int() | float():
             return value
+        case AddressList():
+            return list(map(str, each_address(value)))
         case Mapping():
             return dict(value)
         case tuple() if value and kind is Kind.HANDLERS:

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any
+from typing import Any, TypeVar
 
 from shoal.node.config.schema import (
     DEFAULT_CONSUL_PORT,
@@ -38,7 +38,7 @@ from shoal.node.config.text import (
     unquote,
     unquote_path,
 )
-from shoal.protocol.address import Address, canonical_host, split_host_port
+from shoal.protocol.address import Address, AddressList, canonical_host, each_address, join_addresses, split_host_port
 from shoal.protocol.catalog.duration import parse_seconds
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.version import PROTOCOL
@@ -47,6 +47,8 @@ from shoal.protocol.wire.statement import NAME_PATTERN, TAG_COUNT_MAX, check_dis
 SEEDS_MAX = 64
 """Every seed is dialed until one responds. Most clusters need three."""
 HOSTS_MAX = 64
+ADDRESSES_MAX = 8
+"""Of one listener. Each address has its own share of connections, and so of open files."""
 ISSUERS_MAX = 64
 DOMAINS_MAX = 8
 DOMAIN_LENGTH_MAX = 128
@@ -60,6 +62,8 @@ USER_TAGS_MAX = TAG_COUNT_MAX - len(OWN_TAGS)
 DURATION_MAX_S = 366 * 86_400.0
 GRACE_MAX_S = 600.0
 """A crashed member stays suspect, and keeps its share of the work, for this long."""
+
+T = TypeVar("T")
 
 _TRUE = frozenset({"1", "t", "true", "yes", "on"})
 _FALSE = frozenset({"0", "f", "false", "no", "off"})
@@ -124,7 +128,12 @@ def _convert_text(setting: Setting, parts: tuple[str, ...], *, is_listed: bool) 
 def read_value(setting: Setting, value: Any, where: str) -> Any:
     """Validate a typed value from TOML or a program. Raises a ConfigError whose message starts with `where`."""
     types, read = _READERS[setting.kind]
-    if isinstance(value, Path | Address):
+    if isinstance(value, AddressList):
+        value = each_address(value)
+    if setting.has_several_addresses and isinstance(value, list | tuple) and not isinstance(value, Address):
+        types = (list,)
+        value = [str(part) if isinstance(part, Address) else part for part in value]
+    elif isinstance(value, Path | Address):
         value = os.fspath(value) if isinstance(value, Path) else str(value)
     elif isinstance(value, tuple):
         value = list(value)
@@ -182,7 +191,7 @@ def _explain_shape(setting: Setting, value: Any) -> str:
             return f"{found}, not a string: {advice.get(type(wrong), 'write it in quotes')}"
         case _ if setting.kind is Kind.TAGS:
             return f'{quote_value(value)} is not a table: write each tag as tags.KEY = "VALUE"'
-        case list() if setting.kind in MANY:
+        case list() if setting.kind in MANY or setting.has_several_addresses:
             wrong = next(part for part in value if not isinstance(part, str))
             return f"{quote_value(wrong)} in the list is not a string: write it in quotes"
         case str() if setting.kind in MANY:
@@ -233,10 +242,18 @@ def _read_bind(setting: Setting, text: str) -> Address:
         return Address(found, port)
 
 
-def _read_listener(setting: Setting, text: str) -> Address | None:
-    if text.strip().lower() == OFF:
-        return None
-    return _read_address(setting, text, _PORTS[setting.key])
+def _read_listener(setting: Setting, value: str | list[str]) -> Address | None:
+    def read(text: str) -> Address | None:
+        return None if text.strip().lower() == OFF else _read_address(setting, text, _PORTS[setting.key])
+
+    if isinstance(value, str) and not setting.has_several_addresses:
+        return read(value)
+    listed = _read_many([value] if isinstance(value, str) else value, read, "addresses", ADDRESSES_MAX)
+    if not listed:
+        raise ValueError(f'the list is empty: give an address, or write "{OFF}"')
+    if None in listed and len(listed) > 1:
+        raise ValueError(f"{quote_value(value)} has both {OFF} and an address: remove one of them")
+    return None if None in listed else join_addresses(filter(None, listed))
 
 
 def _read_address(setting: Setting, text: str, default_port: int) -> Address:
@@ -249,11 +266,11 @@ def _read_address(setting: Setting, text: str, default_port: int) -> Address:
 
 def _read_many(
     texts: list[str],
-    read: Callable[[str], str],
+    read: Callable[[str], T],
     noun: str,
     count_max: int,
     split: Callable[[str], list[str]] = split_list,
-) -> tuple[str, ...]:
+) -> tuple[T, ...]:
     """Parse a list and drop duplicates. Each text may itself be a list, with commas."""
     values = tuple(dict.fromkeys(read(item) for text in texts for item in split(text) or [text]))
     if len(values) > count_max:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from shoal.node.clock import HOUR_S, MINUTE_S
+from shoal.protocol.address import AddressList, each_address
 from shoal.protocol.version import PROTOCOL
 
 DEFAULT_GOSSIP_PORT = 7946
@@ -65,7 +66,7 @@ MANY = frozenset(
 GROUPS = {
     "Identify the node": ("name", "display_name", "region", "datacenter", "tags", "data_dir"),
     "Join a cluster": ("bind", "advertise", "join", "discover", "protocol"),
-    "Secure the cluster": ("key", "license", "revocation", "acl", "cluster_tokens", "enable_script_checks"),
+    "Secure the cluster": ("key", "license", "revocation", "acl", "loopback", "cluster_tokens", "enable_script_checks"),
     "Serve HTTP": ("http", "consul_http"),
     "Serve DNS": ("dns",),
     "Serve Serf's RPC": ("rpc",),
@@ -97,6 +98,9 @@ def show_value(kind: Kind, value: object) -> str:
             return f"{value / unit_s:g}{unit}"
         case Mapping():
             return ", ".join(f"{key}={text}" for key, text in value.items()) or "none"
+        case AddressList() | list() if kind is Kind.LISTENER:
+            addresses = value if isinstance(value, list) else each_address(value)
+            return ", ".join(map(str, addresses))
         case list() | tuple() if kind in MANY:
             return ", ".join(value) or "none"
     return str(value or "none")
@@ -114,6 +118,8 @@ class Setting:
     """Set if the flag differs from the key, as `--tag` does from `tags`."""
     is_reloaded: bool = False
     """Whether a reload applies a new value."""
+    has_several_addresses: bool = False
+    """Whether a listener takes a list. Unlike with the kinds in `MANY`, a repeated flag replaces the earlier one."""
     key: str = ""
     """The field's name, which is also the TOML key. It is filled in automatically."""
 

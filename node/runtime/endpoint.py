@@ -19,7 +19,7 @@ from typing import Self
 import trio
 
 from shoal.node.runtime.sockets import bind_socket, bound_address, describe_bind_error, is_dual_stack
-from shoal.protocol.address import Address, canonical_host, is_loopback
+from shoal.protocol.address import Address, canonical_host, each_address, is_loopback
 
 RESCAN_S = 5.0
 """How soon an address that the machine gains is served, or a failed bind is retried."""
@@ -115,12 +115,16 @@ class InheritedEndpoint(Endpoint):
     def __init__(
         self, address: Address, kind: SocketKind, sockets: Sequence[socket], name: str, *, ipv6_only: bool = False
     ) -> None:
-        """`name` is the listener's, for warnings. With `ipv6_only`, the address `::` leaves IPv4 to another one."""
+        """`name` is the listener's, for warnings. With `ipv6_only`, the address `::` leaves IPv4 to another one.
+
+        `address` may hold several addresses with the same port, because one wildcard socket can receive for them all.
+        """
         super().__init__(address, sockets)
         self._kind = kind
         self._name = name
-        includes_ipv4 = is_dual_stack(address) and not ipv6_only
-        self._configured_hosts = (address.host, WILDCARDS[4]) if includes_ipv4 else (address.host,)
+        self._configured_hosts = [one.host for one in each_address(address)]
+        if any(map(is_dual_stack, each_address(address))) and not ipv6_only:
+            self._configured_hosts.append(WILDCARDS[4])
         self._added: dict[str, socket] = {}
         self._problems: set[str] = set()
         self._needs_rescan = False
@@ -137,14 +141,15 @@ class InheritedEndpoint(Endpoint):
 
     def exceeds_setting(self, inherited: socket) -> bool:
         """Return whether other hosts can reach a socket at an address that the setting does not include."""
-        host = host_of(inherited)
-        return not (is_loopback(host) or covers(self.address.host, host))
+        return not self._includes(host_of(inherited))
 
     def admits(self, local_host: str) -> bool:
         if not self.is_filtered:
             return True
-        host = canonical_host(local_host.partition("%")[0])
-        return is_loopback(host) or covers(self.address.host, host)
+        return self._includes(canonical_host(local_host.partition("%")[0]))
+
+    def _includes(self, host: str) -> bool:
+        return is_loopback(host) or any(covers(configured, host) for configured in self._configured_hosts)
 
     async def serve(self, read: Reader) -> None:
         readers: dict[socket, trio.CancelScope] = {}

@@ -10,7 +10,7 @@ import trio
 
 from shoal.node.runtime.host import current_host
 from shoal.node.runtime.sockets import family_of, is_dual_stack, needs_zone, socket_address
-from shoal.protocol.address import Address, canonical_host, split_host_port
+from shoal.protocol.address import Address, canonical_host, each_address, is_loopback, split_host_port
 from shoal.protocol.error import InvalidRequest
 
 RESOLVED_MAX = 4_096
@@ -75,10 +75,13 @@ def _literal_versions(peers: Collection[str]) -> set[int]:
 
 
 def local_listener(address: Address | None) -> Address | None:
-    """Return a listener's address as local clients should see it. `::` can be bound even where `::1` is disabled."""
-    if address is not None and is_dual_stack(address) and not is_own_host("::1"):
-        return Address("0.0.0.0", address.port)
-    return address
+    """Return the address of a listener that local clients should use: of several, the first that loopback reaches."""
+    addresses = each_address(address)
+    on_loopback = [one for one in addresses if is_loopback(one.host) or is_wildcard(one)]
+    chosen = next(iter(on_loopback or addresses), None)
+    if chosen is not None and is_dual_stack(chosen) and not is_own_host("::1"):  # `::` can be bound even then
+        return Address("0.0.0.0", chosen.port)
+    return chosen
 
 
 def advertise_address(bound: Address, advertise: Address | None) -> Address:

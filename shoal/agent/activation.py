@@ -8,7 +8,7 @@ node has started, because a join token can supply the HTTP address. A socket bel
 import errno
 import logging
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from ipaddress import ip_address
@@ -17,9 +17,10 @@ from socket import AF_INET, AF_INET6, SO_ACCEPTCONN, SOCK_DGRAM, SOCK_STREAM, SO
 import trio
 
 from shoal.node.config.config import Config
+from shoal.node.config.schema import Kind, show_value
 from shoal.node.runtime.endpoint import Endpoint, InheritedEndpoint, covers, host_of, receives
 from shoal.node.runtime.scheduler import cancel_when
-from shoal.protocol.address import Address, is_loopback
+from shoal.protocol.address import Address, each_address, is_loopback, join_addresses
 
 FIRST_DESCRIPTOR = 3
 REJECT_PAUSE_S = 0.01
@@ -36,6 +37,11 @@ class Inherited:
     endpoints: Mapping[tuple[Address, SocketKind], Endpoint] = field(default_factory=dict)
     """By configured address and socket type. A listener that is missing here binds its address as usual."""
     unused: Sequence[socket] = ()
+
+    def split(self, listener: Address | None) -> list[Address]:
+        """Return the address of each of a listener's endpoints. Its addresses on an inherited port share one."""
+        inherited_ports = {address.port for address, _ in self.endpoints}
+        return _group_by_port(listener, inherited_ports)
 
     async def reject_unused(self, shutdown: trio.Event) -> None:
         """Close the connections to unused sockets, and discard their datagrams, until `shutdown` is set.
@@ -83,14 +89,15 @@ def match_sockets(sockets: Sequence[socket], config: Config) -> Inherited:
     listeners = _listeners(config)
     owners = {one: _find_owner(one, listeners) for one in sockets}
     inherited_ports = set(map(_port_of, sockets))
-    ports = [address.port for address in listeners.values() if address is not None]
+    ports = [address.port for listener in listeners.values() for address in each_address(listener)]
+    groups = [(flag, one) for flag, listener in listeners.items() for one in _group_by_port(listener, inherited_ports)]
     endpoints: dict[tuple[Address, SocketKind], Endpoint] = {}
-    for flag, address in listeners.items():
-        if address is None or address.port not in inherited_ports:
+    for flag, address in groups:
+        if address.port not in inherited_ports:
             continue
         shares_port = ports.count(address.port) > 1
         for kind in _kinds(flag):
-            own = [one for one in sockets if owners[one] == flag and one.type == kind]
+            own = [one for one in sockets if owners[one] == flag and one.type == kind and _port_of(one) == address.port]
             endpoint = InheritedEndpoint(address, kind, own, f"{flag} ({TRANSPORTS[kind]})", ipv6_only=shares_port)
             endpoints[address, kind] = endpoint
             for one in filter(endpoint.exceeds_setting, own):
@@ -98,7 +105,7 @@ def match_sockets(sockets: Sequence[socket], config: Config) -> Inherited:
                     "the inherited socket %s is wider than %s %s: serving only that address and loopback",
                     _describe(one),
                     flag,
-                    address,
+                    show_value(Kind.LISTENER, address),
                 )
     unused = [one for one in sockets if owners[one] is None]
     for one in unused:
@@ -106,13 +113,21 @@ def match_sockets(sockets: Sequence[socket], config: Config) -> Inherited:
         _log.warning(
             "not serving the inherited socket %s: %s; configure that address, or remove it from the socket unit",
             _describe(one),
-            ", ".join(f"{flag} is {listeners[flag] or 'off'}" for flag in candidates),
+            ", ".join(f"{flag} is {show_value(Kind.LISTENER, listeners[flag])}" for flag in candidates),
         )
     return Inherited(endpoints, unused)
 
 
 def _listeners(config: Config) -> dict[str, Address | None]:
     return {"--dns": config.dns, "--http": config.http, "--consul-http": config.consul_http, "--rpc": config.rpc}
+
+
+def _group_by_port(listener: Address | None, ports: Container[int]) -> list[Address]:
+    """Return a listener's addresses, with those that share one of `ports` joined into one value."""
+    groups: dict[int | Address, list[Address]] = {}
+    for address in each_address(listener):
+        groups.setdefault(address.port if address.port in ports else address, []).append(address)
+    return list(map(join_addresses, groups.values()))
 
 
 def _kinds(flag: str) -> tuple[SocketKind, ...]:
@@ -134,16 +149,17 @@ def _find_problem(passed: socket, config: Config) -> str:
 def _find_owner(passed: socket, listeners: Mapping[str, Address | None]) -> str | None:
     """Return the flag of the listener on the socket's port whose address fits best, if any can use it."""
     host = host_of(passed)
-    candidates = {
-        flag: address.host
-        for flag, address in listeners.items()
-        if address is not None and address.port == _port_of(passed) and passed.type in _kinds(flag)
-    }
-    equal = [flag for flag, setting in candidates.items() if ip_address(setting).packed == ip_address(host).packed]
-    wider = [flag for flag, setting in candidates.items() if covers(setting, host)]
-    narrower = [flag for flag, setting in candidates.items() if receives(passed, setting)]
+    candidates = [
+        (flag, address.host)
+        for flag, listener in listeners.items()
+        for address in each_address(listener)
+        if address.port == _port_of(passed) and passed.type in _kinds(flag)
+    ]
+    equal = [flag for flag, setting in candidates if ip_address(setting).packed == ip_address(host).packed]
+    wider = [flag for flag, setting in candidates if covers(setting, host)]
+    narrower = [flag for flag, setting in candidates if receives(passed, setting)]
     includes_loopback = is_loopback(host) or ip_address(host).is_unspecified
-    others = list(candidates) if includes_loopback else []
+    others = [flag for flag, _ in candidates] if includes_loopback else []
     return next(iter(equal + wider + narrower + others), None)
 
 

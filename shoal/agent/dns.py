@@ -1,5 +1,6 @@
 """Starts the DNS listener. Imported only if it is enabled."""
 
+from contextlib import ExitStack
 from ipaddress import ip_address
 from socket import SOCK_DGRAM, SOCK_STREAM
 
@@ -16,12 +17,17 @@ from shoal.node.config.parse import split_service_ttl
 from shoal.node.runtime.endpoint import Endpoint
 from shoal.node.runtime.sockets import describe_bind_error
 from shoal.node.transport.resolver import ip_versions, is_own_host, is_wildcard
-from shoal.protocol.address import Address, is_loopback, parse_address
+from shoal.protocol.address import Address, each_address, is_loopback, join_addresses, parse_address
 from shoal.protocol.error import InvalidRequest
 
 
-def check_dns(config: Config, address: Address) -> None:
-    """Raise InvalidRequest if the address is beyond loopback without permission, or is also that of a recursor."""
+def check_dns(config: Config, listener: Address) -> None:
+    """Raise InvalidRequest if an address is beyond loopback without permission, or is also that of a recursor."""
+    for address in each_address(listener):
+        _check_address(config, address)
+
+
+def _check_address(config: Config, address: Address) -> None:
     if not (is_loopback(address.host) or config.dns_allow_open):
         raise InvalidRequest(
             f"--dns {address} would let anyone on the network look up nodes and services without a token: "
@@ -59,21 +65,34 @@ async def start_dns(
     shutdown: trio.Event | None = None,
     inherited: Inherited = NO_SOCKETS,
 ) -> Address:
-    """Open the listener, and return the address that it is bound to.
+    """Open the listener on each of its addresses, and return those that it is bound to.
 
     Raises:
-        InvalidRequest: as `check_dns`, or the address cannot be bound.
+        InvalidRequest: as `check_dns`, or an address cannot be bound; nothing is left open.
     """
     check_dns(config, address)
-    is_inherited = (address, SOCK_DGRAM) in inherited.endpoints
-    if is_inherited:
-        udp, listening = (inherited.endpoints[address, kind] for kind in (SOCK_DGRAM, SOCK_STREAM))
-    else:
-        try:
-            udp, listening = (Endpoint.of(one, address) for one in open_sockets(address))
-        except OSError as error:
-            raise InvalidRequest(describe_bind_error(error, address, "the DNS server")) from None
-    facade.dns = listening.address
+    ports = [one.port for one in each_address(address) if one.port]
+    pairs: list[tuple[Endpoint, Endpoint]] = []
+    with ExitStack() as opened:
+        for one in inherited.split(address):
+            pairs.append(_open_endpoints(one, inherited, shares_port=ports.count(one.port) > 1))
+            for endpoint in pairs[-1]:
+                opened.callback(endpoint.close)
+        opened.pop_all()
+    facade.dns = join_addresses(listening.address for _, listening in pairs)
+    is_inherited = any((one, SOCK_DGRAM) in inherited.endpoints for one in each_address(address))
     responder = (HoldingResponder if is_inherited else Responder)(facade, read_options(config))
-    await nursery.start(Server(responder, udp, listening).serve, shutdown)
+    first, *others = (Server(responder, *pair) for pair in pairs)
+    await nursery.start(first.serve_with, others, shutdown)
     return facade.dns
+
+
+def _open_endpoints(address: Address, inherited: Inherited, *, shares_port: bool) -> tuple[Endpoint, Endpoint]:
+    """Return the endpoints for UDP and TCP. With `shares_port`, the address `::` leaves IPv4 to another one."""
+    if (address, SOCK_DGRAM) in inherited.endpoints:
+        return inherited.endpoints[address, SOCK_DGRAM], inherited.endpoints[address, SOCK_STREAM]
+    try:
+        udp, listening = open_sockets(address, ipv6_only=shares_port)
+    except OSError as error:
+        raise InvalidRequest(describe_bind_error(error, address, "the DNS server")) from None
+    return Endpoint.of(udp, address), Endpoint.of(listening, address)

@@ -28,7 +28,7 @@ from shoal.node.storage.state import check_cluster, read_stored_keyring, survivi
 from shoal.node.storage.store import Store
 from shoal.node.transport.resolver import advertise_address, default_bind_host, ip_versions, is_own_host, is_wildcard
 from shoal.node.version import VERSION
-from shoal.protocol.address import PORT_MAX, Address
+from shoal.protocol.address import PORT_MAX, Address, each_address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.own_record import Profile
@@ -58,9 +58,8 @@ def check_start(config: Config) -> None:
         from shoal.agent.dns import check_dns
 
         check_dns(config, config.dns)
-    for address in (config.http, config.consul_http):
-        if address is not None:
-            check_exposure(address, config.acl or config.http_allow_open)
+    for address in (*config.addresses("http"), *config.addresses("consul_http")):
+        check_exposure(address, config.acl or config.http_allow_open)
 
 
 def check_on_this_machine(config: Config) -> None:
@@ -109,15 +108,17 @@ def _find_advertised(config: Config) -> Address:
 def _check_listeners(config: Config) -> None:
     given = {"--bind": config.bind, "--http": config.http, "--consul-http": config.consul_http, "--rpc": config.rpc}
     given["--dns"] = config.dns
-    listeners = {flag: address for flag, address in given.items() if address is not None}
-    for flag, address in listeners.items():
+    listeners = [(flag, address) for flag, listener in given.items() for address in each_address(listener)]
+    for flag, address in listeners:
         falls_back_to_ipv4 = is_dual_stack(address) and flag not in ("--bind", "--dns")
         if not (falls_back_to_ipv4 or is_own_host(address.host)):
             raise InvalidRequest(f"{flag}: cannot listen on {address}: this machine has no such address")
-    for (flag, first), (other_flag, second) in combinations(listeners.items(), 2):
+    for (flag, first), (other_flag, second) in combinations(listeners, 2):
         versions = ip_versions(first) if flag == "--bind" else (ip_address(first.host).version,)
         overlap = first.host == second.host or is_wildcard(first) or is_wildcard(second)
         if first.port == second.port != 0 and overlap and ip_address(second.host).version in versions:
+            if flag == other_flag:
+                raise InvalidRequest(f"{flag}: {first} and {second} overlap: remove one, or choose different ports")
             raise InvalidRequest(f"{flag} and {other_flag} both use port {first.port}: choose different ports")
 
 

@@ -24,10 +24,10 @@ from shoal.api.facade import Facade
 from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem
-from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, TlsSlot, serve
+from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, TlsSlot, check_exposure, serve
 from shoal.node.config.config import Config
 from shoal.node.runtime.scheduler import Trigger, cancel_when, yield_if_busy
-from shoal.protocol.address import Address, is_loopback
+from shoal.protocol.address import Address, each_address, is_loopback, join_addresses
 from shoal.protocol.error import InvalidRequest
 
 JOIN_HEAD_START_S = 1.0
@@ -41,6 +41,7 @@ class Listening:
     """The addresses that the listeners are bound to, and the hook that reloads their certificate."""
 
     http: Address | None
+    """As in `Config`, this is the first address, and `each_address` returns them all."""
     consul_http: Address | None
     prepare_tls: PrepareTls
     load_apps: Callable[[], Awaitable[None]]
@@ -98,7 +99,13 @@ async def _load_apps(facade: Facade, config: Config, http: _PendingApp, consul: 
         raise InvalidRequest(f"cannot load the HTTP API: {error}") from None
     from shoal.api.app import HttpSettings, build_consul_app, build_http_app
 
-    settings = HttpSettings(frozenset(config.http_allowed_hosts), config.acl, config.join_requires_token)
+    settings = HttpSettings(
+        allowed_hosts=frozenset(config.http_allowed_hosts),
+        acl=config.acl,
+        join_requires_token=config.join_requires_token,
+        loopback_reads=config.loopback_reads,
+        dns_domains=() if config.dns is None else config.dns_domains,
+    )
     counter = RequestCounter()
     for address, pending, build in (
         (config.http, http, build_http_app),
@@ -138,29 +145,37 @@ async def open_listeners(
     """
     requested = trio.Event()
     http_app, consul_app = _PendingApp(requested), _PendingApp(requested)
-    ports = [one.port for one in (config.http, config.consul_http, config.rpc, config.dns) if one and one.port]
+    listeners = (config.http, config.consul_http, config.rpc, config.dns)
+    ports = [one.port for listener in listeners for one in each_address(listener) if one.port]
+    beyond_loopback = config.acl or config.http_allow_open
+    for address in (*config.addresses("http"), *config.addresses("consul_http")):
+        check_exposure(address, beyond_loopback)  # an inherited endpoint can have several, and `serve` sees only one
     context = open_tls(config)
     tls = None if context is None else TlsSlot(context)
     facade.certificate_expires_at = certificate_expiry(config)
     on_certificate(leaf_certificate(config))
 
-    async def listen(address: Address | None, app: App) -> Address | None:
-        if address is None:
+    async def listen(listener: Address | None, app: App) -> Address | None:
+        if listener is None:
             return None
+        return join_addresses([await listen_at(address, app) for address in inherited.split(listener)])
+
+    async def listen_at(address: Address, app: App) -> Address:
         wanted = ListenConfig(
             address,
             tls,
-            beyond_loopback=config.acl or config.http_allow_open,
+            beyond_loopback=beyond_loopback,
             connections_max=connections_max,
             uses_hypercorn=config.http_server == "hypercorn",
             shares_port=ports.count(address.port) > 1,
             inherited=inherited.endpoints.get((address, SOCK_STREAM)),
         )
         bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))
-        if tls is None and config.acl and not is_loopback(bound.host):
-            _log.warning(
-                "HTTP is listening on %s without TLS, so tokens are sent in cleartext: set http_tls_cert", bound
-            )
+        for one in each_address(bound):
+            if tls is None and config.acl and not is_loopback(one.host):
+                _log.warning(
+                    "HTTP is listening on %s without TLS, so tokens are sent in cleartext: set http_tls_cert", one
+                )
         return bound
 
     facade.http = await listen(config.http, http_app)

@@ -6,8 +6,9 @@ from typing import Final
 
 from shoal.api.facade import Facade
 from shoal.node.config.config import Config
+from shoal.node.runtime.endpoint import covers
 from shoal.node.storage.error import StoreError
-from shoal.protocol.address import Address, is_loopback
+from shoal.protocol.address import Address, each_address, is_loopback
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
@@ -42,10 +43,17 @@ async def offer_metrics(facade: Facade, config: Config, http: Address | None, co
 def _offer(member_host: str, scheme: str, listeners: dict[str, Address | None]) -> Service | None:
     """Return the service for the first listener that the other members' hosts can reach, given each by its dialect.
 
-    A wildcard listener is advertised at the member's address.
+    A wildcard listener is advertised at the member's address. If a listener has several addresses, those that do not
+    include the member's are the last resort, because they may belong to a bridge that only this host can reach.
     """
-    for dialect, listener in listeners.items():
-        if listener is not None and (is_loopback(member_host) or not is_loopback(listener.host)):
+    preferred: list[tuple[str, Address]] = []
+    last_resort: list[tuple[str, Address]] = []
+    for dialect, addresses in zip(listeners, map(each_address, listeners.values()), strict=True):
+        for one in addresses:
+            is_preferred = len(addresses) == 1 or covers(one.host, member_host)
+            (preferred if is_preferred else last_resort).append((dialect, one))
+    for dialect, listener in preferred + last_resort:
+        if is_loopback(member_host) or not is_loopback(listener.host):
             address = "" if ip_address(listener.host).is_unspecified else listener.host
             return Service(METRICS_ID, AGENT_SERVICE, (dialect,), address, listener.port, (_PATH, ("scheme", scheme)))
     _log.warning(

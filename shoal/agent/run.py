@@ -32,6 +32,7 @@ from shoal.node.storage.data_files import KEY_FILE_NAME
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.http_url import local_url, publish_certificate, publish_url
 from shoal.node.transport.resolver import local_listener
+from shoal.protocol.address import Address, each_address
 from shoal.protocol.error import InvalidRequest, first_error
 from shoal.protocol.escape import escape
 
@@ -79,6 +80,13 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
     if config.log_json:
         log.print_error(f"shoal: {escape(str(failure))}")
     return EXIT_FAILED
+
+
+def _describe_listener(name: str, listener: Address | None, prefix: str = "") -> dict[str, str]:
+    """Return a listener's fields in the log. Programs read one URL from the first, so other addresses get a second."""
+    urls = [f"{prefix}{address}" for address in each_address(listener)]
+    fields = {name: "".join(urls[:1]), f"{name}_also": ",".join(urls[1:])}
+    return {key: text for key, text in fields.items() if text}
 
 
 class _Agent:
@@ -161,8 +169,8 @@ class _Agent:
             self._reloader.prepare_tls = listening.prepare_tls
             self._load_apps = partial(listening.load_apps_after, self._node.completeness.wait_readable)
             scheme = "https" if self._config.http_tls_cert else "http"
-            bound = {"http": listening.http, "consul_http": listening.consul_http}
-            urls |= {name: f"{scheme}://{address}" for name, address in bound.items() if address is not None}
+            urls |= _describe_listener("http", listening.http, f"{scheme}://")
+            urls |= _describe_listener("consul_http", listening.consul_http, f"{scheme}://")
         if self._config.rpc is not None:
             from shoal.agent.rpc import start_rpc
 
@@ -173,7 +181,7 @@ class _Agent:
             dns = await start_dns(
                 servers, self._facade, self._config, self._config.dns, self._shutdown, self._inherited
             )
-            urls["dns"] = str(dns)
+            urls |= _describe_listener("dns", dns)
         if self._inherited.unused:
             nursery.start_soon(self._inherited.reject_unused, self._shutdown)
         return urls

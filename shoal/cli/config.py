@@ -156,7 +156,7 @@ def _inherit(loaded: Loaded) -> Loaded:
     if inheritance is None:
         return loaded
     config = inherit_settings(loaded.config, inheritance.settings)
-    changed = [key for key in SHARED if getattr(config, key) != getattr(loaded.config, key)]
+    changed = [key for key in SHARED if not config.has_value(key, getattr(loaded.config, key))]
     sources = {**loaded.sources, **dict.fromkeys(changed, Source("join token", inheritance.token_id))}
     return replace(loaded, config=config, sources=sources)
 

@@ -1,6 +1,7 @@
 """Config: reading values, refusing invalid ones, and defaults."""
 
 import re
+from collections.abc import Sequence
 from datetime import timedelta
 from functools import reduce
 from operator import or_
@@ -76,7 +77,7 @@ def test_kinship_passes_the_watch_settings_on(given: object, tmp_path: Path) -> 
         ({"name": 7}, "Config.lan: name: 7 is not a string: write it in quotes"),
         ({"bind": "example.org:1"}, "Config.lan: bind: 'example.org:1' is not an IP address with a port"),
         ({"bind": "127.0.0.1:70000"}, "bind: invalid port '70000'"),
-        ({"http": ["127.0.0.1:1"]}, "http: ['127.0.0.1:1'] is a list, but a single value is expected"),
+        ({"rpc": ["127.0.0.1:1"]}, "rpc: ['127.0.0.1:1'] is a list, but a single value is expected"),
         ({"acl": "yes"}, "acl: 'yes' is not true or false"),
         ({"acl": 1}, "acl: 1 is not true or false"),
         ({"join": "a:1"}, "join: 'a:1' is not a list: write [\"a:1\"]"),
@@ -144,6 +145,8 @@ def test_config_keyword_types_match_its_fields() -> None:
         return reduce(or_, (also_read.get(part, part) for part in parts))
 
     declared = {key: accept(hint) for key, hint in get_type_hints(Config).items() if key in BY_KEY}
+    for key in ("http", "consul_http", "dns"):
+        declared[key] |= Sequence[str | Address]
     assert get_type_hints(Given) == declared
 
 
