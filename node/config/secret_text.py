@@ -1,7 +1,8 @@
-"""Recognizes secrets in the wrong place: typed instead of a file name, or written in a file that anyone can read."""
+"""Recognizes secrets in the wrong place: mistyped on a command line, or written in a file that anyone can read."""
 
 import os
 import re
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path, PosixPath
 from stat import S_IROTH
@@ -11,11 +12,19 @@ from shoal.node.process.shell import quote_path
 
 SCAN_SIZE_MAX = 1024 * 1024
 HIDDEN = "<name hidden in case it is a secret>"
+HIDDEN_VALUE = "<hidden in case it is a secret>"
+EXCERPT_LENGTH_MIN = 12
+"""A shorter part of a secret may occur in a message by coincidence."""
 
 _LABELED = r"shoal-(?:cluster\.)?(?=[\w-]{0,60}[A-Z\d])[\w-]{43}|whsec_[\w+/]{16}|PRIVATE KEY-----"
 """Tokens and keys that say what they are."""
 _HEX = r"(?![a-f]{32}|\d{32})[\da-f]{32}"
 _BASE64 = r"\A\W?(?=.*[a-z])(?=.*[A-Z])[\w+/-]{22,}+=*+(?![.\w])"
+_WORD = r"(?:shoal-cluster\.)?[\w+/-]{22,}+=*+"
+_ENCODED_KEY = r"(?=.*[a-z])(?=.*[A-Z])(?:.{43}|.*=\Z)"
+"""Stricter than `_BASE64`, so that errors can still name a member with a long name."""
+_UUID = r"[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}"
+"""The form of Consul's and Nomad's tokens."""
 _FILE_NAME = r"\A\.{0,2}/|\.[a-z]{2,6}\Z"
 _INLINE = r"""(?ix)
     (?: token | secret | password | authorization | cookie | api[-_]?key | encrypt(?:_key)? | rpc_auth )
@@ -45,6 +54,33 @@ class _DoubtfulPath(PosixPath):
 def resembles_secret(text: str) -> bool:
     """Return whether a text contains something that has the form of a token or a key."""
     return bool(re.search(f"{_LABELED}|{_HEX}|{_BASE64}", text))
+
+
+def find_secrets(text: str) -> list[str]:
+    """Return the words of a text that have the form of a token or a key, except paths below an existing directory.
+
+    A text of several lines with such a word is a key file, so all of it counts, also as `repr` would escape it.
+    """
+    words = [
+        word
+        for word in re.findall(_WORD, text)
+        if (re.search(f"{_LABELED}|{_HEX}|{_UUID}", word) or re.match(_ENCODED_KEY, word))
+        and str(_DoubtfulPath(word)) == HIDDEN
+    ]
+    return [text, repr(text)[1:-1]] if words and "\n" in text else words
+
+
+def hide_secrets(message: str, secrets: Iterable[str]) -> str:
+    """Replace each secret in a message, even if the message shortens it or changes its case."""
+    size = EXCERPT_LENGTH_MIN
+    excerpts = {secret[at : at + size].lower() for secret in secrets for at in range(len(secret) - size + 1)}
+    pieces, shown_from = [], 0
+    for at in range(len(message)):
+        if message[at : at + size].lower() in excerpts:
+            if not pieces or at > shown_from:
+                pieces += [message[shown_from:at], HIDDEN_VALUE]
+            shown_from = at + size
+    return "".join(pieces) + message[shown_from:]
 
 
 def guard_path(given: Path | str, *, holds_secret: bool = False) -> Path:

@@ -2,7 +2,8 @@
 
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, NoReturn
 
 import click
@@ -16,6 +17,8 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
 
 EXIT_FAILED = 1
+_ARGUMENTS = "shoal.arguments"
+"""The key of the command line in click's `Context.meta`."""
 PYTHON_VERSION = sys.version.split()[0]
 VERSION_LINE = f"shoal {VERSION} (Python {PYTHON_VERSION})"
 
@@ -121,6 +124,24 @@ class Failure(click.ClickException):
         print_text(f"shoal: {escape(self.format_message())}", err=True)
 
 
+@contextmanager
+def _hiding_secrets(arguments: Sequence[str]) -> Iterator[None]:
+    """Keep the tokens and keys of a command line out of its error message, which often ends up in a log."""
+    try:
+        yield
+    except click.ClickException as error:
+        from shoal.node.config.secret_text import find_secrets, hide_secrets
+
+        message = error.format_message()
+        hidden = hide_secrets(message, (secret for argument in arguments for secret in find_secrets(argument)))
+        if hidden == message:
+            raise
+        if isinstance(error, click.UsageError):
+            raise click.UsageError(hidden, error.ctx) from None
+        vars(error)["message"] = hidden  # keeps the exit code and format of a subclass
+        raise
+
+
 class Commands(LazyGroup):
     """The top-level group, which turns exceptions into messages and exit codes."""
 
@@ -141,7 +162,16 @@ class Commands(LazyGroup):
             args = shared + rest[1:]
         return name, command, args
 
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        ctx.meta[_ARGUMENTS] = tuple(args)
+        with _hiding_secrets(ctx.meta[_ARGUMENTS]):
+            return super().parse_args(ctx, args)
+
     def invoke(self, ctx: click.Context) -> Any:
+        with _hiding_secrets(ctx.meta[_ARGUMENTS]):
+            return self._invoke_command(ctx)
+
+    def _invoke_command(self, ctx: click.Context) -> Any:
         try:
             return super().invoke(ctx)
         except click.NoSuchOption as error:

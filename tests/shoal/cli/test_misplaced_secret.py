@@ -1,11 +1,13 @@
-"""Secrets that are typed instead of a file name, or left in a file that every user can read."""
+"""Secrets that are typed in the wrong place, or left in a file that every user can read."""
 
 from base64 import b64encode, urlsafe_b64encode
 from hashlib import sha256
 from pathlib import Path
 
+import click
 import pytest
 
+from shoal.cli.root import shoal
 from shoal.client import Client, ClientError
 from shoal.node.config.config import Config
 from shoal.node.config.load import load
@@ -33,6 +35,18 @@ SECRET_FILES = [
     ),
 ]
 OTHER_FILES = ["members --data-dir", "keys add --operator-key", "config check --config", "restore --data-dir data"]
+STRAY_SECRETS = SECRETS | {
+    "cluster key": b64encode(RAW).decode(),
+    "Serf key": b64encode(RAW[:16]).decode(),
+    "Consul token": "3f2b8c1e-7a4d-4e9b-b6c5-0d1e2f3a4b5c",
+    "PEM": f"-----BEGIN PRIVATE KEY-----\n{b64encode(RAW + RAW[:16]).decode()}\n-----END PRIVATE KEY-----",
+}
+MISTAKES = [
+    "{}", "--{}", "--json={}", "agent {}", "agent -- a {} {}", "keys {}", "help {}", "members --status {}",
+    "members --status={}", "members --tag {}:", "up --nodes {}", "wait --timeout {}", "token create a --scope {}",
+    "config check --profile {}", "config check --bind {}", "config check --http-allowed-host {}!",
+    "config check --join {}:0", "join {}:0", "join-token create --expires {}",
+]  # fmt: skip
 
 
 @pytest.fixture(autouse=True)
@@ -61,6 +75,36 @@ def test_a_secret_is_not_echoed(run, agent, secret):
         with pytest.raises((ClientError, InvalidRequest)) as caught:
             call()
         _assert_hidden(secret, str(caught.value))
+
+
+def _commands(command=shoal, words=()):
+    yield words, command
+    if isinstance(command, click.Group):
+        context = click.Context(command)
+        for name in command.list_commands(context):
+            yield from _commands(command.get_command(context, name), (*words, name))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("secret", STRAY_SECRETS.values(), ids=STRAY_SECRETS)
+def test_a_usage_error_does_not_echo_a_secret(run, secret):
+    lines = [[word.format(secret) for word in line.split()] for line in MISTAKES]
+    for words, command in _commands():
+        lines.append([*words, f"--{secret}"])
+        counts = [one.nargs for one in command.params if isinstance(one, click.Argument)]
+        if -1 not in counts:
+            lines.append([*words, *["a"] * sum(counts), secret])
+    for line in lines:
+        result = run(*line)
+        assert result.exit_code != 0, line
+        _assert_hidden(secret.lower(), result.output.lower())
+
+
+@pytest.mark.parametrize("word", ["stray", "WebServerOfTheEasternRegion01", "/usr/Share/" + "directory/" * 5])
+def test_a_usage_error_names_an_ordinary_argument(run, word):
+    output = run("version", SECRETS["join"], word).output
+    assert word in output
+    assert "shoal version --help" in output
 
 
 @pytest.mark.parametrize("line", SECRET_FILES)
