@@ -74,7 +74,8 @@ def hide_secrets(message: str, secrets: Iterable[str]) -> str:
     """Replace each secret in a message, even if the message shortens it or changes its case."""
     size = EXCERPT_LENGTH_MIN
     excerpts = {secret[at : at + size].lower() for secret in secrets for at in range(len(secret) - size + 1)}
-    pieces, shown_from = [], 0
+    pieces: list[str] = []
+    shown_from = 0
     for at in range(len(message)):
         if message[at : at + size].lower() in excerpts:
             if not pieces or at > shown_from:

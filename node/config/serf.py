@@ -1,31 +1,26 @@
 """Translates a Serf agent's JSON configuration to TOML, for `shoal config import`.
 
-Every translated value goes through the setting's own parser, so the result is a valid configuration on a machine with
-the same network interfaces. Whatever is left out becomes a note.
 Secrets appear neither in the TOML nor in a note or an error.
 """
 
 import json
-import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from textwrap import wrap
 from typing import Any
 
 from shoal.node.config.config import BY_KEY
 from shoal.node.config.parse import ConfigError, has_shape, parse_duration, read_value
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, Kind, show_value
-from shoal.node.config.seed_source import parse_source, split_seeds
 from shoal.node.config.suggestion import suggest
 from shoal.node.config.text import quote_value
+from shoal.node.config.translation import Translation, complete_address, is_seed_source
 from shoal.protocol.address import is_loopback, split_host_port
 from shoal.protocol.catalog.fields import kind_of, replace_surrogates
 
 SERF_RPC = "127.0.0.1:7373"
 """Serf serves its RPC here by default, while Shoal's is off."""
 SERF_REAP_AFTER = "24h"
-COMMENT_WIDTH = 100
 
 TRANSLATED: dict[str, type] = {
     "node_name": str, "bind": str, "advertise": str, "profile": str, "log_level": str, "role": str, "tags": dict,
@@ -110,15 +105,11 @@ def _describe_wrong(value: Any, expected: type) -> str:
     return f"but it contains {kind_of(next(item for item in items if not isinstance(item, str)))}"
 
 
-class Translation:
+class SerfTranslation(Translation):
     """The Shoal settings for the result of `read_serf_files`."""
 
     def __init__(self, serf: Mapping[str, Any]) -> None:
-        self.settings: dict[str, Any] = {}
-        self.pending: dict[str, str] = {}
-        """Settings that depend on a file which the operator has yet to create. They are written as comments."""
-        self.notes: list[str] = []
-        """What was not carried over, and what to do about it. Each note starts with Serf's key."""
+        super().__init__()
         self._serf = serf
         self._translate_simple()
         self._translate_addresses()
@@ -127,60 +118,32 @@ class Translation:
         self._translate_timeouts()
         self._translate_key()
         self._translate_rpc()
-        self._add("event_handlers", "event_handlers", serf.get("event_handlers", ()))
+        self.add("event_handlers", "event_handlers", serf.get("event_handlers", ()))
         for key in serf:
             if key in NO_COUNTERPART:
                 self.notes.append(f"{key} has no counterpart. {NO_COUNTERPART[key]}")
             elif key not in TRANSLATED:
                 self.notes.append(f"{quote_value(key)} is not a Serf setting{suggest(key, TRANSLATED) or '.'}")
 
-    def as_toml(self) -> str:
-        """Return the settings, followed by the pending ones and the notes as comments."""
-        settings = [f"{key} = {_format_value(value)}" for key, value in self.settings.items()]
-        pending = [f"# {key} = {_format_value(value)}" for key, value in self.pending.items()]
-        notes = [
-            line
-            for note in self.notes
-            for line in wrap(note, COMMENT_WIDTH, initial_indent="# * ", subsequent_indent="#   ")
-        ]
-        return "\n\n".join("\n".join(lines) for lines in (settings, pending, notes) if lines) + "\n"
-
-    def _set(self, source: str, key: str, value: object) -> None:
-        """Store a setting, or add a note if Shoal rejects its value."""
-        try:
-            read_value(BY_KEY[key], value, f"{source} was left out")
-            json.dumps(value, ensure_ascii=False).encode()
-        except ConfigError as error:
-            self.notes.append(f"{error}.")
-        except UnicodeError:
-            self.notes.append(f"{source} was left out: it is not valid Unicode.")
-        else:
-            self.settings[key] = value
-
-    def _add(self, source: str, key: str, items: Iterable[str]) -> None:
-        """Extend a list one item at a time, so that an invalid item does not cost the others."""
-        for item in items:
-            self._set(source, key, [*self.settings.get(key, ()), item])
-
     def _translate_simple(self) -> None:
         serf = self._serf
         if "node_name" in serf:
-            self._set("node_name", "name", serf["node_name"])
+            self.set("node_name", "name", serf["node_name"])
         for key in ("profile", "rejoin_after_leave", "leave_on_terminate"):
             if key in serf:
-                self._set(key, key, serf[key])
+                self.set(key, key, serf[key])
         if level := serf.get("log_level", "").lower():
-            self._set("log_level", "log_level", "debug" if level == "trace" else level)
+            self.set("log_level", "log_level", "debug" if level == "trace" else level)
         if "disable_coordinates" in serf:
-            self._set("disable_coordinates", "coordinates", False)
+            self.set("disable_coordinates", "coordinates", False)
         if "snapshot_path" in serf:  # a directory of its own, so that the snapshot survives for a rollback
-            self._set("snapshot_path", "data_dir", serf["snapshot_path"] + ".shoal")
+            self.set("snapshot_path", "data_dir", serf["snapshot_path"] + ".shoal")
 
     def _translate_addresses(self) -> None:
         """Write out the ports: by default, Serf advertises 7946 and joins at its own port. Shoal does the reverse."""
         for key in ("bind", "advertise"):
             if key in self._serf:
-                self._set(key, key, _complete_address(self._serf[key], DEFAULT_GOSSIP_PORT))
+                self.set(key, key, complete_address(self._serf[key], DEFAULT_GOSSIP_PORT))
         host, port = split_host_port(self.settings.get("bind", "0.0.0.0"), DEFAULT_GOSSIP_PORT)
         if "interface" in self._serf:
             if host in ("0.0.0.0", "::"):  # Serf only checks that any other address belongs to the interface
@@ -191,17 +154,17 @@ class Translation:
         for key in ("start_join", "retry_join"):
             for number, seed in enumerate(self._serf.get(key, ()), 1):
                 address = seed.rpartition("/")[2]  # Serf allows NAME/ADDRESS
-                if _is_seed_source(seed) or _is_seed_source(address):  # not quoted: a command may contain a secret
+                if is_seed_source(seed) or is_seed_source(address):  # not quoted: a command may contain a secret
                     self.notes.append(
                         f"{key}: entry {number} was left out. It is not an address, and Shoal would treat it as a "
                         "command, file or SRV name (`exec:`, `file:`, `srv+`). If you want that, add it to `join`."
                     )
                 else:
-                    self._add(key, "join", [_complete_address(address, port)])
+                    self.add(key, "join", [complete_address(address, port)])
 
     def _translate_discover(self) -> None:
         if "discover" in self._serf:
-            self._set("discover", "discover", self._serf["discover"])
+            self.set("discover", "discover", self._serf["discover"])
         if "discover" in self.settings:
             self.notes.append("discover needs Shoal's `discover` extra, and finds only Shoal nodes.")
 
@@ -221,9 +184,9 @@ class Translation:
         for key, value in tags.items():
             source = f"tags: {quote_value(key)}"
             if key in _RESERVED_TAGS:
-                self._set(source, _RESERVED_TAGS[key], value)
+                self.set(source, _RESERVED_TAGS[key], value)
             else:
-                self._set(source, "tags", self.settings.get("tags", {}) | {key: value})
+                self.set(source, "tags", self.settings.get("tags", {}) | {key: value})
 
     def _translate_timeouts(self) -> None:
         keys = ("reconnect_timeout", "tombstone_timeout")
@@ -235,7 +198,7 @@ class Translation:
         except ValueError as error:
             self.notes.append(f"{source} were left out: {error}.")
             return
-        self._set(source, "reap_after", show_value(Kind.DURATION, float(max(seconds))))
+        self.set(source, "reap_after", show_value(Kind.DURATION, float(max(seconds))))
         if len(seconds) > 1:
             self.notes.append(
                 f"{source} differ. `reap_after` covers both failed and left members, so it was set to the longer of "
@@ -247,15 +210,11 @@ class Translation:
         reason = (
             f"{given}: Serf's keys cannot be reused." if given else "encrypt_key is not set, but Shoal needs a key."
         )
-        self.pending["key_file"] = "/etc/shoal/cluster.key"
-        self.notes.append(
-            f"{reason} Run `shoal keys new /etc/shoal/cluster.key` once, copy that file to every node, and uncomment "
-            "`key_file`."
-        )
+        self.require_key(reason)
 
     def _translate_rpc(self) -> None:
         """Turn the RPC on, unless it needs a secret: it must never end up less protected than it was."""
-        self._set("rpc_addr", "rpc", _complete_address(self._serf.get("rpc_addr", SERF_RPC), 7373))
+        self.set("rpc_addr", "rpc", complete_address(self._serf.get("rpc_addr", SERF_RPC), 7373))
         if "rpc" not in self.settings:
             return
         if "rpc_auth" in self._serf:
@@ -269,32 +228,3 @@ class Translation:
             f"{reason} to /etc/shoal/rpc.secret with mode 600, and uncomment `rpc` and `rpc_auth_file`. The RPC is off "
             "until then."
         )
-
-
-def _is_seed_source(seed: str) -> bool:
-    """Return whether Shoal would read a seed as a command, a file or an SRV name, whether or not it is a valid one."""
-    try:
-        return any(parse_source(item.strip()) is not None for item in (seed, *split_seeds(seed)))
-    except ValueError:
-        return True
-
-
-def _complete_address(text: str, default_port: int) -> str:
-    """Fill in a missing host or port. A malformed address is returned unchanged, for the setting's parser to report."""
-    try:
-        host, port = split_host_port("0.0.0.0" + text if re.fullmatch(r":\d+", text) else text, default_port)
-    except ValueError:
-        return text
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-
-def _format_value(value: object) -> str:
-    """Format a value as TOML. Its strings and Booleans are those of JSON, except that DEL must be escaped."""
-    match value:
-        case dict():
-            keys = (key if re.fullmatch(r"[A-Za-z0-9_-]+", key) else _format_value(key) for key in value)
-            pairs = (f"{key} = {_format_value(item)}" for key, item in zip(keys, value.values(), strict=True))
-            return "{ " + ", ".join(pairs) + " }"
-        case list():
-            return "[\n" + "".join(f"    {_format_value(item)},\n" for item in value) + "]"
-    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")

@@ -91,29 +91,27 @@ def show(as_json: bool, **flags: object) -> None:
     print_table(("Setting", "Value", "Source"), rows)
 
 
-@config.command("import", short_help="Convert Serf's JSON configuration to TOML.")
+@config.command("import", short_help="Convert a Serf or Consul configuration to TOML.")
 @click.argument("files", metavar="FILE...", type=PathParam(), nargs=-1, required=True)
-def import_serf(files: tuple[Path, ...]) -> None:
-    """Print the TOML equivalent of a Serf agent's JSON configuration.
+def import_config(files: tuple[Path, ...]) -> None:
+    """Print the TOML equivalent of a Serf agent's JSON, or of a Consul agent's JSON or HCL.
 
-    Several files are merged in order, as Serf merges them. Each setting that has no counterpart is named on standard
-    error and in a comment. Secrets are never copied; the comments say where to put them.
+    Several files are merged in order, and a directory stands for its *.json and *.hcl files. Each setting that has no
+    counterpart is named on standard error and in a comment. Keys and tokens are never copied; the comments say what
+    replaces them.
 
     \b
     Examples:
       shoal config import /etc/serf/serf.json > shoal.toml
-      shoal config import /etc/serf/conf.d/*.json > shoal.toml
+      shoal config import /etc/consul.d > shoal.toml
     """
-    from shoal.node.config.files import read_config_text
-    from shoal.node.config.secret_text import exposure_warnings
-    from shoal.node.config.serf import Translation, read_serf_files
+    from shoal.node.config.importer import import_files
 
     try:
-        translation = Translation(read_serf_files({file: read_config_text(file) for file in files}))
+        translation, warnings = import_files(files)
     except InvalidRequest as error:
         raise BadSetting(str(error)) from None
     click.echo(translation.as_toml().encode(), nl=False)  # TOML is UTF-8 in every locale
-    warnings = [warning for file in files for warning in exposure_warnings(file)]
     if not (sys.stdout.isatty() and sys.stderr.isatty()):  # a terminal already shows the notes as comments
         warnings += translation.notes
     for warning in warnings:

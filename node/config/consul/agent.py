@@ -1,0 +1,149 @@
+"""Translates the settings of a Consul agent."""
+
+import re
+from collections.abc import Mapping
+from pathlib import PurePath
+from typing import Any
+
+from shoal.node.config.consul.access import translate_access
+from shoal.node.config.consul.files import ConsulConfig
+from shoal.node.config.consul.keys import NO_COUNTERPART, TOP_LEVEL
+from shoal.node.config.consul.services import translate_definitions
+from shoal.node.config.consul.sockaddr import expand, find_interface
+from shoal.node.config.suggestion import suggest
+from shoal.node.config.text import quote_value
+from shoal.node.config.translation import Translation, complete_address, is_seed_source
+from shoal.protocol.address import PORT_MAX
+
+GOSSIP_PORT = 8301
+
+_SAME_VALUE = {
+    "node_name": "name",
+    "datacenter": "datacenter",
+    "log_json": "log_json",
+    "leave_on_terminate": "leave_on_terminate",
+    "rejoin_after_leave": "rejoin_after_leave",
+    "reconnect_timeout": "reap_after",
+    "enable_script_checks": "enable_script_checks",
+    "dns_config.node_ttl": "dns_node_ttl",
+    "dns_config.soa.min_ttl": "dns_negative_ttl",
+    "dns_config.only_passing": "dns_only_passing",
+    "dns_config.a_record_limit": "dns_a_record_limit",
+    "dns_config.enable_truncate": "dns_truncate",
+}
+_PLAIN_ADDRESS = re.compile(r"(?:[\w.-]+/)?[\w.:\[\]-]+")
+"""Anything else in a list of seeds may contain a credential, and is never quoted."""
+
+
+def translate_consul(consul: ConsulConfig) -> Translation:
+    """Return the Shoal settings for the result of `read_consul_files`."""
+    result = Translation()
+    values = {path: value for path, value in consul.values.items() if value != ""}
+    _translate_simple(values, result)
+    _translate_gossip(values, result)
+    _translate_names(values, result)
+    translate_access(consul, result)
+    if "encrypt" in values:
+        result.require_key("encrypt: Consul's key cannot be reused.")
+    else:
+        result.require_key("encrypt is not set, but Shoal needs a key.")
+    if values.get("enable_local_script_checks") and not values.get("enable_script_checks"):
+        result.settings.pop("enable_script_checks", None)
+        result.pending["enable_script_checks"] = True
+        result.notes.append(
+            "enable_local_script_checks has no counterpart. `enable_script_checks` also lets HTTP clients register "
+            "scripts, so uncomment it only with `acl`, or if you trust all of them."
+        )
+    translate_definitions(consul, result)
+    _list_others(consul.others, result)
+    return result
+
+
+def _translate_simple(values: Mapping[str, Any], result: Translation) -> None:
+    for source, key in _SAME_VALUE.items():
+        if source in values:
+            result.set(source, key, values[source])
+    if level := values.get("log_level", "").lower():
+        result.set("log_level", "log_level", "debug" if level == "trace" else level)
+    if values.get("disable_coordinates"):
+        result.set("disable_coordinates", "coordinates", False)
+    if "data_dir" in values:  # a directory of its own, so that Consul's state survives for a rollback
+        result.set("data_dir", "data_dir", str(PurePath(values["data_dir"], "shoal")))
+        result.notes.append("data_dir: Shoal uses a subdirectory. Change it if Shoal runs as another user.")
+    for key, value in values.get("node_meta", {}).items():
+        source = f"node_meta: {quote_value(key)}"
+        if key == "region":  # a reserved tag
+            result.set(source, "region", value)
+        else:
+            result.set(source, "tags", result.settings.get("tags", {}) | {key: value})
+
+
+def _translate_gossip(values: Mapping[str, Any], result: Translation) -> None:
+    """Write out the ports, because Shoal's default differs. Like Consul, a node joins at its own port by default."""
+    port = values.get("ports.serf_lan", GOSSIP_PORT)
+    if not 0 < port <= PORT_MAX:
+        result.notes.append(f"ports.serf_lan was left out: it is not between 1 and {PORT_MAX}.")
+        port = GOSSIP_PORT
+    source = "serf_lan" if "serf_lan" in values else "bind_addr"
+    _set_host(source, "bind", values.get(source, "0.0.0.0"), port, result)
+    if "bind" not in result.settings:  # the default would listen on every interface
+        result.settings["bind"] = f"127.0.0.1:{port}"
+        result.notes.append(f"{source}: `bind` was set to loopback. Change it to an IP address or interface name.")
+    if "advertise_addr" in values:
+        _set_host("advertise_addr", "advertise", values["advertise_addr"], port, result)
+    for key in ("start_join", "retry_join"):
+        for number, seed in enumerate(values.get(key, ()), 1):
+            _add_seed(f"{key}: entry {number}", seed, port, result)
+
+
+def _set_host(source: str, key: str, text: str, port: int, result: Translation) -> None:
+    if interface := find_interface(text):
+        result.settings[key] = f"{interface}:{port}"  # even if it is absent: the agent may run on another machine
+        return
+    try:
+        hosts = expand(text)
+    except ValueError as error:
+        result.notes.append(f"{source} was left out: {error}.")
+        return
+    result.set(source, key, complete_address(" ".join(hosts).removeprefix("[").removesuffix("]"), port))
+    if "{{" in text:
+        result.notes.append(f"{source}: the template was replaced with the current address of this machine.")
+
+
+def _add_seed(source: str, seed: str, port: int, result: Translation) -> None:
+    address = seed.strip().rpartition("/")[2]  # Consul allows NAME/ADDRESS
+    if "provider=" in seed:
+        result.notes.append(
+            f"{source} was left out. Instead of cloud auto-join, add `exec:COMMAND` to `join`, with a command that "
+            f"prints the addresses and port {port}."
+        )
+    elif (
+        is_seed_source(seed) or is_seed_source(address) or not _PLAIN_ADDRESS.fullmatch(address) or " " in seed.strip()
+    ):
+        result.notes.append(f"{source} was left out. It is not an address or a host name.")
+    else:
+        result.add(source, "join", [complete_address(address, port)])
+
+
+def _translate_names(values: Mapping[str, Any], result: Translation) -> None:
+    """Translate the DNS settings that are lists in Shoal."""
+    if "domain" in values or "alt_domain" in values:
+        result.add("domain", "dns_domains", [values.get("domain", "consul")])
+    if "alt_domain" in values:
+        result.add("alt_domain", "dns_domains", [values["alt_domain"]])
+    ttls = values.get("dns_config.service_ttl", {})
+    result.add("dns_config.service_ttl", "dns_service_ttls", (f"{name}={ttl}" for name, ttl in ttls.items()))
+    result.add("recursors", "dns_recursors", values.get("recursors", ()))
+
+
+def _list_others(paths: list[str], result: Translation) -> None:
+    """Add one note for the settings that share their advice, and one for each unknown key."""
+    by_advice: dict[str, list[str]] = {}
+    for path in dict.fromkeys(paths):
+        blocks = (path.rsplit(".", depth)[0] for depth in range(path.count(".") + 1))
+        if advice := next((NO_COUNTERPART[block] for block in blocks if block in NO_COUNTERPART), None):
+            by_advice.setdefault(advice, []).append(quote_value(path).strip("'"))
+        else:
+            result.notes.append(f"{quote_value(path)} is not a known Consul setting{suggest(path, TOP_LEVEL) or '.'}")
+    for advice, names in by_advice.items():
+        result.notes.append(f"{', '.join(names)} {'has' if len(names) == 1 else 'have'} no counterpart. {advice}")

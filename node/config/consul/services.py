@@ -1,0 +1,126 @@
+"""Rewrites the services and checks in Consul's files as `[[service]]` and `[[check]]`."""
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from shoal.node.config.config import Definitions
+from shoal.node.config.consul.files import ConsulConfig
+from shoal.node.config.definitions import DefinitionReader, What
+from shoal.node.config.parse import ConfigError
+from shoal.node.config.secret_text import hide_secrets
+from shoal.node.config.toml import read_toml
+from shoal.node.config.translation import Translation, format_value
+from shoal.protocol.catalog.duration import format_duration
+from shoal.protocol.catalog.fields import fold_key
+from shoal.protocol.catalog.text import quote
+
+_DURATIONS = ("interval", "timeout", "ttl", "deregister_critical_service_after")
+_SENSITIVE = re.compile(r"token|header|body|http|grpc|.*args|script", re.IGNORECASE)
+"""Fields that may contain a credential."""
+
+
+def translate_definitions(consul: ConsulConfig, result: Translation) -> None:
+    """Add a table for each definition that the agent would accept, and a note for each of the others."""
+    tables: list[tuple[str, Definitions]] = []
+    taken: set[str] = set()
+    incomplete: set[str] = set()
+    services_first = sorted(consul.definitions, key=lambda one: one[0] == "check")
+    for what, file, given in services_first:
+        notes: list[str] = []
+        try:
+            table, defined = _rewrite(what, file, given, notes)
+            _claim_ids(defined, taken, file)
+            tables.append((table, defined))
+        except ConfigError as error:
+            notes.append(f"a {what} was left out: {error}")
+            incomplete |= {str(value) for key, value in given.items() if fold_key(key) == "serviceid"}
+        result.notes += [hide_secrets(note, _find_sensitive(given)) + "." for note in notes]
+    _add_tables(tables, incomplete, result)
+
+
+def _claim_ids(defined: Definitions, taken: set[str], file: Path) -> None:
+    """Add a definition's IDs to `taken`. Raises ConfigError for a duplicate, or for a check without its service."""
+    ids = {f"service {quote(one.id)}" for one in defined.services}
+    ids |= {f"check {quote(one.id)}" for one in defined.checks}
+    if duplicates := ids & taken:
+        raise ConfigError(f"in {file}: {min(duplicates)} is defined twice")
+    for check in defined.checks:
+        is_orphan = not defined.services and f"service {quote(check.service_id)}" not in taken
+        if check.service_id and is_orphan:
+            raise ConfigError(f"in {file}: the service of check {quote(check.id)} is missing")
+    taken |= ids
+
+
+def _add_tables(tables: list[tuple[str, Definitions]], incomplete: set[str], result: Translation) -> None:
+    """Add the tables. A service that would lack a check is commented out, because it would seem healthy."""
+    checks = [check for _, defined in tables for check in defined.checks]
+    forbidden = [] if result.settings.get("enable_script_checks") else [one for one in checks if one.runs_programs]
+    held_back = (incomplete | {check.service_id for check in forbidden}) - {""}
+    for table, defined in tables:
+        service_ids = {one.id for one in defined.services} | {one.service_id for one in defined.checks}
+        is_held_back = bool(service_ids & held_back) or any(one in forbidden for one in defined.checks)
+        result.tables.append("# " + table.replace("\n", "\n# ") if is_held_back else table)
+    if forbidden:
+        result.notes.append(
+            "check: those that run a program, and their services, are commented out. Uncomment them together with "
+            "`enable_script_checks = true`."
+        )
+    if incomplete:
+        result.notes.append("service: any service whose check was left out is commented out.")
+    if tables:
+        result.notes.append(
+            "service and check: the definitions were copied with any credentials in their URLs, headers and commands. "
+            "Protect this file as you did Consul's, and do not also pass Consul's files to --config-dir."
+        )
+
+
+def _rewrite(what: What, file: Path, given: dict[str, Any], notes: list[str]) -> tuple[str, Definitions]:
+    """Return a definition in TOML, and what the agent reads from that. Raises ConfigError if it is invalid."""
+    try:
+        body, defined = _read(what, file, {what: given}, is_toml=False)
+        notes += defined.warnings
+        checks = body.pop("checks", [])
+        lines = [f"[[{what}]]", *_format_fields(body)]
+        for check in checks:
+            fields = {key: value for key, value in check.items() if key != "service_id"}
+            lines += ["[[service.checks]]", *_format_fields(fields)]
+        table = "\n".join(lines)
+        table.encode()  # raises for a lone surrogate, which JSON allows
+    except (RecursionError, UnicodeError):
+        raise ConfigError(f"in {file}: it is nested too deeply, or is not valid Unicode") from None
+    return table, _read(what, file, read_toml(table, file), is_toml=True)[1]
+
+
+def _read(what: What, file: Path, values: dict[str, Any], *, is_toml: bool) -> tuple[dict[str, Any], Definitions]:
+    """Read one definition on its own. Return its fields in their standard spelling, and the result."""
+    reader = DefinitionReader()
+    reader.read(file, values, is_ours=is_toml)
+    body = reader.bodies[what][0]
+    if what == "service" or not body.get("service_id"):
+        return body, reader.finish(scripts_enabled=True)
+    reader.read(file, {"service": {"id": body["service_id"], "name": "placeholder"}})  # `finish` requires the service
+    return body, replace(reader.finish(scripts_enabled=True), services=())
+
+
+def _format_fields(fields: Mapping[str, Any]) -> Iterator[str]:
+    for key, value in fields.items():
+        if key in _DURATIONS and isinstance(value, int | float):  # nanoseconds, which only Consul's files may have
+            yield f'{key} = "{format_duration(int(value))}"'
+        elif value is not None:
+            yield f"{key} = {format_value(value)}"
+
+
+def _find_sensitive(definition: dict[str, Any]) -> Iterator[str]:
+    """Yield the strings in the fields that may contain a credential."""
+    stack: list[tuple[Any, bool]] = [(definition, False)]
+    while stack:
+        value, is_sensitive = stack.pop()
+        if isinstance(value, dict):
+            stack += [(item, is_sensitive or bool(_SENSITIVE.fullmatch(key))) for key, item in value.items()]
+        elif isinstance(value, list):
+            stack += [(item, is_sensitive) for item in value]
+        elif is_sensitive and isinstance(value, str):
+            yield value

@@ -1,0 +1,97 @@
+"""The result of `shoal config import`: settings, notes about what was left out, and their form in TOML.
+
+Every translated value goes through the setting's own parser, so the result is a valid configuration on a machine with
+the same network interfaces and files.
+"""
+
+import json
+import re
+from collections.abc import Iterable
+from textwrap import wrap
+from typing import Any
+
+from shoal.node.config.config import BY_KEY
+from shoal.node.config.parse import ConfigError, read_value
+from shoal.node.config.seed_source import parse_source, split_seeds
+from shoal.protocol.address import split_host_port
+
+COMMENT_WIDTH = 100
+
+
+class Translation:
+    """The Shoal settings for another product's configuration."""
+
+    def __init__(self) -> None:
+        self.settings: dict[str, Any] = {}
+        self.pending: dict[str, Any] = {}
+        """Settings that need a file or a decision from the operator. They are written as comments."""
+        self.notes: list[str] = []
+        """What was not carried over, and what to do about it. Each note starts with the other product's key."""
+        self.tables: list[str] = []
+        """Services and checks in TOML."""
+
+    def as_toml(self) -> str:
+        """Return the settings, the pending ones and the notes as comments, and then the tables."""
+        settings = [f"{key} = {format_value(value)}" for key, value in self.settings.items()]
+        pending = [f"# {key} = {format_value(value)}" for key, value in self.pending.items()]
+        notes = [
+            line
+            for note in self.notes
+            for line in wrap(note, COMMENT_WIDTH, initial_indent="# * ", subsequent_indent="#   ")
+        ]
+        sections = ["\n".join(lines) for lines in (settings, pending, notes) if lines]
+        return "\n\n".join(sections + self.tables) + "\n"
+
+    def set(self, source: str, key: str, value: object) -> None:
+        """Store a setting, or add a note if Shoal rejects its value."""
+        try:
+            read_value(BY_KEY[key], value, f"{source} was left out")
+            json.dumps(value, ensure_ascii=False).encode()
+        except ConfigError as error:
+            self.notes.append(f"{error}.")
+        except UnicodeError:
+            self.notes.append(f"{source} was left out: it is not valid Unicode.")
+        else:
+            self.settings[key] = value
+
+    def add(self, source: str, key: str, items: Iterable[str]) -> None:
+        """Extend a list one item at a time, so that an invalid item does not cost the others."""
+        for item in items:
+            self.set(source, key, [*self.settings.get(key, ()), item])
+
+    def require_key(self, reason: str) -> None:
+        """Tell the operator to create a cluster key."""
+        self.pending["key_file"] = "/etc/shoal/cluster.key"
+        self.notes.append(
+            f"{reason} Run `shoal keys new /etc/shoal/cluster.key` once, copy that file to every node, and uncomment "
+            "`key_file`."
+        )
+
+
+def is_seed_source(seed: str) -> bool:
+    """Return whether Shoal would read a seed as a command, a file or an SRV name, whether or not it is a valid one."""
+    try:
+        return any(parse_source(item.strip()) is not None for item in (seed, *split_seeds(seed)))
+    except ValueError:
+        return True
+
+
+def complete_address(text: str, default_port: int) -> str:
+    """Fill in a missing host or port. A malformed address is returned unchanged, for the setting's parser to report."""
+    try:
+        host, port = split_host_port("0.0.0.0" + text if re.fullmatch(r":\d+", text) else text, default_port)
+    except ValueError:
+        return text
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def format_value(value: object) -> str:
+    """Format a value as TOML. Its strings and Booleans are those of JSON, except that DEL must be escaped."""
+    match value:
+        case dict():
+            keys = (key if re.fullmatch(r"[A-Za-z0-9_-]+", key) else format_value(key) for key in value)
+            pairs = (f"{key} = {format_value(item)}" for key, item in zip(keys, value.values(), strict=True))
+            return "{ " + ", ".join(pairs) + " }"
+        case list():
+            return "[\n" + "".join(f"    {format_value(item)},\n" for item in value) + "]"
+    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
