@@ -16,6 +16,7 @@ from shoal.api.http.auth import (
     nomad_token,
 )
 from shoal.api.http.not_found import ListenerKind, UnknownPaths
+from shoal.api.http.own_names import own_names
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.quart_app import HttpApp
 from shoal.api.http.validation import PathCleaner, RequestValidator
@@ -53,10 +54,11 @@ def build_http_app(
     counter = counter or RequestCounter()
     settings = settings or HttpSettings()
     app = HttpApp(counter)
-    nomad_access = Access(facade, nomad_token, settings.acl, NOMAD_WORDING, protects_join=settings.join_requires_token)
+    access = partial(Access, facade, enforces=settings.acl, loopback_reads=settings.loopback_reads)
+    nomad_access = access(nomad_token, wording=NOMAD_WORDING, protects_join=settings.join_requires_token)
     app.register_blueprint(nomad_blueprint(facade, nomad_access, counter))
-    app.register_blueprint(peers_blueprint(facade, Access(facade, bearer_token, settings.acl, NATIVE_WORDING)))
-    native_access = Access(facade, nomad_token, settings.acl, NATIVE_WORDING)
+    app.register_blueprint(peers_blueprint(facade, access(bearer_token, wording=NATIVE_WORDING)))
+    native_access = access(nomad_token, wording=NATIVE_WORDING)
     app.register_blueprint(native_blueprint(facade, native_access, counter))
     app.register_blueprint(probes_blueprint(facade, native_access, counter))
     app.register_blueprint(ui_blueprint())
@@ -77,9 +79,10 @@ def build_consul_app(
     settings = settings or HttpSettings()
     app = HttpApp(counter)
     app.url_map.converters.update(CONVERTERS)
+    access = partial(Access, facade, enforces=settings.acl, loopback_reads=settings.loopback_reads)
     wording = CONSUL_WORDING if settings.acl else CONSUL_WORDING_WITHOUT_ACL
-    app.register_blueprint(consul_blueprint(facade, Access(facade, consul_token, settings.acl, wording), counter))
-    native_access = Access(facade, consul_header_token, settings.acl, NATIVE_WORDING)
+    app.register_blueprint(consul_blueprint(facade, access(consul_token, wording=wording), counter))
+    native_access = access(consul_header_token, wording=NATIVE_WORDING)
     app.register_blueprint(native_blueprint(facade, native_access, counter))
     app.register_blueprint(probes_blueprint(facade, native_access, counter))
     app.register_blueprint(ui_blueprint())
@@ -96,7 +99,8 @@ def _rules(app: HttpApp) -> list[str]:
 
 def _make_validator(app: HttpApp, facade: Facade, settings: HttpSettings) -> RequestValidator:
     prefixes = (rule.partition("<")[0] for rule in _rules(app) if "/<" in rule)
-    return RequestValidator(settings.allowed_hosts, PathCleaner(prefixes, partial(_is_registered, facade)))
+    is_own_name = own_names(facade.config.name, facade.config.datacenter, settings.dns_domains)
+    return RequestValidator(settings.allowed_hosts, PathCleaner(prefixes, partial(_is_registered, facade)), is_own_name)
 
 
 def _is_registered(facade: Facade, name: str) -> bool:

@@ -17,7 +17,7 @@ from shoal.api.consul.answers import (
 )
 from shoal.api.consul.catalog.content_hash import content_hash
 from shoal.api.facade import Coordinate
-from shoal.api.facade.catalog import CatalogNode
+from shoal.api.facade.catalog import CatalogNode, redact_checks
 from shoal.api.facade.service_health import Instance
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.service import Service
@@ -93,12 +93,12 @@ def local_check_shape(listed: ListedCheck) -> ConsulCheck:
     return check_shape(listed) | {"Type": "", "Definition": definition}
 
 
-def entry_shape(instance: Instance) -> ConsulHealthEntry:
+def entry_shape(instance: Instance, is_redacted: bool = False) -> ConsulHealthEntry:
     """Serialize an instance with its node and checks, for /v1/health/service."""
     return {
         "Node": node_shape(instance.node),
         "Service": indexed_service_shape(instance.service),
-        "Checks": [check_shape(check) for check in instance.checks],
+        "Checks": [check_shape(check) for check in redact_checks(instance.checks, is_redacted)],
     }
 
 

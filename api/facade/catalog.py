@@ -268,6 +268,11 @@ class CatalogView:
         return (str(member.address) for member in map(self._node.membership.get, ids) if member is not None)
 
 
+def redact_checks(checks: Iterable[ListedCheck], is_redacted: bool) -> Iterable[ListedCheck]:
+    """Return the checks as a client may see them. Filters must run on the result, or they would reveal the rest."""
+    return map(ListedCheck.redacted, checks) if is_redacted else checks
+
+
 def own_service(node: CatalogNode) -> Indexed[Service]:
     """Return a member's `consul` service."""
     service = Service(OWN_SERVICE, OWN_SERVICE, port=node.address.port)

@@ -2,6 +2,8 @@
 
 Without `--acl` only the scopes in `ALWAYS_ENFORCED` need a token, which is why HTTP then stays on loopback. The check
 precedes the handler, so a client that may not read an object does not learn whether it exists. No token is logged.
+
+With `--loopback-reads`, a local program that sends no token may use the routes that declare `is_discovery`.
 """
 
 from collections.abc import Mapping
@@ -16,6 +18,7 @@ from shoal.api.facade.errors import AccessDenied, MissingToken, UnknownToken
 from shoal.api.facade.journal import current_requester
 from shoal.api.facade.tokens import ALWAYS_ENFORCED, Scope
 from shoal.api.http.dashboard_token import TOKEN_SCOPES, is_dashboard_token
+from shoal.api.http.local_client import is_local_program
 from shoal.api.http.operation import Operation, operation_of
 from shoal.api.http.pipeline import GET_HEAD, Handler
 from shoal.api.http.request import Headers, Query, Request, TokenReader
@@ -118,12 +121,20 @@ class Access:
     """Access control for the routes of one dialect."""
 
     def __init__(
-        self, facade: Facade, read_token: TokenReader, enforces: bool, wording: Wording, *, protects_join: bool = False
+        self,
+        facade: Facade,
+        read_token: TokenReader,
+        enforces: bool,
+        wording: Wording,
+        *,
+        protects_join: bool = False,
+        loopback_reads: bool = False,
     ) -> None:
         self.enforces = enforces
         """Whether `--acl` is on."""
         self.protects_join = protects_join
         """Whether `--acl` also covers Nomad's join, which is open by default."""
+        self._loopback_reads = loopback_reads and enforces
         self._tokens = facade.tokens
         self._read_token = read_token
         self._wording = wording
@@ -158,9 +169,20 @@ class Access:
 
         return wraps(handler)(write if iscoroutinefunction(handler) else read)
 
+    def depends_on_client(self, declared: Operation, request: Request) -> bool:
+        """Return whether the client's address decides access. Such a request must not be replayed for another client.
+
+        Raises:
+            InvalidRequest: the token cannot be read.
+        """
+        return self._loopback_reads and declared.is_discovery and not request.token(self._read_token)
+
     def _admit(self, declared: Operation, request: Request, parameters: tuple[str, ...]) -> None:
         if declared.validate is not None:
             declared.validate(request, *parameters)
+        if self.depends_on_client(declared, request) and is_local_program(request.scope):
+            request.is_redacted = True
+            return
         for scope in (declared.scopes and declared.scopes(request)) or filter(None, (declared.scope,)):
             self.require(scope, request)
             is_write = declared.is_write is True or request.method not in GET_HEAD

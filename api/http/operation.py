@@ -50,6 +50,8 @@ class Operation:
     """Takes the handler's arguments, and raises the errors that the dialect reports before it checks the token."""
     is_filtered: bool = False
     """Whether a token without the scope gets an empty list, as in Consul. See `Access.shows`."""
+    is_discovery: bool = False
+    """Whether `--loopback-reads` opens this read. If it lists checks, it must honor `Request.is_redacted`."""
 
     def changes_state(self, request: Request) -> bool:
         """Return whether a request counts as a write even if its method is GET or HEAD."""

@@ -56,7 +56,7 @@ def make_blueprint(name: str, routes: Iterable[Route], access: Access | None = N
     for rule, methods, handler in routes:
         if access is None and operation_of(handler).scope is not None:
             raise TypeError(f"{rule} declares a scope: pass `access` to enforce it")
-        view = _as_view(handler if access is None else access.guard(handler))
+        view = _as_view(handler if access is None else access.guard(handler), access)
         endpoint = f"{','.join(methods)} {rule}".replace(".", "_")  # a dot would separate blueprint names
         blueprint.add_url_rule(
             rule, endpoint, view, methods=methods, provide_automatic_options=False, implies_head=False
@@ -64,8 +64,8 @@ def make_blueprint(name: str, routes: Iterable[Route], access: Access | None = N
     return blueprint
 
 
-def _as_view(handler: Handler) -> Callable[..., Any]:
-    is_async = iscoroutinefunction(handler)
+def _as_view(handler: Handler, access: Access | None) -> Callable[..., Any]:
+    is_async, declared = iscoroutinefunction(handler), operation_of(handler)
 
     @wraps(handler)
     async def view(**parameters: str) -> Response:
@@ -74,7 +74,10 @@ def _as_view(handler: Handler) -> Callable[..., Any]:
         request.parsed.parameters = tuple(parameters.values())
         offer = request.parsed.scope.get("extensions", {}).get(REPLAY)
         if offer is not None and request.is_repeatable and not is_async and app.allows_replay():
-            offer(partial(app.runner.replay, request.parsed, handler))
+            # A replay keeps the first client's address.
+            is_same_for_all = access is None or not access.depends_on_client(declared, request.parsed)
+            if is_same_for_all:
+                offer(partial(app.runner.replay, request.parsed, handler))
         response = await app.runner.run(request.parsed, handler, is_async, request.wait_for_disconnect)
         if isinstance(response, StreamingResponse):
             request.cleanup.callback(response.on_end)

@@ -226,6 +226,7 @@ class Request:
         "denial",
         "has_backed_off",
         "is_hidden",
+        "is_redacted",
         "parameters",
         "remote_slots",
         "rule",
@@ -255,6 +256,8 @@ class Request:
         self.denial: Problem | None = None
         """The error that a filtered list responds with, unless its handler hides the entries."""
         self.is_hidden = False
+        self.is_redacted = False
+        """Whether `--loopback-reads` admitted it, so that the output and definitions of checks must be left out."""
         self._parsed: dict[object, Any] = {}
 
     def repeat(self) -> "Request":

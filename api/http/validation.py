@@ -96,16 +96,20 @@ async def discard_body(receive: Receive) -> None:
 class RequestValidator:
     """Validates the target and the sender of one listener's requests."""
 
-    def __init__(self, allowed_hosts: Iterable[str], cleaner: "PathCleaner") -> None:
+    def __init__(
+        self, allowed_hosts: Iterable[str], cleaner: "PathCleaner", is_own_name: Callable[[str], bool] = lambda _: False
+    ) -> None:
         """Set up the validator.
 
         Args:
             allowed_hosts: Names besides localhost that requests may use. A leading `*.` matches any one label.
             cleaner: Knows where IDs begin in this listener's paths.
+            is_own_name: Recognizes further names; see `own_names`. Its results are cached.
         """
         self._allowed_hosts = {"localhost", *(name.lower().removesuffix(".") for name in allowed_hosts)}
         self._known_hosts: set[bytes] = set()
         self._cleaner = cleaner
+        self._is_own_name = is_own_name
 
     def validate(self, scope: Scope, declares_write: Callable[[], bool]) -> bool:
         """Check a request, and reduce an absolute target to its path.
@@ -157,7 +161,8 @@ class RequestValidator:
             name, _ = split_host_port(text, default_port=0)
             relative = name.lower().removesuffix(".")
             label, _, parent = relative.partition(".")
-            if relative not in self._allowed_hosts and not (label and f"*.{parent}" in self._allowed_hosts):
+            is_listed = relative in self._allowed_hosts or (label and f"*.{parent}" in self._allowed_hosts)
+            if not (is_listed or self._is_own_name(relative)):
                 ip_address(name)
         except ValueError:
             return False
@@ -194,10 +199,14 @@ def _check_writer(headers: dict[bytes, bytes]) -> str | None:
     own_origins = _own_origins(headers)
     if referer is not None and not (referer.lower() + b"/").startswith(tuple(own + b"/" for own in own_origins)):
         return f"cross-site requests cannot change state (Referer: {quote_input(referer.decode('latin-1'))})"
-    agent = headers.get(b"user-agent", b"")
-    if agent.startswith(_BROWSER) and _NOT_A_BROWSER not in agent:
+    if is_browser_agent(headers.get(b"user-agent", b"")):
         return "browsers cannot change state: use the command line, or a User-Agent that does not start with Mozilla"
     return None
+
+
+def is_browser_agent(user_agent: bytes) -> bool:
+    """Return whether a User-Agent is that of a web browser."""
+    return user_agent.startswith(_BROWSER) and _NOT_A_BROWSER not in user_agent
 
 
 def routed_path(scope: Scope) -> str:

@@ -81,7 +81,7 @@ class ClusterRoutes(Handlers):
         }
         return json_response(request, answer)
 
-    @operation(Scope.NODE_READ, STATUS, NAME, MEMBER_TAG, PRETTY, answer=MembersAnswer)
+    @operation(Scope.NODE_READ, STATUS, NAME, MEMBER_TAG, PRETTY, answer=MembersAnswer, is_discovery=True)
     def members(self, request: Request) -> Steps[Response]:
         """List the members. To follow later changes, start an event stream at the returned `index`."""
         facade, query = self._facade, request.query()

@@ -5,11 +5,11 @@ make a blocking query, as in Consul.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from shoal.api.facade import Facade
-from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch
+from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch, redact_checks
 from shoal.api.facade.service_health import (
     Instance,
     NodeChecks,
@@ -71,7 +71,7 @@ class ServiceListRoutes(Handlers):
         self._lists: dict[bool, tuple[int, Response]] = {}
         """The last list with its index, by whether it is pretty."""
 
-    @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=ServicesAnswer)
+    @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=ServicesAnswer, is_discovery=True)
     def list(self, request: Request) -> Steps[Response]:
         """List the cluster's services, sorted by name."""
         index, is_pretty = self._index_when_due(request, LIST_WATCHES), request.query().is_pretty
@@ -80,7 +80,7 @@ class ServiceListRoutes(Handlers):
             self._lists[is_pretty] = (index, response)
         return self._lists[is_pretty][1]
 
-    @operation(Scope.SERVICE_READ, PASSING, SERVICE_TAG, INDEX, WAIT, PRETTY, answer=InstancesAnswer)
+    @operation(Scope.SERVICE_READ, PASSING, SERVICE_TAG, INDEX, WAIT, PRETTY, answer=InstancesAnswer, is_discovery=True)
     def instances(self, request: Request, name: str) -> Steps[Response]:
         """List a service's instances, sorted by node and ID. The list is empty for an unknown service.
 
@@ -91,16 +91,17 @@ class ServiceListRoutes(Handlers):
         wanted = frozenset(query.every("tag"))
         watches = (TopicWatch("service", name),)
         index = self._index_when_due(request, watches)
-        return self._build(request, watches, index, list_instances(self._facade.catalog, name, wanted, is_passing))
+        build = list_instances(self._facade.catalog, name, wanted, is_passing, request.is_redacted)
+        return self._build(request, watches, index, build)
 
-    @operation(Scope.SERVICE_READ, DETAIL, INDEX, WAIT, PRETTY, answer=NodesAnswer)
+    @operation(Scope.SERVICE_READ, DETAIL, INDEX, WAIT, PRETTY, answer=NodesAnswer, is_discovery=True)
     def nodes(self, request: Request) -> Steps[Response]:
         """Summarize the services and checks of each node, sorted by name."""
         is_detailed = request.query().flag("detail")
         index = self._index_when_due(request, NODE_WATCHES)
         return self._build(request, NODE_WATCHES, index, list_nodes(self._facade.catalog, is_detailed))
 
-    @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=NodeAnswer)
+    @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=NodeAnswer, is_discovery=True)
     def node(self, request: Request, node: str) -> Steps[Response]:
         """Show the services and checks of a node, given its name, name.region or ID."""
         catalog = self._facade.catalog
@@ -110,7 +111,8 @@ class ServiceListRoutes(Handlers):
             require_contact(request, catalog)
             raise Problem(404, "NOT_FOUND", f"the node {quote_input(node)} is not in the catalog")
         watches = (TopicWatch("node", found.name),)
-        return self._build(request, watches, self._index_when_due(request, watches), show_node(catalog, found))
+        index = self._index_when_due(request, watches)
+        return self._build(request, watches, index, show_node(catalog, found, request.is_redacted))
 
     def _index_when_due(self, request: Request, watches: tuple[TopicWatch, ...]) -> int:
         """Return the index of an answer.
@@ -182,7 +184,9 @@ def _service_answer(name: str, tags: Sequence[str], count: Counter[CheckStatus],
     return JsonObject(fields.items())
 
 
-def list_instances(catalog: CatalogView, name: str, tags: frozenset[str], is_passing: bool) -> Steps[Fields]:
+def list_instances(
+    catalog: CatalogView, name: str, tags: frozenset[str], is_passing: bool, is_redacted: bool = False
+) -> Steps[Fields]:
     """Return the instances of a service that have all the tags and, with `is_passing`, pass."""
     instances = yield from read_instances(catalog.instances(name), catalog.checks_of)
     instances = (yield from gather(instances, lambda one: one.service.value.name == name)) or instances
@@ -192,7 +196,8 @@ def list_instances(catalog: CatalogView, name: str, tags: frozenset[str], is_pas
         instances = yield from gather(instances, lambda one: one.status is CheckStatus.PASSING)
     if not instances:
         return {"service": name, "instances": NOTHING}
-    return {"service": name, "instances": JsonList(instance_answer(one, one.checks) for one in instances)}
+    answers = (instance_answer(one, redact_checks(one.checks, is_redacted)) for one in instances)
+    return {"service": name, "instances": JsonList(answers)}
 
 
 def list_nodes(catalog: CatalogView, is_detailed: bool) -> Steps[Fields]:
@@ -214,10 +219,10 @@ def _node_summary(catalog: CatalogView, node: CatalogNode, is_detailed: bool) ->
     return summary
 
 
-def show_node(catalog: CatalogView, node: CatalogNode) -> Steps[Fields]:
+def show_node(catalog: CatalogView, node: CatalogNode, is_redacted: bool = False) -> Steps[Fields]:
     """Return a node with its checks and instances, all read in one step."""
     services, listed = catalog.services_of(node), catalog.checks_of(node)
-    checks = NodeChecks(listed)
+    checks = NodeChecks(redact_checks(listed, is_redacted))
     yield
     instances = (instance_answer(Instance(node, one, checks), checks.of_service(one.value)) for one in services)
     return {
@@ -240,7 +245,7 @@ def _node_health(node: CatalogNode, service_count: int, checks: Sequence[ListedC
     }
 
 
-def instance_answer(instance: Instance, checks: Sequence[ListedCheck]) -> InstanceAnswer:
+def instance_answer(instance: Instance, checks: Iterable[ListedCheck]) -> InstanceAnswer:
     """Return one instance with the given checks."""
     node, service = instance.node, instance.service.value
     return {

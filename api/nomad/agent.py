@@ -74,7 +74,7 @@ class AgentRoutes(Handlers):
         }
         return Response(encode_json(answer, is_pretty))
 
-    @operation(Scope.NODE_READ, *NOMAD_READ, answer=NomadMembers)
+    @operation(Scope.NODE_READ, *NOMAD_READ, answer=NomadMembers, is_discovery=True)
     def members(self, request: Request) -> Response | Steps[Response]:
         """List the members. The encoded response is cached, because clients poll this route."""
         query = request.query()

@@ -60,7 +60,9 @@ class ServiceRoutes(Handlers):
         self._cache: ResponseCache[Response] = ResponseCache()
         self._backoff = Backoff()
 
-    @operation(Scope.SERVICE_READ, INDEX, WAIT, ONE_NAMESPACE, OF_REGION, PRETTY, answer=NomadServicesList)
+    @operation(
+        Scope.SERVICE_READ, INDEX, WAIT, ONE_NAMESPACE, OF_REGION, PRETTY, answer=NomadServicesList, is_discovery=True
+    )
     def list(self, request: Request) -> Steps[Response]:
         """List the names of the services, each with the tags of all its instances."""
         query = self._begin(request)
@@ -75,7 +77,17 @@ class ServiceRoutes(Handlers):
 
         return self._respond(request, NAMES_WATCHES, build())
 
-    @operation(Scope.SERVICE_READ, *SELECTION, INDEX, WAIT, ONE_NAMESPACE, OF_REGION, PRETTY, answer=NomadRegistrations)
+    @operation(
+        Scope.SERVICE_READ,
+        *SELECTION,
+        INDEX,
+        WAIT,
+        ONE_NAMESPACE,
+        OF_REGION,
+        PRETTY,
+        answer=NomadRegistrations,
+        is_discovery=True,
+    )
     def show(self, request: Request, name: str) -> Steps[Response]:
         """List a service's instances, sorted by ID. The list is empty for an unknown service."""
         query = self._begin(request)

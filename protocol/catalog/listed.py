@@ -1,9 +1,10 @@
 """Services and checks with the extra fields that catalog responses include."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Generic, TypeVar
 
 from shoal.protocol.catalog.check import Check
+from shoal.protocol.catalog.external_definition import ExternalDefinition
 from shoal.protocol.catalog.service import Service
 
 T = TypeVar("T")
@@ -34,3 +35,9 @@ class ListedCheck:
     def service_name(self) -> str:
         """The name of its service, or an empty string."""
         return "" if self.service is None else self.service.name
+
+    def redacted(self) -> "ListedCheck":
+        """Return the check without its output and definition, either of which can contain credentials."""
+        external = self.check.external
+        bare = None if external is None else ExternalDefinition(external.type_name, "{}")
+        return replace(self, check=replace(self.check, output="", external=bare))

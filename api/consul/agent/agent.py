@@ -90,7 +90,7 @@ class AgentRoutes(Handlers):
         index = index_of(self._facade.catalog, (TopicWatch("services"), TopicWatch("checks")))
         return self._facade.generation, index, self._facade.config
 
-    @operation(Scope.NODE_READ, WAN, SEGMENT, EXPRESSION, PRETTY, answer=Members, is_filtered=True)
+    @operation(Scope.NODE_READ, WAN, SEGMENT, EXPRESSION, PRETTY, answer=Members, is_filtered=True, is_discovery=True)
     def members(self, request: Request) -> Response | Steps[Response]:
         """List the members, including those that have left. The result is empty if the token lacks the scope."""
         query = request.query()

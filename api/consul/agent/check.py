@@ -6,6 +6,7 @@ from shoal.api.consul.filters import CHECK, read_filter
 from shoal.api.consul.handlers import failed, is_pretty
 from shoal.api.consul.request import body_fields, path_parameter
 from shoal.api.consul.serialize import check_shape
+from shoal.api.facade.catalog import redact_checks
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonObject
 from shoal.api.http.handlers import Handlers
@@ -26,13 +27,14 @@ from shoal.protocol.escape import escape
 class CheckRoutes(Handlers):
     """/v1/agent/checks and /v1/agent/check."""
 
-    @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalChecks, is_filtered=True)
+    @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalChecks, is_filtered=True, is_discovery=True)
     def list(self, request: Request) -> Steps[Response]:
         """List this node's checks by ID. The result is empty if the token lacks the scope."""
         query = request.query()
         keep = read_filter(query.first("filter") or "", CHECK, is_lazy=True)
         checks = self._facade.catalog.local_checks() if self._access.shows(request) else {}
-        shapes = ((id, check_shape(check)) for id, check in tuple(checks.items()))
+        shown = redact_checks(tuple(checks.values()), request.is_redacted)
+        shapes = ((listed.check.id, check_shape(listed)) for listed in shown)
         return write_response(JsonObject(shapes, keep), is_pretty(query))
 
     @operation(Scope.SERVICE_WRITE, body=ConsulCheckBody)

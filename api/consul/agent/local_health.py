@@ -13,6 +13,7 @@ from shoal.api.consul.answers import ConsulLocalHealth, LocalHealthList
 from shoal.api.consul.handlers import failed, is_pretty
 from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import local_check_shape, service_shape
+from shoal.api.facade.catalog import redact_checks
 from shoal.api.facade.service_health import NodeChecks, limit_repeats
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
@@ -69,7 +70,9 @@ def aggregate(checks: Iterable[Check]) -> Severity:
 class LocalHealthRoutes(Handlers):
     """/v1/agent/health."""
 
-    @operation(Scope.SERVICE_READ, HEALTH_FORMAT, PRETTY, answer=ConsulLocalHealth, also=(404, 429, 503))
+    @operation(
+        Scope.SERVICE_READ, HEALTH_FORMAT, PRETTY, answer=ConsulLocalHealth, also=(404, 429, 503), is_discovery=True
+    )
     def by_id(self, request: Request, service_id: str) -> Steps[Response]:
         """Show a local service and its health. Returns 404 if no service has this exact ID."""
         if not path_parameter(service_id, request):
@@ -80,13 +83,15 @@ class LocalHealthRoutes(Handlers):
             unknown = ConsulLocalHealth(AggregatedStatus=Severity.CRITICAL.text, Service=None, Checks=None)
             # Consul sends JSON even if text was requested, but only on this route
             return _respond(request, HTTPStatus.NOT_FOUND, reason, reason if _wants_text(request) else unknown)
-        health = _Health(self._facade.catalog.local_checks().values())
+        health = _Health(self._facade.catalog.local_checks().values(), request.is_redacted)
         severity = health.severity(service)
         return _respond(
             request, STATUSES[severity], severity.text, None if _wants_text(request) else health.shape(service)
         )
 
-    @operation(Scope.SERVICE_READ, HEALTH_FORMAT, PRETTY, answer=LocalHealthList, also=(404, 429, 503))
+    @operation(
+        Scope.SERVICE_READ, HEALTH_FORMAT, PRETTY, answer=LocalHealthList, also=(404, 429, 503), is_discovery=True
+    )
     def by_name(self, request: Request, name: str) -> Steps[Response]:
         """List the local services with this name and their health. The HTTP status reflects the least healthy one."""
         if not path_parameter(name, request):
@@ -96,7 +101,7 @@ class LocalHealthRoutes(Handlers):
         if not named:
             reason = f"ServiceName {_truncate(name)} Not Found"
             return (yield from _respond(request, HTTPStatus.NOT_FOUND, reason, None if _wants_text(request) else []))
-        health = _Health(self._facade.catalog.local_checks().values())
+        health = _Health(self._facade.catalog.local_checks().values(), request.is_redacted)
         worst = max(map(health.severity, named))
         yield from limit_repeats([health.checks] * len(named))
         shapes = None if _wants_text(request) else JsonList(map(health.shape, named))
@@ -106,7 +111,8 @@ class LocalHealthRoutes(Handlers):
 class _Health:
     """A snapshot of this node's checks, grouped once for all its services."""
 
-    def __init__(self, checks: Collection[ListedCheck]) -> None:
+    def __init__(self, checks: Collection[ListedCheck], is_redacted: bool) -> None:
+        self._is_redacted = is_redacted
         self._order = {listed.check.id: position for position, listed in enumerate(checks)}
         self.checks = NodeChecks(checks)
         self._of_node = aggregate(listed.check for listed in self.checks.of_node)
@@ -123,7 +129,7 @@ class _Health:
             ConsulLocalHealth,
             AggregatedStatus=self.severity(service).text,
             Service=service_shape(service),
-            Checks=JsonList(map(local_check_shape, checks)),
+            Checks=JsonList(map(local_check_shape, redact_checks(checks, self._is_redacted))),
         )
 
 

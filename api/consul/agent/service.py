@@ -47,7 +47,7 @@ class ServiceRoutes(Handlers):
             return lambda request: self._access.guard(self.show)(request, service_id)
         return None
 
-    @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalServices, is_filtered=True)
+    @operation(Scope.SERVICE_READ, EXPRESSION, PRETTY, answer=LocalServices, is_filtered=True, is_discovery=True)
     def list(self, request: Request) -> Steps[Response]:
         """List this node's services by ID. The result is empty if the token lacks the scope."""
         query = request.query()
@@ -57,7 +57,9 @@ class ServiceRoutes(Handlers):
         shapes = ((id, service_shape(service)) for id, service in tuple(services.items()))
         return write_response(JsonObject(shapes, keep), is_pretty(query))
 
-    @operation(Scope.SERVICE_READ, HASH, WAIT, PRETTY, answer=ConsulHashedService, validate=_validate_show)
+    @operation(
+        Scope.SERVICE_READ, HASH, WAIT, PRETTY, answer=ConsulHashedService, validate=_validate_show, is_discovery=True
+    )
     def show(self, request: Request, service_id: str) -> Response:
         """Show a local service. With the `hash` of an earlier response, block until it changes or `wait` elapses."""
         query = request.query()

@@ -45,7 +45,7 @@ class CatalogRoutes(Handlers):
         require_sync(request, self._facade.catalog)
         return json_response(request, self._facade.catalog.datacenters())
 
-    @operation(Scope.NODE_READ, *LISTING, answer=Nodes)
+    @operation(Scope.NODE_READ, *LISTING, answer=Nodes, is_discovery=True)
     def nodes(self, request: Request) -> Plan:
         """List the members that have not left."""
         options = read_options(self._facade.catalog, NODE, request.query())
@@ -55,7 +55,7 @@ class CatalogRoutes(Handlers):
 
         return Listing((TopicWatch("nodes"),), ("nodes",), build, []), options
 
-    @operation(Scope.SERVICE_READ, CACHED, *LISTING, answer=ServiceTags)
+    @operation(Scope.SERVICE_READ, CACHED, *LISTING, answer=ServiceTags, is_discovery=True)
     def services(self, request: Request) -> Plan:
         """List the names of the services, each with the tags of all its instances."""
         options = read_options(self._facade.catalog, INSTANCE, request.query())
@@ -70,7 +70,7 @@ class CatalogRoutes(Handlers):
 
         return Listing(watches, ("services",), build, {}, may_be_cached=True), options
 
-    @operation(Scope.SERVICE_READ, SERVICE_TAG, CACHED, *LISTING, answer=Instances)
+    @operation(Scope.SERVICE_READ, SERVICE_TAG, CACHED, *LISTING, answer=Instances, is_discovery=True)
     def service(self, request: Request, name: str) -> Plan:
         """List a service's instances."""
         options = read_options(self._facade.catalog, INSTANCE, request.query())
@@ -83,7 +83,7 @@ class CatalogRoutes(Handlers):
         key = ("service", name.lower(), tuple(options.query.every("tag")))
         return Listing(service_watches(name), key, build, [], may_be_cached=True), options
 
-    @operation(Scope.NODE_READ, *LISTING, answer=NodeServices)
+    @operation(Scope.NODE_READ, *LISTING, answer=NodeServices, is_discovery=True)
     def node(self, request: Request, name: str) -> Plan:
         """Show a node and its services, or null for an unknown node."""
         options = read_options(self._facade.catalog, NODE_SERVICE, request.query())
@@ -98,7 +98,7 @@ class CatalogRoutes(Handlers):
 
         return Listing(node_watches(self._facade.catalog, name), ("node", name), build, None), options
 
-    @operation(Scope.NODE_READ, *LISTING, answer=ConsulNodeServiceList)
+    @operation(Scope.NODE_READ, *LISTING, answer=ConsulNodeServiceList, is_discovery=True)
     def node_services(self, request: Request, name: str) -> Plan:
         """Show a node and a list of its services. Both are null for an unknown node."""
         options = read_options(self._facade.catalog, NODE_SERVICE, request.query())

@@ -1,5 +1,6 @@
 """The health routes: checks, and service instances with their checks. All are blocking queries."""
 
+from collections.abc import Iterable
 from typing import Final
 
 from shoal.api.consul.answers import Checks, HealthEntries
@@ -7,10 +8,10 @@ from shoal.api.consul.catalog.directory import Directory, node_watches, selectio
 from shoal.api.consul.catalog.listing import Listing, Plan
 from shoal.api.consul.filters import CHECK, ENTRY
 from shoal.api.consul.handlers import NODE_NAME_MISSING
-from shoal.api.consul.query_options import read_options
+from shoal.api.consul.query_options import Options, read_options
 from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import check_shape, entry_shape
-from shoal.api.facade.catalog import TopicWatch
+from shoal.api.facade.catalog import TopicWatch, redact_checks
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonList
 from shoal.api.http.handlers import Handlers
@@ -19,15 +20,20 @@ from shoal.api.http.request import Request
 from shoal.api.openapi.parameters import CACHED, LISTING, PASSING, PEER, SERVICE_TAG
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.listed import ListedCheck
 from shoal.protocol.catalog.registration import OWN_SERVICE, SERVICE_NAME_MISSING
 
 ANY_STATE: Final = "any"
 
 
+def _list_checks(checks: Iterable[ListedCheck], request: Request, options: Options) -> JsonList:
+    return JsonList(map(check_shape, redact_checks(checks, request.is_redacted)), options.keep)
+
+
 class HealthRoutes(Handlers):
     """/v1/health."""
 
-    @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)
+    @operation(Scope.SERVICE_READ, *LISTING, answer=Checks, is_discovery=True)
     def node(self, request: Request, name: str) -> Plan:
         """List a node's checks."""
         options = read_options(self._facade.catalog, CHECK, request.query())
@@ -35,26 +41,24 @@ class HealthRoutes(Handlers):
 
         def build(directory: Directory) -> JsonList:
             node = directory.node(name)
-            return JsonList(
-                map(check_shape, () if node is None else self._facade.catalog.checks_of(node)), options.keep
-            )
+            return _list_checks(() if node is None else self._facade.catalog.checks_of(node), request, options)
 
         watches = node_watches(self._facade.catalog, name)
         return Listing(watches, ("health node", name), build, [], shows_checks=True), options
 
-    @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)
+    @operation(Scope.SERVICE_READ, *LISTING, answer=Checks, is_discovery=True)
     def checks(self, request: Request, name: str) -> Plan:
         """List a service's checks."""
         options = read_options(self._facade.catalog, CHECK, request.query())
         path_parameter(name, request, SERVICE_NAME_MISSING)
 
         def build(directory: Directory) -> Steps[JsonList]:
-            return JsonList(map(check_shape, (yield from directory.service_checks(name))), options.keep)
+            return _list_checks((yield from directory.service_checks(name)), request, options)
 
         watches = (TopicWatch("checks", name), *selection_watches(options))
         return Listing(watches, ("health checks", name.lower()), build, [], shows_checks=True), options
 
-    @operation(Scope.SERVICE_READ, *LISTING, answer=Checks)
+    @operation(Scope.SERVICE_READ, *LISTING, answer=Checks, is_discovery=True)
     def state(self, request: Request, state: str) -> Plan:
         """List the checks that have a given status, or all checks for `any`."""
         options = read_options(self._facade.catalog, CHECK, request.query())
@@ -62,12 +66,14 @@ class HealthRoutes(Handlers):
 
         def build(directory: Directory) -> Steps[JsonList]:
             found = yield from directory.checks(lambda listed: state in (ANY_STATE, listed.check.status.value))
-            return JsonList(map(check_shape, found), options.keep)
+            return _list_checks(found, request, options)
 
         watches = (TopicWatch("checks"), *selection_watches(options))
         return Listing(watches, ("health state", state), build, [], shows_checks=True), options
 
-    @operation(Scope.SERVICE_READ, PASSING, SERVICE_TAG, PEER, CACHED, *LISTING, answer=HealthEntries)
+    @operation(
+        Scope.SERVICE_READ, PASSING, SERVICE_TAG, PEER, CACHED, *LISTING, answer=HealthEntries, is_discovery=True
+    )
     def service(self, request: Request, name: str) -> Plan:
         """List a service's instances, each with its node, service checks and node checks."""
         options = read_options(self._facade.catalog, ENTRY, request.query())
@@ -80,7 +86,7 @@ class HealthRoutes(Handlers):
             instances = [] if is_peered else (yield from directory.instances(name, with_checks=True))
             if is_passing:
                 instances = yield from gather(instances, lambda one: one.status is CheckStatus.PASSING)
-            return JsonList(map(entry_shape, instances), options.keep)
+            return JsonList((entry_shape(one, request.is_redacted) for one in instances), options.keep)
 
         key = ("health service", name.lower(), tuple(options.query.every("tag")), is_passing, is_peered)
         # every node offers `consul`, so it depends on every node's checks

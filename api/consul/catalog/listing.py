@@ -168,7 +168,8 @@ class Lister(Handlers):
 
     def _find_or_build(self, request: Request, listing: Listing, options: Options, index: int) -> Steps[Content]:
         """Return the current content, or an earlier one that is large, recent and still new to this watcher."""
-        key = (listing.key, options.datacenter, options.node_meta, options.filter_text, options.near, options.is_pretty)
+        subject = (listing.key, listing.shows_checks and request.is_redacted)
+        key = (subject, options.datacenter, options.node_meta, options.filter_text, options.near, options.is_pretty)
         version: tuple[float, ...] = (index,)
         if options.near or listing.shows_coordinates:
             version += (
