@@ -73,8 +73,6 @@ def _switch(setting: Setting) -> str:
 
 def metavar(setting: Setting) -> str:
     """Return the word that stands for the value in the help."""
-    if setting.has_several_addresses:
-        return "ADDR,...|off"
     return _METAVARS.get(setting.kind, setting.kind.name)
 
 
