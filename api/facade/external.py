@@ -42,7 +42,9 @@ class ExternalNodes:
             bodies[_key(name, Part.NODE)] = node.checked().encode()
         if service is not None:
             service = name_service(service)
-            authorize_service(service.id, service.name)
+            requested = bodies | {_key(name, Part.SERVICE, service.id): service.encode()}
+            if any(self._entries.body(key) != body for key, body in requested.items()):
+                authorize_service(service.id, service.name)
         for check in checks:
             if check.service_id and not self._has_service(name, check.service_id, service):
                 raise NoSuchService(check.service_id)

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from typing import Final
 
-from shoal.api.facade.agent_service import authorize_service
+from shoal.api.facade.agent_service import AgentService
 from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.cluster import ClusterOperations
 from shoal.api.facade.external import ExternalNodes
@@ -61,7 +61,8 @@ class Facade:
         self.cluster = ClusterOperations(node)
         self.keys = Keys(node)
         self.peers = Peers(node)
-        node.services.authorize = authorize_service
+        self.agent_service = AgentService(node.services)
+        node.services.permits = self.agent_service.permits
         self.services = node.services
         """The services and checks that are registered on this node."""
         self.catalog = CatalogView(node)

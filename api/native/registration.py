@@ -55,7 +55,8 @@ class RegistrationRoutes(Handlers):
     @operation(Scope.SERVICE_READ, PRETTY, answer=RegistrationsAnswer)
     def list(self, request: Request) -> Steps[Response]:
         """List the services that are registered on this node, sorted by ID."""
-        checks, services = self._checks(), sorted(self._facade.services.services().items())
+        checks = self._checks()
+        services = sorted(self._facade.agent_service.services_for(request.token_id).items())
         listed = JsonList(_answer(service, checks) for _, service in services)
         return write_response(JsonObject([("registrations", listed)]), request.query().is_pretty)
 
@@ -69,7 +70,8 @@ class RegistrationRoutes(Handlers):
         if any(check.runs_programs for check in checks):
             self._access.require(Scope.ADMIN, request)
         await self._facade.services.register_service(service, checks, replace_checks=True, token_id=request.token_id)
-        answer = _answer(service, self._checks())
+        stored = self._facade.services.service(service.id)  # differs if the service is reserved
+        answer = _answer(stored or service, self._checks())
         if not service.has_dns_name:
             name = quote_input(service.name)
             warnings.append(f"{name} cannot be looked up in DNS, because it has a dot or is longer than 63 bytes")

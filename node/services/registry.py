@@ -77,8 +77,8 @@ class ServiceRegistry:
         """Raises InvalidRequest if a member cannot read a large service. At startup, no member is known yet."""
         self._require_unused_keys = require_unused_keys
         """Raises InvalidRequest if one of the keys holds a raw value."""
-        self.authorize: Callable[[str, str], None] = lambda _id, _name: None
-        """Raises if the caller may not change a service, given its ID and, for a registration, its name."""
+        self.permits: Callable[[Edit, set[str]], bool] = lambda _edit, _service_ids: True
+        """Given the services that a caller's edit affects, returns False to ignore the edit, or raises to reject it."""
         self._on_edit = on_edit
         """Called for each change, once it is stored."""
         self.store = store
@@ -141,8 +141,8 @@ class ServiceRegistry:
             edit = self._inventory.plan_service(
                 named_service, named_checks, replace_checks=replace_checks, token_id=token_id
             )
-            await self._apply(edit)
-            self._restart_timers(named_checks)
+            if await self._apply_if_permitted(edit):
+                self._restart_timers(named_checks)
 
     async def register_check(self, definition: CheckDefinition, *, token_id: str = "") -> None:
         """Register or replace a service check or node check. An existing check keeps its status and output.
@@ -154,8 +154,8 @@ class ServiceRegistry:
         named = check_definition(replace(definition, notes=clip_text(definition.notes)))
         self.check_scripts([named])
         async with self._lock:
-            await self._apply(self._inventory.plan_check(named, token_id=token_id))
-            self._restart_timers([named])
+            if await self._apply_if_permitted(self._inventory.plan_check(named, token_id=token_id)):
+                self._restart_timers([named])
 
     async def configure(self, definitions: Definitions) -> tuple[str, ...]:
         """Apply the definitions from configuration files, and return a line describing each change.
@@ -180,12 +180,16 @@ class ServiceRegistry:
     async def deregister_service(self, service_id: str) -> bool:
         """Remove a service and its checks, and return whether it existed."""
         async with self._lock:
-            return await self._apply(self._inventory.plan_removal(service_id))
+            edit = self._inventory.plan_removal(service_id)
+            await self._apply_if_permitted(edit)
+            return bool(edit)
 
     async def deregister_check(self, check_id: str) -> bool:
         """Remove a check, which may be a maintenance check, and return whether it existed."""
         async with self._lock:
-            return await self._apply(self._inventory.plan_check_removal([check_id]))
+            edit = self._inventory.plan_check_removal([check_id])
+            await self._apply_if_permitted(edit)
+            return bool(edit)
 
     async def set_maintenance(self, service_id: str | None, *, enabled: bool, reason: str, token_id: str = "") -> None:
         """Enable or disable maintenance for a service, or for the node with None.
@@ -197,7 +201,7 @@ class ServiceRegistry:
             InvalidRequest: there are too many checks.
         """
         async with self._lock:
-            await self._apply(
+            await self._apply_if_permitted(
                 self._inventory.plan_maintenance(service_id, enabled=enabled, reason=reason, token_id=token_id)
             )
 
@@ -214,7 +218,8 @@ class ServiceRegistry:
         local = self._inventory.checks.get(check_id)
         if local is None or local.definition is None or local.definition.kind is not CheckKind.TTL:
             raise NotTtl(check_id)
-        self.authorize(local.check.service_id, "")
+        if not self.permits(Edit(), {local.check.service_id}):
+            return
         local.last_output = clip_text(output, local.definition.output_size)
         self._set_state(local, status, local.last_output)
         self._ttls.arm(check_id, trio.current_time() + local.definition.ttl_s)
@@ -227,13 +232,17 @@ class ServiceRegistry:
 
     # --- applying -------------------------------------------------------------------------------
 
+    async def _apply_if_permitted(self, edit: Edit) -> bool:
+        """Store and apply a caller's edit, and return False if it was ignored instead."""
+        is_permitted = self.permits(edit, self._inventory.affected_services(edit))
+        if is_permitted:
+            await self._apply(edit)
+        return is_permitted
+
     async def _apply(self, edit: Edit) -> bool:
         """Store and apply an edit, and return whether it changed anything."""
         if not edit:
             return False
-        if edit.token_id != CONFIGURED:
-            for id in self._inventory.affected_services(edit):
-                self.authorize(id, service.name if (service := edit.services.get(id)) else "")
         for id, service in edit.services.items():
             if service is not None and service != self.service(id) and (excess := service.describe_excess()):
                 self._require_large_values(excess)

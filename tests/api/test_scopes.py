@@ -25,6 +25,8 @@ def bearer(token):
 
 
 WRITER = bearer(token_of(Scope.SERVICE_WRITE))
+SWEEPER = bearer(token_without(Scope.AGENT_WRITE))
+LISTED = {"ID": "shoal-metrics", "Name": "shoal", "Address": "127.0.0.1", "Port": 4646}
 
 
 @pytest.mark.parametrize("fields", [{}, {"is_filtered": True}, {"scopes": lambda _: []}])
@@ -111,17 +113,12 @@ async def catalog_of(view):
         ("PUT", "cluster/registrations", {"id": "shoal-metrics", "name": "shoal", "port": 1}),
         ("PUT", "cluster/registrations", {"name": "shoal-metrics"}),
         ("PUT", "cluster/registrations", {"id": "other", "name": "shoal", "port": 1}),
-        ("DELETE", "cluster/registrations/shoal-metrics", None),
-        ("PUT", "cluster/maintenance/shoal-metrics", {"enabled": True}),
-        ("PUT", "cluster/heartbeats/shoal-metrics", {}),
         ("PUT", "agent/service/register", {"ID": "shoal-metrics", "Name": "web"}),
         ("PUT", "agent/service/register", {"Name": "SHOAL", "Port": 1}),
         ("PUT", "agent/service/register", {"Name": "web", "Check": {"CheckID": "beat", "TTL": "1s"}}),
-        ("GET", "agent/service/deregister/shoal-metrics", None),
-        ("PUT", "agent/service/maintenance/shoal-metrics?enable=true", None),
-        ("PUT", "agent/check/register", {"Name": "new", "ServiceID": "shoal-metrics", "TTL": "1s"}),
-        ("PUT", "agent/check/deregister/beat", None),
-        ("PUT", "agent/check/warn/beat", None),
+        ("PUT", "agent/service/register", {**LISTED, "Address": "192.0.2.1"}),
+        ("PUT", "agent/service/register", {**LISTED, "Name": "web"}),
+        ("PUT", "agent/check/register", {"Name": "beat", "TTL": "1s"}),
         ("PUT", "catalog/register", {"Node": "x", "Address": "127.0.0.1", "Service": {"Service": "shoal", "Port": 1}}),
     ],
 )
@@ -132,6 +129,66 @@ async def test_only_an_admin_changes_the_scrape_target(method, path, body):
     assert await catalog_of(view) == before
     assert (await fetch_consul(view, method, f"/v1/{path}", body, ADMIN, acl=True)).status == 200
     assert await catalog_of(view) != before
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "body"),
+    [
+        ("DELETE", "cluster/registrations/shoal-metrics", None),
+        (
+            "PUT",
+            "cluster/registrations",
+            {"id": "shoal-metrics", "name": "shoal", "address": "127.0.0.1", "port": 4646},
+        ),
+        ("PUT", "cluster/maintenance/shoal-metrics", {"enabled": True}),
+        ("PUT", "cluster/heartbeats/shoal-metrics", {}),
+        ("GET", "agent/service/deregister/shoal-metrics", None),
+        ("PUT", "agent/service/maintenance/shoal-metrics?enable=true", None),
+        ("PUT", "agent/service/register", {**LISTED, "Meta": {"metrics_path": "/other"}}),
+        ("PUT", "agent/service/register?replace-existing-checks=true", {**LISTED, "Check": {"TTL": "1s"}}),
+        ("PUT", "agent/check/register", {"Name": "new", "ServiceID": "shoal-metrics", "TTL": "1s"}),
+        ("PUT", "agent/check/deregister/beat", None),
+        ("PUT", "agent/check/warn/beat", None),
+    ],
+)
+async def test_script_that_changes_everything_listed_passes_over_the_scrape_target(method, path, body, caplog):
+    view = await offering_node()
+    before = await catalog_of(view)
+    assert (await fetch_consul(view, method, f"/v1/{path}", body, WRITER, acl=True)).status == 200
+    assert await catalog_of(view) == before
+    assert "ignored a change to the service 'shoal-metrics'" in caplog.text
+    assert (await fetch_consul(view, method, f"/v1/{path}", body, ADMIN, acl=True)).status == 200
+    assert await catalog_of(view) != before
+
+
+async def listed_ids(view, token):
+    services = (await fetch_consul(view, "GET", "/v1/agent/services", None, token, acl=True)).json
+    native = (await fetch_consul(view, "GET", "/v1/cluster/registrations", None, token, acl=True)).json
+    assert sorted(services) == [one["id"] for one in native["registrations"]]
+    return list(services)
+
+
+async def test_script_that_deregisters_everything_finds_nothing_left():
+    view = await offering_node()
+    before = await catalog_of(view)
+    await view.services.register_service(remote_service("web", "web"))
+    assert await listed_ids(view, SWEEPER) == ["shoal-metrics", "web"]
+    for id in await listed_ids(view, SWEEPER):
+        await fetch_consul(view, "PUT", f"/v1/agent/service/deregister/{id}", None, SWEEPER, acl=True)
+    assert await listed_ids(view, SWEEPER) == []
+    assert await listed_ids(view, ADMIN) == ["shoal-metrics"]
+    assert await catalog_of(view) == before
+    await fetch_consul(view, "PUT", "/v1/agent/service/register", LISTED, SWEEPER, acl=True)
+    assert await listed_ids(view, SWEEPER) == ["shoal-metrics"]
+
+
+async def test_monitor_repeats_the_registration_of_an_external_service_with_the_reserved_name():
+    view = MemoryNode(1)
+    body = {"Node": "x", "Address": "192.0.2.1", "Service": {"Service": "shoal", "Port": 1}}
+    moves = [{**body, "Address": "192.0.2.2"}, {**body, "Service": {"Service": "shoal", "Port": 2}}]
+    requests = [(body, ADMIN), (body, WRITER), *((move, WRITER) for move in moves)]
+    responses = [await fetch_consul(view, "PUT", "/v1/catalog/register", *one, acl=True) for one in requests]
+    assert [response.status for response in responses] == [200, 200, 403, 403]
 
 
 @pytest.mark.parametrize(("acl", "status"), [(True, 403), (False, 200)])
@@ -146,4 +203,7 @@ async def test_check_routes_neither_start_nor_end_the_agents_maintenance(id):
     await fetch_consul(view, "PUT", "/v1/agent/check/register", {"Name": id, "TTL": "1s"}, WRITER, acl=True)
     assert view.services.check(id) is None
     await view.services.set_maintenance(id.partition(":")[2] or None, enabled=True, reason="")
-    assert (await fetch_consul(view, "PUT", f"/v1/agent/check/deregister/{id}", None, WRITER, acl=True)).status == 403
+    assert (await fetch_consul(view, "PUT", f"/v1/agent/check/deregister/{id}", None, WRITER, acl=True)).status == 200
+    assert view.services.check(id) is not None
+    await fetch_consul(view, "PUT", f"/v1/agent/check/deregister/{id}", None, ADMIN, acl=True)
+    assert view.services.check(id) is None

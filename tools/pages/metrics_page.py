@@ -53,8 +53,9 @@ accept it. Targets are IP addresses, so each agent's certificate must include it
 `__scheme__`, which overrides the job's: one without TLS is sent the token in cleartext.
 
 With `--acl`, only an admin token can register a service named `shoal`, or change the instance `shoal-metrics`, its
-checks or its maintenance mode. Enable `--acl` on every agent: any client of an agent without it can redirect that
-agent's target and receive the token.
+checks or its maintenance mode. Another token's change is
+[rejected or ignored](services-reference.md#the-agents-own-service). Enable `--acl` on every agent: any client of an
+agent without it can redirect that agent's target and receive the token.
 
 Prometheus merges the lists of all URLs, and keeps the last list of one that is down. Remove a retired host's URL from the
 job, or its old targets remain.

@@ -1,5 +1,7 @@
 """List, register and deregister this node's checks, and update its TTL checks."""
 
+import logging
+
 from shoal.api.consul.answers import LocalChecks
 from shoal.api.consul.bodies import ConsulCheckBody, ConsulReportBody
 from shoal.api.consul.filters import CHECK, read_filter
@@ -22,6 +24,8 @@ from shoal.protocol.catalog.service import NoSuchService
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
+
+_log = logging.getLogger("shoal.service")
 
 
 class CheckRoutes(Handlers):
@@ -53,9 +57,11 @@ class CheckRoutes(Handlers):
         """Deregister a check. Returns 200 even if it does not exist."""
         if not path_parameter(check_id, request):
             raise failed("CheckID missing")
-        if check_id == maintenance_id(None):
-            self._access.require(Scope.AGENT_WRITE, request)
-        await self._facade.services.deregister_check(check_id)
+        if check_id == maintenance_id(None) and not self._access.allows(request, Scope.AGENT_WRITE):
+            # An error would stop a script that deregisters every listed check.
+            _log.warning("ignored a request to end node maintenance, because its token lacks the agent:write scope")
+        else:
+            await self._facade.services.deregister_check(check_id)
         return empty_response()
 
     @operation(Scope.SERVICE_WRITE, NOTE)

@@ -53,7 +53,7 @@ class ServiceRoutes(Handlers):
         query = request.query()
         keep = read_filter(query.first("filter") or "", NODE_SERVICE)
         is_shown = self._access.shows(request)
-        services = self._facade.services.services() if is_shown else {}
+        services = self._facade.agent_service.services_for(request.token_id) if is_shown else {}
         shapes = ((id, service_shape(service)) for id, service in tuple(services.items()))
         return write_response(JsonObject(shapes, keep), is_pretty(query))
 
