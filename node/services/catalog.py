@@ -21,7 +21,7 @@ from shoal.protocol.catalog.check import CHECK_PREFIX, Check, check_key
 from shoal.protocol.catalog.external import EXTERNAL_PREFIX, ExternalEntry, ExternalKey, ExternalNode, Part, external_id
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY, NODE_SCOPE, Manifest, decode_token, external_token
-from shoal.protocol.catalog.service import SERVICE_PREFIX, Service, service_key
+from shoal.protocol.catalog.service import SERVICE_PREFIX, Service, service_key, with_default_weights
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import FactDropped, FactMerged
@@ -162,6 +162,8 @@ class Catalog:
                 self.nodes.put_external(id, node if node is not None and fold_name(node.name) == key.node else None)
             case Part.SERVICE:
                 service = _decode(body, partial(Service.decode, key.id))
+                if service is not None:  # older releases store and publish zero weights
+                    service = with_default_weights(service)
                 listings.put_service(id, key.id, service, self.external.manifests(key))
             case Part.CHECK:
                 check = _decode(body, partial(Check.decode, key.id))

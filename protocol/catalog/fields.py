@@ -9,7 +9,7 @@ is never lost because of its output. Names and IDs are strict, because two diffe
 """
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 from math import isfinite
 from typing import Any, Final
@@ -106,10 +106,9 @@ class Fields:
         """Return whether a key has a value of any type that is not blank."""
         return not _is_blank(self._get(name, None))
 
-    @property
-    def is_empty(self) -> bool:
-        """Whether all its values are empty or zero."""
-        return not any(self._values.values())
+    def is_empty(self, durations: Collection[str]) -> bool:
+        """Return whether all its values are empty or zero. Go writes the zero of the keys in `durations` as "0s"."""
+        return not any(value and not (name in durations and value == "0s") for name, value in self._values.items())
 
     def text(self, name: str) -> str:
         """Return text, with U+FFFD in place of invalid UTF-8."""

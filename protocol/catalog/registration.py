@@ -13,7 +13,7 @@ from shoal.protocol.catalog.bounds import META_KEY_LENGTH_MAX, META_MAX, META_VA
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.fields import PARTS_MAX, Fields, Undecoded
-from shoal.protocol.catalog.service import Service
+from shoal.protocol.catalog.service import DEFAULT_WEIGHTS, Service
 from shoal.protocol.catalog.text import quote, shorten
 from shoal.protocol.error import InvalidRequest
 
@@ -48,6 +48,7 @@ CHECK_FIELDS: Final = (
     *("success_before_passing", "failures_before_critical", "output_max_size", "namespace"),
 )
 """The supported fields of a check, in snake_case."""
+_CHECK_DURATIONS: Final = ("ttl", "interval", "timeout", "deregistercriticalserviceafter")
 _ANY_ADDRESSES: Final = frozenset({"0.0.0.0", "::", "[::]"})
 """Wildcard addresses, which a service can listen on but no client can connect to."""
 
@@ -177,7 +178,7 @@ def read_service(fields: Fields, *, single_first: bool = False) -> tuple[Service
         raise InvalidRequest(SERVICE_NAME_MISSING)
     parts = fields.parts("checks")
     single = fields.part("check")
-    if single is not None and not single.is_empty:
+    if single is not None and not single.is_empty(_CHECK_DURATIONS):
         parts.insert(0 if single_first else len(parts), single)
     service = read_common_fields(fields, fields.name("id"), name)
     weights, checks = _read_weights(fields.part("weights")), [_read_service_check(part) for part in parts]
@@ -339,7 +340,7 @@ def _check_port(port: int) -> int:
 
 def _read_weights(fields: Fields | None) -> tuple[int, int]:
     if fields is None:
-        return (1, 1)
+        return DEFAULT_WEIGHTS
     passing, warning = fields.integer("passing"), fields.integer("warning")
     if passing < 1:
         raise InvalidRequest("Invalid Weights: Passing must be greater than 0")

@@ -38,6 +38,7 @@ from shoal.protocol.wire.field import (
 )
 
 SERVICE_PREFIX = b"s"
+DEFAULT_WEIGHTS = (1, 1)
 _ARRAY_MAX = max(TAGS_MAX, META_MAX, FIELDS_MAX)
 _FIELD_COUNT = 8
 
@@ -60,7 +61,7 @@ class Service:
     meta: tuple[tuple[str, str], ...] = ()
     """Sorted by key, without duplicates."""
     enable_tag_override: bool = False
-    weights: tuple[int, int] = (1, 1)
+    weights: tuple[int, int] = DEFAULT_WEIGHTS
     """The weights while passing and while warning, each from 0 to 65,535."""
     tagged_addresses: tuple[tuple[str, str, int], ...] = ()
     """(network, address, port), sorted by network and without duplicates."""
@@ -146,6 +147,15 @@ def name_service(service: Service) -> Service:
     if not service.name:
         raise InvalidRequest("a service must have a name")
     return replace(service, id=service.id or service.name, meta=tuple(sorted(service.meta))).checked()
+
+
+def with_default_weights(service: Service) -> Service:
+    """Give an external service both default weights if its passing weight is 0, as Consul's catalog does.
+
+    Go clients send zeros when no weights are set, and a load balancer sends no traffic to an instance of weight 0.
+    """
+    passing, _ = service.weights
+    return service if passing else replace(service, weights=DEFAULT_WEIGHTS)
 
 
 def _read_tagged_addresses(value: Any) -> tuple[tuple[str, str, int], ...]:

@@ -36,7 +36,7 @@ from shoal.protocol.catalog.registration import (
     reject_dot_segments,
     reject_unsupported,
 )
-from shoal.protocol.catalog.service import NoSuchService, Service
+from shoal.protocol.catalog.service import NoSuchService, Service, with_default_weights
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
@@ -180,7 +180,7 @@ def _read_service(fields: Fields) -> Service:
     weights, service = fields.part("weights"), read_common_fields(fields, id, name)
     if weights is None:
         return service
-    return replace(service, weights=(weights.integer("passing"), weights.integer("warning")))
+    return with_default_weights(replace(service, weights=(weights.integer("passing"), weights.integer("warning"))))
 
 
 def _read_check(fields: Fields, node: str) -> Check:

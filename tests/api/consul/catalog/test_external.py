@@ -24,7 +24,7 @@ async def test_whole_registration_is_read() -> None:
         "ID": uuid,
         "NodeMeta": {"os": "bsd"},
         "TaggedAddresses": {"lan": "10.0.0.9"},
-        "Service": {"ID": "pg1", "Service": "pg", "Tags": ["a"], "Port": 5432, "Weights": {"Passing": 0, "Warning": 0}},
+        "Service": {"ID": "pg1", "Service": "pg", "Tags": ["a"], "Port": 5432, "Weights": {"Passing": 3, "Warning": 0}},
         "Check": {"CheckID": "c1", "Name": "alive", "Status": "passing", "ServiceID": "pg1", "Notes": "n"},
         "Checks": [{"Node": "db1", "Name": "disk", "Output": "full"}],
     }
@@ -34,7 +34,7 @@ async def test_whole_registration_is_read() -> None:
     node = view.catalog.node("db1")
     assert (node.id, node.address.host, node.datacenter) == (uuid, "10.0.0.9", "dc1")
     assert (node.tagged_addresses, node.meta) == ({"lan": "10.0.0.9"}, {"os": "bsd"})
-    service = Service("pg1", "pg", ("a",), port=5432, weights=(0, 0))
+    service = Service("pg1", "pg", ("a",), port=5432, weights=(3, 0))
     checks = [
         Check("disk", "disk", CheckStatus.CRITICAL, output="full"),
         Check("c1", "alive", CheckStatus.PASSING, "n", service_id="pg1"),
