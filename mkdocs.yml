@@ -85,6 +85,7 @@ nav:
       - Keys, peers and licenses: keys.md
       - Join tokens: join-tokens.md
       - Tokens and HTTP access: tokens.md
+      - TLS: tls.md
       - Tuning: tuning.md
       - Limits and sizing: limits.md
       - Metrics and alerts: metrics.md

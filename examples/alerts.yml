@@ -114,7 +114,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The HTTPS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          runbook: "Replace the files that `http_tls_cert` and `http_tls_key` name, then restart the agent. SIGHUP is enough if its user can read the key file."
+          runbook: "With automatic TLS, see `shoal status`: start a signer, or copy ca.key to /etc/shoal on any host and restart its agent. Otherwise replace the files that `http_tls_cert` and `http_tls_key` name, then restart the agent. SIGHUP is enough if its user can read the key file."
       - alert: ShoalReloadRefused
         expr: shoal_config_reloaded == 0
         for: 1m

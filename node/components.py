@@ -5,7 +5,7 @@ member events (`EventBus.subscribe`). Storage and the catalog know neither, so `
 """
 
 from functools import partial
-from typing import get_args
+from typing import TYPE_CHECKING, get_args
 
 import trio
 
@@ -46,6 +46,7 @@ from shoal.node.storage.external import ExternalStore
 from shoal.node.storage.new_files import JOURNAL_NAME
 from shoal.node.storage.services import ServiceStore
 from shoal.node.storage.state import PersistEffect, State
+from shoal.node.tls.authority import Authority
 from shoal.node.transport import idle_loop
 from shoal.node.transport.address_watch import AddressWatch
 from shoal.node.transport.driver import Driver, MembersChanged
@@ -54,6 +55,7 @@ from shoal.node.transport.tcp import StreamServer
 from shoal.node.view.completeness import Completeness
 from shoal.node.view.member_list import MemberList
 from shoal.protocol.address import Address
+from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import (
     Changed,
     ChangeKind,
@@ -67,6 +69,10 @@ from shoal.protocol.swim.effects import (
 from shoal.protocol.swim.members.large_values import require_large_values
 from shoal.protocol.ulid import MemberId
 
+if TYPE_CHECKING:
+    from shoal.node.tls.renewal import Renewal
+    from shoal.node.tls.signer import Signer
+
 
 class NodeEnded(Exception):
     """Raised when the node has stopped or cannot continue. The message gives the reason."""
@@ -75,8 +81,17 @@ class NodeEnded(Exception):
 class Components:
     """The parts of a node, and the callbacks between them."""
 
-    def __init__(self, config: Config, state: State, driver: Driver, licensing: ClusterLicense) -> None:
+    def __init__(
+        self,
+        config: Config,
+        state: State,
+        driver: Driver,
+        licensing: ClusterLicense,
+        authority: Authority | None = None,
+    ) -> None:
         self.config = config
+        self.authority = authority
+        """The cluster's CA, if it has one."""
         self.driver = driver
         self.licensing = licensing
         self.started_at = wall_time()
@@ -135,6 +150,35 @@ class Components:
         self.query, self.respond = messaging.query, messaging.respond
         self.send, self.messages = messaging.send, messaging.messages
         self._create_cluster_operations(config, state, driver, events)
+        self._signer = self._create_signer()
+
+    def _create_signer(self) -> "Signer | None":
+        if self.authority is None or self.authority.issuer is None:
+            return None
+        from shoal.node.tls.signer import Signer
+
+        domains = self.config.dns_domains
+        return Signer(self.authority.issuer, domains, self.driver, self.caller, self.messaging.responders)
+
+    def open_renewal(self) -> "Renewal":
+        """Load or create this host's certificate from the cluster's CA. The listener that serves it runs the result.
+
+        Raises:
+            InvalidRequest: the cluster has no usable CA, or the data directory cannot be written.
+        """
+        if self.authority is None:
+            raise InvalidRequest("this cluster has no CA: set http_tls_ca")
+        from shoal.node.tls.renewal import Renewal
+
+        return Renewal(
+            self.authority.certificate,
+            self._signer,
+            self._state.data_dir,
+            self._state.identity,
+            self.driver,
+            self.messaging,
+            self.event_log,
+        )
 
     def _create_cluster_operations(self, config: Config, state: State, driver: Driver, events: EventBus) -> None:
         self.join_tokens = JoinTokens(driver, state.store, self._describe_cluster, self.history)
@@ -212,12 +256,15 @@ class Components:
         nursery.start_soon(self.address_watch.run)
         nursery.start_soon(self._former_address.run)
         nursery.start_soon(self.licensing.run, lambda: self.driver.engine.membership.seats_taken)
+        if self._signer is not None:
+            nursery.start_soon(self._signer.run)
         if self.presence.discovery is not None:
             nursery.start_soon(self.presence.discovery.run)
 
     def _describe_cluster(self) -> tuple[str, str]:
         license = self.licensing.current
-        return "" if license is None else license.text, share_settings(self.config)
+        ca_certificate = None if self.authority is None else self.authority.certificate
+        return "" if license is None else license.text, share_settings(self.config, ca_certificate)
 
     def _publish_entry(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
         if self._has_started:  # the services are restored first, and then published all at once

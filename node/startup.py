@@ -25,6 +25,7 @@ from shoal.node.runtime.host import current_host, new_rng, random_bytes, run_in_
 from shoal.node.storage.secret_file import is_placeholder
 from shoal.node.storage.state import Enrollment, State, open_state
 from shoal.node.storage.store import Store
+from shoal.node.tls.authority import load_authority
 from shoal.node.transport.driver import CipherLink, Driver
 from shoal.node.transport.nonce_bytes import draw_nonce_bytes
 from shoal.node.transport.resolver import advertise_address, default_bind_host
@@ -41,7 +42,7 @@ from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.members.admission import Terms
 from shoal.protocol.swim.own_record import Profile, first_incarnation
 from shoal.protocol.version import PROTOCOL
-from shoal.protocol.wire.statement import CAPABILITIES, COUNTS_FACTS
+from shoal.protocol.wire.statement import CAPABILITIES, COUNTS_FACTS, SIGNS_CERTIFICATES
 
 N = TypeVar("N", bound=Node)
 
@@ -175,7 +176,9 @@ async def _make_node(
     license_id = licensing.current.identity if licensing.current is not None else ""
     incarnation = first_incarnation(state.reserve, unix_ms())
     await state.start_with_tags(config.tags)
-    profile = _compose_profile(config, state, advertised, license_id)
+    authority = load_authority(config)
+    is_signer = authority is not None and authority.issuer is not None
+    profile = _compose_profile(config, state, advertised, license_id, is_signer)
     signer = StatementSigner(identity, keyring.cluster_id)
 
     link = CipherLink()
@@ -195,13 +198,13 @@ async def _make_node(
 
     if licensing.current is not None:
         change_terms(licensing.current)
-    node = node_type(config, state, Driver(engine, cipher, verifier, keyring, datagrams), licensing)
+    node = node_type(config, state, Driver(engine, cipher, verifier, keyring, datagrams), licensing, authority)
     node.follow_log_level()
     await node.start_engine(incarnation, has_redeemed_token=has_redeemed_token)
     return node
 
 
-def _compose_profile(config: Config, state: State, advertised: Address, license_id: str) -> Profile:
+def _compose_profile(config: Config, state: State, advertised: Address, license_id: str, is_signer: bool) -> Profile:
     """Return this node's profile, from its configuration and the changes made while it ran."""
     changed_name = state.store.load_display_name()
     return Profile(
@@ -215,5 +218,5 @@ def _compose_profile(config: Config, state: State, advertised: Address, license_
         license_id=license_id,
         display_name=config.display_name if changed_name is None else changed_name,
         tags=config.replace(tags=state.changed_tags(config.tags)).record_tags(),
-        capabilities=CAPABILITIES | COUNTS_FACTS,
+        capabilities=CAPABILITIES | COUNTS_FACTS | (SIGNS_CERTIFICATES if is_signer else 0),
     )

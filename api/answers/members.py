@@ -78,6 +78,8 @@ class MemberAnswer(TypedDict):
     """Network coordinate, or null if the member has not published one, as is usual when latencies are low."""
     maintenance: NotRequired[InMaintenanceAnswer | None]
     """Null unless the node is in maintenance. Older agents omit it."""
+    is_signer: NotRequired[bool]
+    """Present and true if the member has the key of the cluster's CA, and issues certificates."""
     since: UnixTime
     """`changed_at`, in Unix seconds."""
     first_seen: UnixTime

@@ -31,6 +31,8 @@ class KeysAnswer(TypedDict):
     """The cluster keys installed on this node."""
 
     keys: Sequence[KeyAnswer]
+    ca_certificate: NotRequired[str]
+    """The certificate of the cluster's CA as PEM, if it has one."""
 
 
 class RetiredKeyAnswer(TypedDict):

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from shoal.api.facade.agent_service import AgentService
 from shoal.api.facade.catalog import CatalogView
@@ -23,6 +23,9 @@ from shoal.node.node import Node
 from shoal.node.version import VERSION
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import format_ulid
+
+if TYPE_CHECKING:
+    from shoal.node.tls.renewal import Renewal
 
 OWN_VERSION_KEY: Final = "shoal-version"
 """The key under which a dialect reports Shoal's version in free-form metadata."""
@@ -85,7 +88,9 @@ class Facade:
         self.dns_stats: DnsStats | None = None
         """Set by the DNS listener."""
         self.certificate_expires_at: float | None = None
-        """Set by the listener that serves TLS."""
+        """When a configured certificate expires. Set by the listener that serves it."""
+        self.renewal: Renewal | None = None
+        """This host's certificate from the cluster's CA, once a listener has called `open_renewal`."""
         self.log_history = LogHistory()
         """Empty unless the program attaches it, as the agent does."""
         self.handler_stats: dict[str, HandlerStats] = {}
@@ -139,13 +144,19 @@ class Facade:
             )
         return self._config[1]
 
+    def open_renewal(self) -> "Renewal":
+        """Load or create this host's certificate from the cluster's CA, and include it in the status and metrics."""
+        self.renewal = self._node.open_renewal()
+        return self.renewal
+
     def stats(self) -> dict[str, dict[str, str]]:
         """Return the statistics that `shoal info` shows, by group."""
         return read_stats(self._node)
 
     def metrics(self) -> tuple[Metric, ...]:
         """Collect the node's metrics."""
-        certificate = measure_certificate(self.certificate_expires_at)
+        expires_at = self.certificate_expires_at if self.renewal is None else self.renewal.expires_at
+        certificate = measure_certificate(expires_at)
         optional = (*certificate, *measure_handlers(self.handler_stats), *measure_dns(self.dns_stats))
         return (*measure(self._node), self.status.measure(), *optional)
 

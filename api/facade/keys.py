@@ -28,6 +28,12 @@ class Keys:
         self._keys = node.keyring
         self._record = node.history.commit_action
 
+    @property
+    def ca_certificate(self) -> str | None:
+        """The certificate of the cluster's CA as PEM, if it has one."""
+        authority = self._node.authority
+        return None if authority is None else authority.certificate
+
     def list(self) -> tuple[KeyAnswer, ...]:
         """Return the keys, oldest first."""
         return tuple(self._view(key.key_id) for key in sorted(self._keys.keyring.listing(), key=lambda key: key.stamp))

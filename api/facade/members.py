@@ -15,6 +15,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId, format_ulid, ulid_time_ms
+from shoal.protocol.wire.statement import SIGNS_CERTIFICATES
 
 NAMESAKES_MAX = 8
 """Any number of live members can share a name."""
@@ -61,6 +62,8 @@ class MemberView:
     """When the member must be back, if it has announced a restart."""
     is_missing: bool = False
     """Whether it counts as failed only because it has not responded since this node started."""
+    is_signer: bool = False
+    """Whether it has the key of the cluster's CA, and issues certificates."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,6 +178,7 @@ class Members:
             coordinate=node.catalog.of(member.id).coordinate,
             restarting_until=None if back_by is None else node.unix_time(back_by),
             is_missing=entry.is_gone and not entry.has_verdict,
+            is_signer=bool(record.capabilities & SIGNS_CERTIFICATES),
         )
 
 

@@ -54,7 +54,7 @@ def measure_certificate(expires_at: float | None) -> tuple[Metric, ...]:
     """Return the HTTPS certificate's remaining lifetime, if there is a certificate."""
     if expires_at is None:
         return ()
-    help = "Time until the HTTPS certificate expires; negative once it has expired."
+    help = "Time until the HTTPS certificate expires; negative once it has expired, or before the first one."
     return (gauge("shoal_certificate_expires_seconds", help, expires_at - wall_time()),)
 
 

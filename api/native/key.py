@@ -33,8 +33,10 @@ class KeyRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, answer=KeysAnswer)
     def list(self, request: Request) -> Response:
         """List the cluster keys, and how many members have confirmed each."""
-        keys = self._facade.keys.list()
-        return json_response(request, {"keys": keys})
+        answer: KeysAnswer = {"keys": self._facade.keys.list()}
+        if (certificate := self._facade.keys.ca_certificate) is not None:
+            answer["ca_certificate"] = certificate
+        return json_response(request, answer)
 
     @operation(
         Scope.ADMIN, FORCE, PRETTY,

@@ -53,7 +53,7 @@ class MemberTexts:
 def member_answer(member: MemberView, maintenance: Check | None) -> MemberAnswer:
     """Return one member with all that is known of it."""
     low, high, current = member.protocol_range
-    return {
+    answer: MemberAnswer = {
         "id": member.id,
         "name": member.name,
         "region": member.region,
@@ -79,3 +79,6 @@ def member_answer(member: MemberView, maintenance: Check | None) -> MemberAnswer
         "first_seen": member.first_seen,
         "created_at_ms": member.created_at,
     }
+    if member.is_signer:
+        answer["is_signer"] = True
+    return answer

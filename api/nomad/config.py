@@ -44,7 +44,7 @@ def config_answer(config: Config, version: str, servers: tuple[str, ...]) -> dic
         "TLSConfig": {
             "CAFile": str(config.http_tls_client_ca or ""),
             "CertFile": str(config.http_tls_cert or ""),
-            "EnableHTTP": bool(config.http_tls_cert),
+            "EnableHTTP": config.uses_tls,
             "EnableRPC": True,
             "KeyFile": str(config.http_tls_key or ""),
             "VerifyServerHostname": False,

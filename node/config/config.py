@@ -39,6 +39,7 @@ TlsVersion = Literal["1.2", "1.3"]
 
 DEFAULT_BIND = Address("0.0.0.0", DEFAULT_GOSSIP_PORT)
 DEFAULT_HTTP = Address("127.0.0.1", DEFAULT_HTTP_PORT)
+DEFAULT_DOMAINS = ("consul", "shoal")
 
 RENAMED = {"second_look": "final_probe", "own_look": "corroborate", "early_probe": "piggyback_probe"}
 """Deprecated keys of settings, with their current keys. Each still works as a flag, a variable, a TOML key, and an
@@ -146,10 +147,12 @@ class Given(TypedDict, total=False):
     join_requires_token: bool
     http_allow_open: bool
     http_allowed_hosts: list[str] | tuple[str, ...]
+    http_tls_ca: str | Path | None
     http_tls_cert: str | Path | None
     http_tls_key: str | Path | None
     http_tls_client_ca: str | Path | None
     http_tls_min_version: TlsVersion
+    loopback_plaintext: bool
     http_server: HttpServer
     offer_metrics: bool
     metrics_per_member: bool
@@ -215,7 +218,7 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         "Allow DNS to listen on a non-loopback address. DNS queries carry no token, even with --acl.")] = False
     dns_domains: Annotated[tuple[str, ...], Setting(Kind.DOMAINS,
         "Domain to answer DNS queries for. Reverse lookups use the first one. Repeatable.",
-        flag_name="dns_domain")] = ("consul", "shoal")
+        flag_name="dns_domain")] = DEFAULT_DOMAINS
     """In lower case, without the trailing dot."""
     dns_node_ttl: Annotated[float, Setting(Kind.TTL,
         "How long resolvers may cache the DNS records of nodes.", "0s")] = 0.0
@@ -297,6 +300,9 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         "always accepted. Repeatable.",
         flag_name="http_allowed_host")] = ()
     """In lower case."""
+    http_tls_ca: Annotated[Path | None, Setting(Kind.PATH,
+        "Certificate of the cluster's CA, from `shoal init --tls`. Setting it enables HTTPS with a certificate that "
+        "renews itself, unless --http-tls-cert is set.", "the CA from the join token, if any")] = None
     http_tls_cert: Annotated[Path | None, Setting(Kind.PATH,
         "Certificate chain (PEM). Setting it enables HTTPS.", is_reloaded=True)] = None
     http_tls_key: Annotated[Path | None, Setting(Kind.PATH,
@@ -307,6 +313,8 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         is_reloaded=True)] = None
     http_tls_min_version: Annotated[TlsVersion, Setting(Kind.TLS_VERSION,
         "Minimum TLS version for HTTPS.", is_reloaded=True)] = "1.2"
+    loopback_plaintext: Annotated[bool, Setting(Kind.FLAG,
+        "With TLS, let clients that connect from a loopback address use plain HTTP too, on any listener.")] = False
     http_server: Annotated[HttpServer, Setting(Kind.HTTP_SERVER,
         "HTTP server to use. h11 is the faster one; hypercorn also speaks HTTP/2.")] = "h11"
     offer_metrics: Annotated[bool, Setting(Kind.FLAG,
@@ -387,14 +395,16 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
     """Not a setting. The files that were read, in order."""
     given: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
     """Not a setting. The settings that were given explicitly, which those from a join token do not replace."""
+    inherited_ca: str = field(default="", repr=False)
+    """Not a setting. The certificate of the cluster's CA as PEM, if it came with a join token."""
     # fmt: on
 
     def __post_init__(self) -> None:
         """Check the settings that depend on each other."""
         if (self.http_tls_cert is None) != (self.http_tls_key is None):
             raise ConfigError("http_tls_cert and http_tls_key must be set together")
-        if self.http_tls_client_ca is not None and self.http_tls_cert is None:
-            raise ConfigError("http_tls_client_ca needs http_tls_cert: client certificates require TLS")
+        if self.http_tls_client_ca is not None and not self.uses_tls:
+            raise ConfigError("http_tls_client_ca needs http_tls_cert or http_tls_ca: client certificates require TLS")
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Config):
@@ -462,6 +472,17 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         return self.http is not None or self.consul_http is not None
 
     @property
+    def uses_automatic_tls(self) -> bool:
+        """Whether the HTTP listeners serve a certificate from the cluster's CA."""
+        has_ca = self.http_tls_ca is not None or bool(self.inherited_ca)
+        return has_ca and self.http_tls_cert is None
+
+    @property
+    def uses_tls(self) -> bool:
+        """Whether the HTTP listeners serve TLS, with a configured certificate or an automatic one."""
+        return self.http_tls_cert is not None or self.uses_automatic_tls
+
+    @property
     def has_handlers(self) -> bool:
         """Whether there is any event handler."""
         return bool(self.event_handlers or self.handlers)
@@ -499,7 +520,8 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
 
     def settings_for_restart(self, fresh: "Config") -> list[str]:
         """Return the keys of the settings that differ in `fresh` and cannot be applied without a restart."""
-        begins_or_ends_tls = (self.http_tls_cert is None) is not (fresh.http_tls_cert is None)
+        # A listener keeps the kind of certificate that it started with: none, configured or automatic.
+        begins_or_ends_tls = (self.uses_tls, self.uses_automatic_tls) != (fresh.uses_tls, fresh.uses_automatic_tls)
         return [
             setting.key
             for setting in SETTINGS
@@ -512,7 +534,7 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
 def _read_declarations() -> Iterator[Setting]:
     """Yield the settings in Config's annotations, with their keys and defaults filled in."""
     for one in fields(Config):
-        if one.name in ("definitions", "handlers", "files", "given"):
+        if one.name in ("definitions", "handlers", "files", "given", "inherited_ca"):
             continue
         [declared] = one.type.__metadata__  # type: ignore[union-attr]
         yield replace(declared, key=one.name, default=declared.default or show_value(declared.kind, one.default))

@@ -18,34 +18,53 @@ from shoal.protocol.address import Address, each_address
 SHARED = (
     "acl", "cluster_tokens", "join_requires_token", "revocation_operator_key", "license_issuers",
     "profile", "restart_grace", "host_timeout", "reap_after", "region", "datacenter", "offer_metrics", "http",
+    "consul_http", "dns", "loopback_plaintext", "loopback_reads",
 )  # fmt: skip
 """`protocol` is left out, because it would silently hold back the host's later upgrades."""
 
 _USES_TLS = "uses_tls"
+_CA = "ca_certificate"
 _ALL_HTTP = "http_addresses"
 """Takes the place of `http` if there are several. Older nodes ignore it, and reject a list in `http`."""
+_LISTENERS = ("http", "consul_http", "dns")
+_LOOPBACK = "127.0.0.1"
+"""The only specific address that every host has."""
 _DEFAULTS = {field.name: field.default for field in fields(Config)}
 
 
-def share_settings(config: Config) -> str:
-    """Return the shared settings that differ from their defaults, as a JSON object.
-
-    HTTP addresses are included only if they suit any host, one is a wildcard, and ACLs protect them.
-    """
-    changed = [key for key in SHARED if not config.has_value(key, _DEFAULTS[key])]
+def share_settings(config: Config, ca_certificate: str | None = None) -> str:
+    """Return the shared settings that differ from their defaults, and the cluster's CA, as a JSON object."""
+    changed = [key for key in SHARED if key not in _LISTENERS and not config.has_value(key, _DEFAULTS[key])]
     shared = {key: value_as_json(BY_KEY[key].kind, getattr(config, key)) for key in changed}
-    shared.pop("http", None)
     if config.acl:
         shared |= _share_http(config.http)
-    return json.dumps(shared | {_USES_TLS: config.http_tls_cert is not None})
+    if ca_certificate is not None:
+        shared |= {_CA: ca_certificate, **_share_local_listeners(config)}
+    # An older node ignores the CA. This flag keeps it on loopback, so that it serves no cleartext to other hosts.
+    return json.dumps(shared | {_USES_TLS: config.uses_tls})
 
 
 def _share_http(listener: Address | None) -> dict[str, Any]:
-    wildcards = [one for one in each_address(listener) if ip_address(one.host).is_unspecified]
+    """Return the addresses that suit any host, provided that one is a wildcard."""
+    wildcards = [one for one in each_address(listener) if _is_wildcard(one)]
     if not wildcards:
         return {}
-    on_any_host = [str(one) for one in each_address(listener) if one in wildcards or one.host == "127.0.0.1"]
+    on_any_host = [str(one) for one in each_address(listener) if one in wildcards or one.host == _LOOPBACK]
     return {"http": str(wildcards[0])} | ({_ALL_HTTP: on_any_host} if len(on_any_host) > 1 else {})
+
+
+def _share_local_listeners(config: Config) -> dict[str, list[str]]:
+    """Return the DNS and Consul listeners, for loopback only. Only a cluster with a CA passes them on."""
+    shared = {}
+    for key in ("consul_http", "dns"):
+        on_loopback = [one for one in each_address(getattr(config, key)) if _is_wildcard(one) or one.host == _LOOPBACK]
+        if ports := dict.fromkeys(one.port for one in on_loopback):
+            shared[key] = [str(Address(_LOOPBACK, port)) for port in ports]
+    return shared
+
+
+def _is_wildcard(address: Address) -> bool:
+    return ip_address(address.host).is_unspecified
 
 
 def read_shared_settings(text: str) -> dict[str, Any]:
@@ -57,6 +76,8 @@ def read_shared_settings(text: str) -> dict[str, Any]:
     values = _read_object(text)
     if _ALL_HTTP in values:
         values["http"] = values[_ALL_HTTP]
+    if not isinstance(values.get(_CA, ""), str):
+        raise ConfigError(f"join token: {_CA} is not a string")
     return {key: read_value(BY_KEY[key], values[key], f"join token: {key}") for key in SHARED if key in values}
 
 
@@ -67,9 +88,13 @@ def inherit_settings(config: Config, text: str) -> Config:
         for key, value in read_shared_settings(text).items()
         if key not in config.given and config.has_value(key, _DEFAULTS[key])
     }
-    lacks_tls = _read_object(text).get(_USES_TLS) and config.http_tls_cert is None
+    shared = _read_object(text)
+    config = replace(config, inherited_ca=shared.get(_CA, ""))
+    lacks_tls = shared.get(_USES_TLS) and not config.uses_tls
     if lacks_tls or not values.get("acl", config.acl):  # the host would be less protected than its issuer
         values.pop("http", None)
+    if config.http_tls_client_ca is not None:  # plain connections would bypass this host's own requirement
+        values.pop("loopback_plaintext", None)
     return replace(config, **values)
 
 

@@ -13,12 +13,15 @@ KEY_FILE_NAME = "cluster.key"
 """An up-to-date export of the keyring. Other nodes can join with a copy of it."""
 INHERITANCE_FILE_NAME = "inherited.json"
 """A copy of the settings that came with a join token, so that losing the database does not turn them off."""
+HOST_CERTIFICATE_FILE_NAME = "https.pem"
+"""The certificate from automatic TLS, with its key."""
 
 JOURNAL_NAME = "journal.db"
 SPOOL_SUFFIX = "-spool"
 
 _JOURNAL_FILES = (JOURNAL_NAME, f"{JOURNAL_NAME}-journal", JOURNAL_NAME + SPOOL_SUFFIX)
-_NODE_FILES = (*_JOURNAL_FILES, KEY_FILE_NAME, INHERITANCE_FILE_NAME, ADMIN_TOKEN_FILE_NAME, IDENTITY_FILE_NAME)
+_SECRET_FILES = (KEY_FILE_NAME, ADMIN_TOKEN_FILE_NAME, IDENTITY_FILE_NAME, HOST_CERTIFICATE_FILE_NAME)
+_NODE_FILES = (*_JOURNAL_FILES, *_SECRET_FILES, INHERITANCE_FILE_NAME)
 
 
 class NewFiles:

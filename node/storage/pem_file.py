@@ -16,6 +16,7 @@ BUNDLE_SIZE_MAX = 4 * 1_048_576
 
 _DER_START = re.compile(rb"\x30[\x81\x82]|\x30.\x02\x01", re.DOTALL)
 """An ASN.1 sequence that is long, or starts with a version number."""
+_CERTIFICATE = re.compile(r"^-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL | re.MULTILINE)
 _PASSPHRASE = re.compile(r"-----BEGIN ENCRYPTED |Proc-Type: *4, *ENCRYPTED")
 
 
@@ -31,8 +32,14 @@ def read_certificates(path: Path, size_max: int = CHAIN_SIZE_MAX) -> str:
     return pem.encode("ascii", errors="ignore").decode()  # comments may have any characters
 
 
-def check_private_key(path: Path) -> None:
-    """Raise BadPem unless a file has an unencrypted private key that other users cannot read."""
+def first_certificate(pem: str) -> str:
+    """Return the first certificate in a text, without any chain or key beside it. Empty if there is none."""
+    found = _CERTIFICATE.search(pem)
+    return f"{found[0]}\n" if found else ""
+
+
+def read_private_key(path: Path) -> str:
+    """Return a file's text. Raise BadPem unless it has an unencrypted private key that other users cannot read."""
     pem, status = _read(path, CHAIN_SIZE_MAX)
     if "PRIVATE KEY-----" not in pem:
         raise BadPem(f"{path} contains no PEM private key (-----BEGIN PRIVATE KEY-----)")
@@ -40,6 +47,7 @@ def check_private_key(path: Path) -> None:
         raise BadPem(f"the key in {path} has a passphrase: use an unencrypted key")
     if exposure := explain_exposure(path, status):
         raise BadPem(exposure)
+    return pem
 
 
 def _read(path: Path, size_max: int) -> tuple[str, os.stat_result]:

@@ -94,6 +94,8 @@ CAPABILITIES = CAN_EVENTS | CAN_TRANSFERS | CAN_WATCH | STREAM_PACKETS | CAN_LAR
 """The capabilities of this release's engine."""
 COUNTS_FACTS = 32
 """The capability bit for publishing the number of one's facts. The node adds it, because the engine does not count."""
+SIGNS_CERTIFICATES = 64
+"""The capability bit of a node that has the key of the cluster's CA."""
 STOP_GRACE_MAX_S = 600
 """The longest restart that a record can announce. A larger value is read as this."""
 _RECORD_FIELD_COUNT = 15

@@ -19,12 +19,12 @@ import trio
 from shoal.agent.activation import NO_SOCKETS, Inherited
 from shoal.agent.offering import offer_metrics
 from shoal.agent.reload import PrepareTls
-from shoal.agent.tls import certificate_expiry, leaf_certificate, open_tls, reopen_tls
+from shoal.agent.tls import AutomaticTls, ConfiguredTls, open_tls
 from shoal.api.facade import Facade
 from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem
-from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, TlsSlot, check_exposure, serve
+from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, check_exposure, serve
 from shoal.node.config.config import Config
 from shoal.node.runtime.scheduler import Trigger, cancel_when, yield_if_busy
 from shoal.protocol.address import Address, each_address, is_loopback, join_addresses
@@ -83,8 +83,13 @@ class _PendingApp:
         await self._app(scope, receive, send)
 
 
-def import_server(config: Config) -> None:
-    """Import what `open_listeners` needs. Call this before the node runs, which the import would stall."""
+def prepare_server(config: Config) -> None:
+    """Import what `open_listeners` needs, which would stall a running node, and check the TLS files.
+
+    Raises:
+        ConfigError: a TLS file cannot be used.
+    """
+    open_tls(config)
     if config.http_server == "hypercorn":
         import_module("shoal.api.http.server.hypercorn_connection")
 
@@ -138,7 +143,7 @@ async def open_listeners(
     on_certificate: Callable[[str | None], None] = lambda _: None,
     inherited: Inherited = NO_SOCKETS,
 ) -> Listening:
-    """Open the configured HTTP listeners. `on_certificate` receives their certificate, now and after each reload.
+    """Open the configured HTTP listeners. `on_certificate` receives their certificate, whenever it changes.
 
     Raises:
         InvalidRequest: a port is in use, an address is exposed without protection, or the TLS files are unusable.
@@ -150,10 +155,11 @@ async def open_listeners(
     beyond_loopback = config.acl or config.http_allow_open
     for address in (*config.addresses("http"), *config.addresses("consul_http")):
         check_exposure(address, beyond_loopback)  # an inherited endpoint can have several, and `serve` sees only one
-    context = open_tls(config)
-    tls = None if context is None else TlsSlot(context)
-    facade.certificate_expires_at = certificate_expiry(config)
-    on_certificate(leaf_certificate(config))
+    tls: AutomaticTls | ConfiguredTls
+    if config.uses_automatic_tls:
+        tls = AutomaticTls(facade.open_renewal(), config, on_certificate)
+    else:
+        tls = ConfiguredTls(facade, config, on_certificate)
 
     async def listen(listener: Address | None, app: App) -> Address | None:
         if listener is None:
@@ -163,7 +169,7 @@ async def open_listeners(
     async def listen_at(address: Address, app: App) -> Address:
         wanted = ListenConfig(
             address,
-            tls,
+            tls.slot,
             beyond_loopback=beyond_loopback,
             connections_max=connections_max,
             uses_hypercorn=config.http_server == "hypercorn",
@@ -172,7 +178,7 @@ async def open_listeners(
         )
         bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))
         for one in each_address(bound):
-            if tls is None and config.acl and not is_loopback(one.host):
+            if not config.uses_tls and config.acl and not is_loopback(one.host):
                 _log.warning(
                     "HTTP is listening on %s without TLS, so tokens are sent in cleartext: set http_tls_cert", one
                 )
@@ -183,15 +189,8 @@ async def open_listeners(
 
     await offer_metrics(facade, config, facade.http, consul_http)
 
-    def prepare_tls(fresh: Config) -> Callable[[], None]:
-        renewed, certificate, expires_at = reopen_tls(fresh), leaf_certificate(fresh), certificate_expiry(fresh)
-
-        def apply() -> None:
-            if tls is not None and renewed is not None:
-                tls.context, facade.certificate_expires_at = renewed, expires_at
-                on_certificate(certificate)
-
-        return apply
+    if isinstance(tls, AutomaticTls):
+        nursery.start_soon(tls.run, shutdown)
 
     load_apps = partial(_load_apps, facade, config, http_app, consul_app)
-    return Listening(facade.http, consul_http, prepare_tls, load_apps, requested)
+    return Listening(facade.http, consul_http, tls.prepare, load_apps, requested)

@@ -28,7 +28,7 @@ async def offer_metrics(facade: Facade, config: Config, http: Address | None, co
     """
     held, wanted = facade.services.service(METRICS_ID), None
     if config.offer_metrics:
-        scheme = "http" if config.http_tls_cert is None else "https"
+        scheme = "https" if config.uses_tls else "http"
         wanted = _offer(facade.members.local().address.host, scheme, {"nomad": http, "consul": consul_http})
     try:
         if wanted is None:

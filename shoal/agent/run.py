@@ -14,6 +14,7 @@ import trio
 
 from shoal.agent.activation import NO_SOCKETS, Inherited, match_sockets, take_sockets
 from shoal.agent.handler_loader import Handlers, check_handlers
+from shoal.agent.local_url import url_for_commands
 from shoal.agent.reload import Reloader
 from shoal.api.facade import Facade
 from shoal.api.facade.log import attach_to_log
@@ -30,8 +31,7 @@ from shoal.node.process.systemd import Notifier
 from shoal.node.startup import StartFailed, bring_up
 from shoal.node.storage.data_files import KEY_FILE_NAME
 from shoal.node.storage.error import StoreError
-from shoal.node.storage.http_url import local_url, publish_certificate, publish_url
-from shoal.node.transport.resolver import local_listener
+from shoal.node.storage.http_url import publish_certificate, publish_url
 from shoal.protocol.address import Address, each_address
 from shoal.protocol.error import InvalidRequest, first_error
 from shoal.protocol.escape import escape
@@ -58,8 +58,7 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
     sockets = take_sockets(config)
     if config.serves_http:
         http = import_module("shoal.agent.http")  # imports would stall a running node
-        http.import_server(config)
-        http.open_tls(config)
+        http.prepare_server(config)
     if config.rpc is not None:
         import_module("shoal.agent.rpc")
     if config.dns is not None:
@@ -124,7 +123,7 @@ class _Agent:
                         urls = await self._start_listeners(nursery, servers)
                     except InvalidRequest as error:
                         raise StartFailed(str(error)) from None
-                    self._url = local_url(local_listener(self._facade.http), is_tls=bool(self._config.http_tls_cert))
+                    self._url = url_for_commands(self._config, self._facade.http)
                     # First, so that a command that finds the URL finds both.
                     self._record_certificate(self._certificate)
                     stack.enter_context(publish_url(node.config.data_dir, self._url))
@@ -168,7 +167,7 @@ class _Agent:
             )
             self._reloader.prepare_tls = listening.prepare_tls
             self._load_apps = partial(listening.load_apps_after, self._node.completeness.wait_readable)
-            scheme = "https" if self._config.http_tls_cert else "http"
+            scheme = "https" if self._config.uses_tls else "http"
             urls |= _describe_listener("http", listening.http, f"{scheme}://")
             urls |= _describe_listener("consul_http", listening.consul_http, f"{scheme}://")
         if self._config.rpc is not None:
@@ -189,7 +188,7 @@ class _Agent:
     def _record_certificate(self, certificate: str | None) -> None:
         """Tell local commands which certificate to expect. Nothing is written until all listeners are up."""
         self._certificate = certificate
-        if self._url is not None and certificate is not None:
+        if self._url is not None and self._url.startswith("https:") and certificate is not None:
             try:
                 publish_certificate(self._node.config.data_dir, self._url, certificate)
             except OSError as error:

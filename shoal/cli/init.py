@@ -15,6 +15,8 @@ from shoal.node.process.shell import quote_path
 from shoal.protocol.escape import escape
 
 CLUSTER_KEY, OPERATOR_KEY, CONFIG = "cluster.key", "operator.key", "shoal.toml"
+CA_CERTIFICATE = "ca.pem"
+CA_KEY = "ca.key"
 SERVICE_DIRECTORY = Path("/etc/shoal")
 """Where the systemd unit looks for its files."""
 UNIT_DIRECTORIES = ("/etc/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
@@ -26,7 +28,7 @@ SAMPLE_COPY = "shoal.toml.sample"
 
 TEMPLATE = """\
 # Settings of the cluster's first node. `shoal agent --help` describes all of them.
-# A host that joins with a join token receives the keys and these settings, except for the TLS files.
+# A host that joins with a join token receives the cluster key and these settings, but no private TLS key.
 key_file = {key_file}
 
 # HTTP requests need a token, including Nomad's /v1/agent/join.
@@ -41,24 +43,41 @@ cluster_tokens = true
 http = "{wildcard}:4646"
 offer_metrics = true
 
+"""
+WITHOUT_TLS = """\
 # Without TLS, tokens travel in cleartext. The certificate must list this host's IP address.
 #http_tls_cert = {certificate}
 #http_tls_key = {tls_key}
+"""
+WITH_TLS = """\
+# Every host gets a certificate from this CA, and renews it. A host that has ca.key in this directory signs them.
+http_tls_ca = {ca_certificate}
+
+# DNS and Consul's API for programs on this host. They need no TLS, and no token to read services and their health.
+dns = "127.0.0.1:8600"
+consul_http = "127.0.0.1:8500"
+loopback_plaintext = true
+loopback_reads = true
 """
 
 
 @click.command(short_help="Create the keys and configuration of a new cluster.")
 @click.argument("directory", metavar="DIR", type=PathParam())
-def init(directory: Path) -> None:
+@click.option("--tls", "with_tls", is_flag=True, help="Also create a CA, from which every host gets a certificate.")
+def init(directory: Path, with_tls: bool) -> None:
     """Create the keys and configuration of a new, secured cluster. Run it once, on the first host.
 
     It writes cluster.key, operator.key and shoal.toml to DIR, which it creates if necessary. If one of them exists, it
     changes nothing. The exception is the Debian package's sample shoal.toml, which is renamed to shoal.toml.sample if
     it contains no settings. Other hosts need only a token from `shoal join-token create`.
 
+    With --tls, it also writes a certificate authority to ca.pem and ca.key. Other hosts are then served only over
+    HTTPS, with certificates that renew themselves. Programs on each host get DNS on port 8600 and Consul's API on port
+    8500, and may use plain HTTP on loopback and read services without a token.
+
     \b
     Examples:
-      shoal init /etc/shoal && systemctl enable --now shoal
+      shoal init --tls /etc/shoal && systemctl enable --now shoal
       shoal init prod && shoal agent --config prod/shoal.toml
     """
     from shoal.node.storage.error import describe_os_error
@@ -66,19 +85,23 @@ def init(directory: Path) -> None:
     directory = directory.absolute()
     if not str(directory).isprintable():
         raise Failure(f"{directory} contains characters that {CONFIG} cannot hold: choose another directory")
+    key_names = [CLUSTER_KEY, OPERATOR_KEY, *((CA_KEY, CA_CERTIFICATE) if with_tls else ())]
     try:
         has_sample = _is_sample(directory / CONFIG)
-        _check_unused(directory, SAMPLE_COPY if has_sample else CONFIG)
-        _write_files(directory, has_sample)
+        _check_unused(directory, key_names, SAMPLE_COPY if has_sample else CONFIG)
+        _write_files(directory, has_sample, with_tls)
     except OSError as error:
         raise Failure(describe_os_error(error, directory, "written")) from None
 
-    shown = escape(str(directory))
-    print_text(f"wrote {CLUSTER_KEY}, {OPERATOR_KEY} and {CONFIG} to {shown}")
+    print_text(f"wrote {', '.join(key_names)} and {CONFIG} to {escape(str(directory))}")
     if has_sample:
         print_text(f"the package's sample configuration is now {SAMPLE_COPY}")
     print_text(f"move {OPERATOR_KEY} off the cluster's hosts: no node needs it, and it can sign tokens for all of them")
-    print_text(f"set http_tls_cert and http_tls_key in {CONFIG}, or tokens travel in cleartext")
+    if with_tls:
+        print_text(f"keep a copy of {CA_KEY} with it: certificates are renewed only while a host with {CA_KEY} runs")
+        print_text(f"give {CA_CERTIFICATE} to clients on other machines")
+    else:
+        print_text(f"tokens travel in cleartext: start over with --tls, or set http_tls_cert in {CONFIG}")
     print_text(f"start this node with `{_start_command(directory)}`")
     print_text("then run `shoal join-token create` for each host that you add")
 
@@ -92,10 +115,10 @@ def _is_sample(path: Path) -> bool:
     return False
 
 
-def _check_unused(directory: Path, config_name: str) -> None:
+def _check_unused(directory: Path, key_names: list[str], config_name: str) -> None:
     if os.path.lexists(directory) and not directory.is_dir():
         raise Failure(f"{directory} is not a directory")
-    found = [name for name in (CLUSTER_KEY, OPERATOR_KEY, config_name) if os.path.lexists(directory / name)]
+    found = [name for name in (*key_names, config_name) if os.path.lexists(directory / name)]
     if not found:
         return
     if found == [config_name]:
@@ -106,8 +129,8 @@ def _check_unused(directory: Path, config_name: str) -> None:
     raise Failure(f"{directory} already contains {', '.join(found)}, so nothing was written: {advice}")
 
 
-def _write_files(directory: Path, has_sample: bool) -> None:
-    """Write all three files, or leave everything as it was."""
+def _write_files(directory: Path, has_sample: bool, with_tls: bool) -> None:
+    """Write all files, or leave everything as it was."""
     from shoal.node.storage.file import sync_path, write_new_file
     from shoal.node.storage.key_file import write_key_file, write_signing_key
     from shoal.node.transport.resolver import is_ipv6_only
@@ -127,20 +150,37 @@ def _write_files(directory: Path, has_sample: bool) -> None:
         undo.callback((directory / CLUSTER_KEY).unlink)
         operator = write_signing_key(directory / OPERATOR_KEY)
         undo.callback((directory / OPERATOR_KEY).unlink)
+        if with_tls:
+            _write_authority(directory, undo)
         if has_sample:
             undo.callback(config.rename(directory / SAMPLE_COPY).rename, config)
-        text = TEMPLATE.format(
+        template = TEMPLATE + (WITH_TLS if with_tls else WITHOUT_TLS)
+        text = template.format(
             key_file=quoted(CLUSTER_KEY),
             public_key=format_public_key(operator.public_key),
             wildcard="[::]" if is_ipv6_only() else "0.0.0.0",
             certificate=quoted("tls.crt"),
             tls_key=quoted("tls.key"),
+            ca_certificate=quoted(CA_CERTIFICATE),
         )
         write_new_file(config, text, 0o644)
         undo.callback(config.unlink)
         config.chmod(0o644)
         sync_path(directory)
         undo.pop_all()
+
+
+def _write_authority(directory: Path, undo: ExitStack) -> None:
+    from shoal.node.config.config import DEFAULT_DOMAINS
+    from shoal.node.runtime.host import wall_time
+    from shoal.node.storage.file import write_new_file
+    from shoal.node.tls.x509 import create_authority
+
+    certificate, key = create_authority(DEFAULT_DOMAINS, wall_time())
+    for name, text, mode in ((CA_KEY, key, 0o600), (CA_CERTIFICATE, certificate, 0o644)):
+        write_new_file(directory / name, text, mode)
+        undo.callback((directory / name).unlink)
+        (directory / name).chmod(mode)  # whatever the umask, the service's user has to read the certificate
 
 
 def _start_command(directory: Path) -> str:

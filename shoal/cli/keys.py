@@ -1,4 +1,4 @@
-"""Commands for the cluster's keys: keys new, operator, list, rotate, add, use, retire."""
+"""Commands for the cluster's keys: keys new, operator, ca, list, rotate, add, use, retire."""
 
 from pathlib import Path
 
@@ -78,6 +78,25 @@ def operator(file: Path) -> None:
 
     key = write_signing_key(file)
     print_text(f"wrote {file}; start each node with --revocation-operator-key {format_public_key(key.public_key)}")
+
+
+@keys.command(short_help="Print the certificate of the cluster's CA.")
+@agent_command
+def ca(session: Session) -> None:
+    """Print the certificate of the cluster's CA, with which clients can verify every host.
+
+    \b
+    Example:
+      shoal keys ca > ca.pem
+    """
+    certificate = session.client.keys().get("ca_certificate")
+    if certificate is None:
+        raise Failure("this agent has no CA: create the cluster with `shoal init --tls`, or set http_tls_ca")
+    if session.as_json:
+        print_json({"ca_certificate": certificate})
+        return
+    for line in certificate.splitlines():
+        print_text(escape(line))
 
 
 @keys.command("list", short_help="List the cluster keys.")

@@ -17,6 +17,7 @@ from shoal.cli.session import JsonObject, Session, agent_command
 from shoal.client.error import ClientError, RefusedError
 from shoal.client.exchange import segment
 from shoal.node.clock import unix_ms
+from shoal.protocol.escape import escape
 
 REVOCATIONS_PATH = "/v1/cluster/revocations"
 ADD_TIMEOUT_S = 15.0
@@ -170,6 +171,7 @@ def delete(
     id = confirm_id(session, peer, answer)
     if rotate:
         check_joined_since(session, id, without, may_prompt=answer is None)
+    _warn_about_signers(session, (id, *without))
     unsaved = []
     for one in (id, *without):
         try:
@@ -193,6 +195,22 @@ def delete(
             "join tokens from before the revocation are revoked on every member that gets this key; "
             "on members that run an older release, use `shoal join-token revoke`"
         )
+
+
+def _warn_about_signers(session: Session, ids: Sequence[str]) -> None:
+    """Say that revoking a signer does not take the CA's key from it. Call this while it is still listed."""
+    try:
+        members = session.client.members()["members"]
+    except ClientError:  # the token may allow a revocation but no reads; any other failure recurs in the revocation
+        return
+    wanted = {id.upper() for id in ids}
+    for member in members:
+        if member.get("is_signer") and member.get("id") in wanted:
+            print_text(
+                f"warning: {escape(member['name'])} has ca.key, so it can pose as any host over HTTPS even when it is "
+                'revoked: follow "Replace the CA" in the manual\'s TLS page',
+                err=True,
+            )
 
 
 def _revoke(session: Session, id: str, *, may_be_revoked: bool) -> None:
@@ -228,6 +246,7 @@ def revoke(session: Session, id: str, operator_key: Path | None) -> None:
     Example:
       shoal peers revoke 01M7YK369WX3QVW8RXX885F0H2
     """
+    _warn_about_signers(session, (id,))
     session.report(_set_revoked(session, id, operator_key, revoked=True), f"{id} is revoked")
 
 

@@ -7,7 +7,7 @@ from socket import create_connection
 from shoal.client.error import ClientError
 from shoal.node.runtime.sockets import tls_context
 from shoal.node.storage.http_url import CERTIFICATE_FILE_NAME
-from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, check_private_key, read_certificates
+from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, read_certificates, read_private_key
 
 PEEK_TIMEOUT_S = 2.0
 """For the handshake that only tests whether a port speaks TLS."""
@@ -85,7 +85,7 @@ def _add_client_certificate(context: ssl.SSLContext, certificate: Path | None, k
     try:
         read_certificates(certificate)
         option = "--client-key"
-        check_private_key(key)
+        read_private_key(key)
         context.load_cert_chain(certificate, key)
     except BadPem as error:
         raise ClientError(f"{option}: {error}") from None

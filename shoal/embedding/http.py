@@ -32,4 +32,4 @@ async def start(nursery: trio.Nursery, facade: Facade, config: Config) -> str:
         listening = await start_http(nursery, facade, config, trio.Event(), CONNECTIONS_MAX)
     except InvalidRequest as error:
         raise StartFailed(str(error)) from None
-    return f"{'https' if config.http_tls_cert else 'http'}://{listening.http or listening.consul_http}"
+    return f"{'https' if config.uses_tls else 'http'}://{listening.http or listening.consul_http}"

@@ -90,7 +90,7 @@ def debug_config_answer(config: Config, http: Address | None) -> dict[str, Any]:
 def _http_ports(config: Config, http: Address | None) -> tuple[int, int]:
     """Return the HTTP and HTTPS ports; one of them is `OFF`."""
     port = http.port if http else OFF
-    return (OFF, port) if config.http_tls_cert else (port, OFF)
+    return (OFF, port) if config.uses_tls else (port, OFF)
 
 
 def _url(address: Address) -> str:

@@ -42,6 +42,7 @@ class Kind(StrEnum):
     WEBHOOK_BACKLOG = "webhook-backlog"
     RELOAD_REJECTED = "reload-rejected"
     CERTIFICATE_EXPIRING = "certificate-expiring"
+    CERTIFICATE_NOT_RENEWED = "certificate-not-renewed"
     TOKEN_EXPIRING = "token-expiring"
     LICENSE_EXPIRING = "license-expiring"
 
@@ -76,6 +77,10 @@ ADVICE: Final[dict[str, str]] = {
     Kind.CERTIFICATE_EXPIRING: (
         "Replace the certificate and key files, and restart that member's agent. "
         "`shoal reload` is enough if the agent's user can read the key file."
+    ),
+    Kind.CERTIFICATE_NOT_RENEWED: (
+        "Start a signer, or copy ca.key to /etc/shoal on any host and restart its agent. "
+        "If a signer is running, see its `shoal logs`."
     ),
     Kind.TOKEN_EXPIRING: "Replace it with `shoal token create`, and remove the old one with `shoal token revoke`.",
     Kind.LICENSE_EXPIRING: "Run `shoal license apply FILE` with the renewed license on every member.",

@@ -3,7 +3,9 @@
 import time
 from collections.abc import Iterator
 from itertools import chain, islice
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
+
+import trio
 
 from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.license import Licensing
@@ -25,19 +27,24 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.suspicion import host_timeout_s, restart_grace_s
 from shoal.protocol.ulid import format_ulid
 
+if TYPE_CHECKING:
+    from shoal.node.tls.renewal import Renewal
+
 NOTICE_S: Final = 14 * DAY_S
 """How long before its expiry a certificate or token is reported."""
 TOKEN_NOTICE_SHARE: Final = 1 / 3
 """A token is reported only in this last part of its life, so that a new one is never a problem."""
 TEMPORARY_TOKEN_S: Final = DAY_S
 """Tokens that last this long or less, such as the dashboard's, are meant to expire."""
+RENEWAL_GRACE_S: Final = 15.0
+"""How long a new or moved host may wait for its certificate before that is a problem."""
 BACKLOG_MIN: Final = 1_000
 """Queued events that make a backlog even though deliveries succeed."""
 
 OWN_KINDS: Final = (
     Kind.ISOLATED, Kind.NOT_JOINED, Kind.ADDRESS_UNREACHABLE, Kind.ROTATION_UNFINISHED, Kind.TIMERS_LATE,
     Kind.DISK_FAILING, Kind.WEBHOOK_BACKLOG, Kind.RELOAD_REJECTED, Kind.CERTIFICATE_EXPIRING, Kind.TOKEN_EXPIRING,
-    Kind.LICENSE_EXPIRING, Kind.ADDRESS_CONFLICT,
+    Kind.LICENSE_EXPIRING, Kind.ADDRESS_CONFLICT, Kind.CERTIFICATE_NOT_RENEWED,
 )  # fmt: skip
 
 
@@ -50,6 +57,7 @@ class Subjects(Protocol):
     licensing: Licensing
     handler_stats: dict[str, HandlerStats]
     certificate_expires_at: float | None
+    renewal: "Renewal | None"
 
     @property
     def away_reason(self) -> str:
@@ -59,7 +67,7 @@ class Subjects(Protocol):
 def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
     """Return this node's report."""
     now, settings, key = wall_time(), node.engine.context.settings, operator_key(node.config)
-    problems = chain(_membership(node, facade), _operation(node, facade), _expiries(facade, now))
+    problems = chain(_membership(node, facade), _operation(node, facade), _renewal(facade, now), _expiries(facade, now))
     return Report(
         time=now,
         profile=settings.profile,
@@ -110,10 +118,30 @@ def _operation(node: Node, facade: Subjects) -> Iterator[Problem]:
             yield _problem(Kind.WEBHOOK_BACKLOG, f"handler {name} has a backlog of undelivered events")
 
 
+def _renewal(facade: Subjects, now: float) -> Iterator[Problem]:
+    """Report a late renewal. One that is less than a day late is not, so that a signer can be down for maintenance."""
+    renewal = facade.renewal
+    if renewal is None or not renewal.failure or trio.current_time() - renewal.failing_since < RENEWAL_GRACE_S:
+        return
+    if not renewal.is_trusted:
+        text = "there is no valid HTTPS certificate, so only local clients are served"
+    elif not renewal.is_for_this_host:
+        text = "the HTTPS certificate has a former address or name"
+    elif renewal.expires_at - now <= NOTICE_S:
+        text = f"the HTTPS certificate expires on {_format_day(renewal.expires_at)} and was not renewed"
+    else:
+        return
+    yield _problem(Kind.CERTIFICATE_NOT_RENEWED, f"{text} ({renewal.failure})", is_critical=not renewal.is_trusted)
+
+
+def _format_day(at: float) -> str:
+    return time.strftime("%Y-%m-%d", time.gmtime(at))
+
+
 def _expiries(facade: Subjects, now: float) -> Iterator[Problem]:
     def check(kind: Kind, what: str, at: float | None, notice_s: float) -> Iterator[Problem]:
         if at is not None and at - now <= notice_s:
-            day = time.strftime("%Y-%m-%d", time.gmtime(at))
+            day = _format_day(at)
             yield _problem(kind, f"{what} {'expires' if now < at else 'expired'} on {day}", is_critical=now >= at)
 
     yield from check(Kind.CERTIFICATE_EXPIRING, "the HTTPS certificate", facade.certificate_expires_at, NOTICE_S)

@@ -104,7 +104,7 @@ class ClusterStatus:
             outdated=sorted(names[id] for id in outdated),
             security={
                 "acl": has_acl,
-                "tls": self._node.config.http_tls_cert is not None,
+                "tls": self._node.config.uses_tls,
                 "operator_key": self._node.config.revocation_operator_key is not None,
             },
         )

@@ -1,6 +1,7 @@
 """Binds the listening socket and loads its TLS files."""
 
 import ssl
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from shoal.api.http.server.connection_limit import CONNECTIONS_MAX
@@ -12,9 +13,13 @@ from shoal.protocol.error import InvalidRequest
 
 @dataclass(slots=True)
 class TlsSlot:
-    """The TLS context for new connections. A reload replaces it; open connections keep theirs."""
+    """How new connections are secured. A reload or a renewal replaces the context; open connections keep theirs."""
 
     context: ssl.SSLContext
+    loopback_plaintext: bool = False
+    """Whether a client with a loopback address may also use plain HTTP."""
+    is_trusted: Callable[[], bool] = lambda: True
+    """Whether other hosts can verify the certificate. While they cannot, only loopback clients are served."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,10 +12,10 @@ from shoal.api.http.request import CLOSING
 from shoal.api.http.server.connection import App, Connection, Listener
 from shoal.api.http.server.connection_limit import ConnectionLimit, allowed_connections
 from shoal.api.http.server.listener import ListenConfig, listen
-from shoal.api.http.server.transport import PlainTransport, TlsTransport
+from shoal.api.http.server.transport import DetectingTransport, PlainTransport, TlsTransport, Transport
 from shoal.node.runtime.endpoint import Endpoint
 from shoal.node.runtime.scheduler import cancel_when
-from shoal.protocol.address import Address, canonical_host
+from shoal.protocol.address import Address, canonical_host, is_loopback
 
 if TYPE_CHECKING:
     from shoal.api.http.server.hypercorn_connection import HypercornConnection
@@ -94,13 +94,25 @@ class _Server:
         try:
             ends = (accepted.getpeername(), accepted.getsockname())
             client, server = ((canonical_host(end[0]), end[1]) for end in ends)
-            if not endpoint.admits(server[0]):
+            transport = self._open_transport(accepted, client[0]) if endpoint.admits(server[0]) else None
+            if transport is None:
                 accepted.close()
                 return
-            transport = PlainTransport(accepted) if self._tls is None else TlsTransport(accepted, self._tls.context)
             nursery.start_soon(self._connection_type(transport, self._listener, client, server).run)
         except OSError:  # the client has disconnected already
             accepted.close()
+
+    def _open_transport(self, accepted: socket, client_host: str) -> Transport | None:
+        """Return the transport that a client gets, or None if it is refused."""
+        tls = self._tls
+        if tls is None:
+            return PlainTransport(accepted)
+        is_local = is_loopback(client_host)
+        if is_local and tls.loopback_plaintext:
+            return DetectingTransport(accepted, tls.context)
+        if is_local or tls.is_trusted():
+            return TlsTransport(accepted, tls.context)
+        return None
 
     async def finish(self) -> None:
         """Close idle connections, end blocking queries and streams, and give other requests `GRACE_S` to finish."""

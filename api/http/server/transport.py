@@ -7,7 +7,7 @@ loop iteration.
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
-from socket import AF_UNIX, IPPROTO_TCP, SHUT_WR, TCP_NODELAY, socket
+from socket import AF_UNIX, IPPROTO_TCP, MSG_PEEK, SHUT_WR, TCP_NODELAY, socket
 from typing import Final, Protocol
 
 import trio
@@ -22,6 +22,8 @@ CLOSE_S: Final = 1.0
 """The time allowed for a TLS alert or closing message."""
 RECORDS_SIZE_MAX: Final = 256 << 10
 """Bytes encrypted at once. The client has `SEND_S` to read them."""
+TLS_HANDSHAKE_RECORD: Final = b"\x16"
+"""The first byte that a TLS client sends. No HTTP request can start with it."""
 
 
 class Disconnected(Exception):
@@ -183,3 +185,58 @@ class TlsTransport:
     def abort(self) -> None:
         """Close the underlying socket."""
         self._socket.close()
+
+
+class DetectingTransport:
+    """Plain TCP or TLS, whichever the client's first byte shows.
+
+    The choice is made in the first `receive` instead of in `handshake`, so a client that connects ahead of its first
+    request has the same timeout as on a plain listener.
+    """
+
+    def __init__(self, connection: socket, context: ssl.SSLContext) -> None:
+        self._socket = connection
+        self._context = context
+        self._chosen: Transport = PlainTransport(connection)
+        self._has_chosen = False
+
+    async def handshake(self) -> None:
+        """Do nothing."""
+
+    async def receive(self) -> bytes:
+        """Return bytes of HTTP, after the TLS handshake if the client starts one."""
+        if not self._has_chosen:
+            is_tls = await self._peek() == TLS_HANDSHAKE_RECORD
+            self._has_chosen = True
+            if is_tls:
+                try:
+                    self._chosen = TlsTransport(self._socket, self._context)
+                except OSError as error:  # the client has disconnected already
+                    raise Disconnected from error
+                await self._chosen.handshake()
+        return await self._chosen.receive()
+
+    async def _peek(self) -> bytes:
+        try:
+            while True:
+                with suppress(BlockingIOError):
+                    return self._socket.recv(1, MSG_PEEK)
+                await trio.lowlevel.wait_readable(self._socket)
+        except (OSError, ValueError, trio.ClosedResourceError) as error:
+            raise Disconnected from error
+
+    def send_now(self, data: bytes) -> int:
+        """Send what the chosen transport can send without waiting."""
+        return self._chosen.send_now(data)
+
+    async def send(self, data: memoryview, on_progress: Callable[[], None]) -> None:
+        """Send through the chosen transport."""
+        await self._chosen.send(data, on_progress)
+
+    async def send_eof(self) -> None:
+        """Close the sending half."""
+        await self._chosen.send_eof()
+
+    def abort(self) -> None:
+        """Close the socket."""
+        self._chosen.abort()

@@ -14,6 +14,7 @@ import trio
 from shoal.agent.handlers.event import HandlerEvent, Origin, Trial
 from shoal.agent.handlers.script_input import environment, standard_input
 from shoal.agent.handlers.script_order import Run, RunOrder
+from shoal.agent.local_url import url_for_commands
 from shoal.api.facade import Facade
 from shoal.api.facade.metrics import HandlerStats
 from shoal.api.facade.serf_events import serf_tags
@@ -24,9 +25,7 @@ from shoal.node.messaging.responding import Query
 from shoal.node.process.program import Policy, run_program
 from shoal.node.services.checks.result import Tail
 from shoal.node.services.checks.script import read_tail
-from shoal.node.storage.http_url import local_url
 from shoal.node.transport.http.dial import reason_of
-from shoal.node.transport.resolver import local_listener
 from shoal.protocol.error import InvalidRequest
 
 OUTPUT_SIZE_MAX = 65_536
@@ -66,7 +65,7 @@ async def run_script(
 def agent_environment(config: Config) -> dict[str, str]:
     """Return this process's environment, with defaults that point a script's `shoal` commands at this agent."""
     variables = {**os.environ, "SHOAL_DATA_DIR": str(config.data_dir.absolute())}
-    if url := local_url(local_listener(config.http), is_tls=bool(config.http_tls_cert)):
+    if url := url_for_commands(config, config.http):
         variables.setdefault("SHOAL_HTTP_ADDR", url)
     return variables
 

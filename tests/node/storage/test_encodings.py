@@ -10,7 +10,7 @@ from shoal.client.token_file import read_token
 from shoal.node.config.load import load_config
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.key_file import read_key_file, write_key_file
-from shoal.node.storage.pem_file import BadPem, check_private_key, read_certificates
+from shoal.node.storage.pem_file import BadPem, read_certificates, read_private_key
 from shoal.node.storage.secret_file import read_admin_token
 from shoal.protocol.error import InvalidRequest
 from tests.support.certificate import make_certificate
@@ -24,7 +24,7 @@ SAVED = {
 }
 READERS = {
     "cert.pem": read_certificates,
-    "key.pem": check_private_key,
+    "key.pem": read_private_key,
     "token": lambda path: read_token(path, is_named=True),
     "admin.token": lambda path: read_admin_token(path.parent),
     "cluster.key": read_key_file,

@@ -1,0 +1,7 @@
+"""Automatic TLS: hosts get their HTTPS certificates from the members that have the key of the cluster's CA.
+
+Reading order: `authority` finds the CA's files. `renewal` keeps this host's certificate current, by sending a `request`
+to a `signer`. `x509` builds and checks certificates. docs/tls.md describes the design.
+
+Only `authority` is imported by every node. The others load `cryptography`, which takes about 10 MB.
+"""

@@ -1,0 +1,235 @@
+"""Keeps this host's HTTPS certificate current.
+
+A certificate is renewed at half its life, and when the host's address, name or datacenter changes. It is stored with
+its key, so that a restart needs no signer.
+
+While the host has no valid certificate from the CA, it has a self-signed one. The listeners serve that to loopback
+clients only, so local commands keep working and nothing falls back to cleartext.
+"""
+
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from shoal.node.events.bus import EventBus
+from shoal.node.messaging.messaging import Messaging
+from shoal.node.messaging.values import QueryResponse, TooManyQueries
+from shoal.node.process.periodic import sleep_until_due
+from shoal.node.process.regular_file import read_start
+from shoal.node.runtime.host import new_rng, run_in_thread, wall_time
+from shoal.node.storage.error import describe_os_error
+from shoal.node.storage.file import replace_file
+from shoal.node.storage.new_files import HOST_CERTIFICATE_FILE_NAME
+from shoal.node.tls.request import QUERY_NAME, decode_response, encode_request
+from shoal.node.tls.signer import Signer, subject_of
+from shoal.node.tls.x509 import HostCertificate, HostKey, read_authority
+from shoal.node.transport.driver import Driver
+from shoal.protocol.error import InvalidRequest, MalformedMessage
+from shoal.protocol.license.utc_time import format_utc
+from shoal.protocol.security.identity import Identity
+from shoal.protocol.swim.effects import Change, ChangeKind
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.ulid import format_ulid
+from shoal.protocol.wire.statement import SIGNS_CERTIFICATES
+
+CHECK_INTERVAL_S: Final = 10.0
+"""Expiry is on the wall clock, which can jump, so it is polled instead of waited for."""
+QUERY_TIMEOUT_S: Final = 10.0
+RETRY_S_MIN: Final = 0.25
+RETRY_S_MAX: Final = 60.0
+SIGNERS_TRIED_MAX: Final = 4
+"""Signers that are asked, one after another, in one attempt."""
+FILE_SIZE_MAX: Final = 64 << 10
+
+NO_SIGNER: Final = "no live member has the CA's key"
+
+_log = logging.getLogger("shoal.tls")
+
+
+class Renewal:
+    """This host's certificate.
+
+    Attributes:
+        path: The file with the current certificate and its key.
+        on_change: Called when that file has changed.
+        failure: Why the last renewal failed. Empty if it succeeded.
+        failing_since: When renewals began to fail, on Trio's clock.
+    """
+
+    def __init__(
+        self,
+        ca_certificate: str,
+        signer: Signer | None,
+        data_dir: Path,
+        identity: Identity,
+        driver: Driver,
+        messaging: Messaging,
+        events: EventBus,
+    ) -> None:
+        """Load the stored certificate, or else store a first one.
+
+        Raises:
+            InvalidRequest: the CA's certificate is unusable, or the data directory cannot be written.
+        """
+        self.path = data_dir / HOST_CERTIFICATE_FILE_NAME
+        self.on_change: Callable[[], None] = lambda: None
+        self.failure = ""
+        self.failing_since = 0.0
+        self._authority = read_authority(ca_certificate)
+        self._signer = signer
+        self._identity = identity
+        self._engine = driver.engine
+        self._messaging = messaging
+        self._events = events
+        self._rng = new_rng()
+        self._has_new_signer = trio.Event()
+        self._use(self._load() or self._store(self._first_certificate()))
+
+    # --- state ----------------------------------------------------------------------------------
+
+    @property
+    def is_trusted(self) -> bool:
+        """Whether clients that trust the CA accept the current certificate."""
+        return self._is_from_ca and self.current.is_valid_at(wall_time())
+
+    @property
+    def is_for_this_host(self) -> bool:
+        """Whether the certificate is trusted, and has the host's current address and name."""
+        return self.is_trusted and self.current.is_for(subject_of(self._engine.own_member))
+
+    @property
+    def is_due(self) -> bool:
+        """Whether the certificate should be replaced."""
+        return not self.is_for_this_host or wall_time() >= self.current.renews_at
+
+    @property
+    def expires_at(self) -> float:
+        """When the certificate expires. For a host without one, a time in the past."""
+        return self.current.expires_at if self._is_from_ca else self._changed_at
+
+    def _use(self, certificate: HostCertificate) -> None:
+        self.current = certificate
+        self._is_from_ca = certificate.is_issued_by(self._authority)
+        self._changed_at = wall_time()
+
+    # --- storage --------------------------------------------------------------------------------
+
+    def _load(self) -> HostCertificate | None:
+        """Return the stored certificate. A missing or damaged one is simply replaced."""
+        try:
+            return HostCertificate(read_start(self.path, FILE_SIZE_MAX).decode())
+        except (OSError, ValueError):
+            return None
+
+    def _first_certificate(self) -> HostCertificate:
+        key = HostKey()
+        if self._signer is not None:
+            with suppress(InvalidRequest):  # `run` reports it
+                return key.combine(self._signer.issue_own(key.public))
+        return key.sign_itself()
+
+    def _store(self, certificate: HostCertificate) -> HostCertificate:
+        try:
+            replace_file(self.path, certificate.with_key.encode(), sync=True)
+        except OSError as error:
+            raise InvalidRequest(describe_os_error(error, self.path, "written")) from None
+        return certificate
+
+    async def _install(self, certificate: HostCertificate) -> None:
+        self._use(await run_in_thread(self._store, certificate))
+        self.on_change()
+
+    # --- renewing -------------------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Renew the certificate whenever it is due, until canceled."""
+        self._events.subscribe(self._on_member_event, ChangeKind.JOIN, ChangeKind.RESTART, ChangeKind.UPDATE)
+        while True:
+            if self.is_due:
+                await self._renew_until_done()
+            await sleep_until_due(CHECK_INTERVAL_S)
+
+    def _on_member_event(self, change: Change) -> None:
+        member = self._engine.membership.get(change.id)
+        if member is not None and _is_signer(member):
+            self._has_new_signer.set()
+
+    async def _renew_until_done(self) -> None:
+        retry_s = RETRY_S_MIN
+        while self.is_due:
+            self._has_new_signer = trio.Event()
+            try:
+                await self._renew()
+            except InvalidRequest as error:
+                self._record_failure(str(error))
+                await self._replace_if_expired()
+                with trio.move_on_after(retry_s * self._rng.uniform(0.5, 1.0)):
+                    await self._has_new_signer.wait()
+                retry_s = min(2 * retry_s, RETRY_S_MAX)
+        self.failure = ""
+
+    def _record_failure(self, reason: str) -> None:
+        if not self.failure:
+            self.failing_since = trio.current_time()
+        # A host that has yet to join knows no signer, which is normal.
+        is_expected = reason == NO_SIGNER and len(self._engine.membership) == 1
+        if reason != self.failure:
+            _log.log(logging.INFO if is_expected else logging.WARNING, "waiting for a TLS certificate: %s", reason)
+        self.failure = reason
+
+    async def _replace_if_expired(self) -> None:
+        """Replace an expired certificate with a self-signed one, because local commands check the dates too."""
+        if wall_time() >= self.current.expires_at:
+            with suppress(InvalidRequest):  # the disk is full; the next attempt tries again
+                await self._install(HostKey().sign_itself())
+
+    async def _renew(self) -> None:
+        """Install a new certificate. Raises `InvalidRequest` with the reason if no signer provides one."""
+        key = HostKey()
+        if self._signer is not None:
+            certificate = self._check(key, self._signer.issue_own(key.public))
+        else:
+            certificate = await self._ask_signers(key)
+        await self._install(certificate)
+        valid_until = format_utc(int(certificate.expires_at) * 1000)
+        _log.info("installed a TLS certificate that is valid until %s", valid_until)
+
+    async def _ask_signers(self, key: HostKey) -> HostCertificate:
+        membership = self._engine.membership
+        signers = [member for member in membership if member.is_live and _is_signer(member)]
+        reason = NO_SIGNER
+        for signer in self._rng.sample(signers, min(len(signers), SIGNERS_TRIED_MAX)):
+            try:
+                return self._check(key, await self._ask(signer, key))
+            except (InvalidRequest, MalformedMessage, TooManyQueries) as error:
+                reason = f"signer {signer.record.name} failed: {error}"
+        raise InvalidRequest(reason)
+
+    async def _ask(self, signer: Member, key: HostKey) -> str:
+        request = encode_request(key.public, self._identity)
+        nodes = [format_ulid(signer.id)]
+        with self._messaging.query(QUERY_NAME, request, nodes=nodes, timeout=QUERY_TIMEOUT_S) as results:
+            async for result in results:
+                if isinstance(result, QueryResponse):
+                    return decode_response(result.payload)
+        raise InvalidRequest("it did not respond")
+
+    def _check(self, key: HostKey, pem: str) -> HostCertificate:
+        """Return a certificate with its key if it can replace the current one, or raise `InvalidRequest`."""
+        certificate = key.combine(pem)
+        now = wall_time()
+        if not certificate.is_issued_by(self._authority):
+            raise InvalidRequest("its certificate is from another CA")
+        if not certificate.is_for(subject_of(self._engine.own_member)):
+            raise InvalidRequest("it still has this host's former address or name")
+        if not certificate.is_valid_at(now) or now >= certificate.renews_at:
+            raise InvalidRequest("its clock and this host's differ too much")
+        return certificate
+
+
+def _is_signer(member: Member) -> bool:
+    return bool(member.record.capabilities & SIGNS_CERTIFICATES)

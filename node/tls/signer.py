@@ -1,0 +1,110 @@
+"""Issues certificates to members, on a host that has the CA's key.
+
+The signer chooses a certificate's names, and takes only the public key from the request. A member's record can claim
+any address and any name, so the signer checks both:
+
+* It dials the address, and requires that member to complete a handshake there.
+* It leaves out the DNS names if they resolve to another member.
+
+No certificate has a shared name such as consul.service.consul, with which any host could collect another's tokens.
+"""
+
+import logging
+from collections.abc import Sequence
+from typing import Final
+
+import trio
+
+from shoal.node.cluster.dialer import Caller
+from shoal.node.messaging.responding import Responders
+from shoal.node.runtime.host import wall_time
+from shoal.node.tls.request import QUERY_NAME, decode_request, encode_response
+from shoal.node.tls.x509 import Issuer, Subject
+from shoal.node.transport.driver import Driver
+from shoal.protocol.error import InvalidRequest, MalformedMessage
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.values.delivery import QueryReceived
+
+QUEUE_LENGTH_MAX: Final = 256
+"""Requests that wait for a worker. Further ones are rejected, and their hosts try again."""
+WORKER_COUNT: Final = 4
+HANDSHAKE_S: Final = 8.0
+"""Shorter than a host waits, so that it learns why its request failed."""
+
+_log = logging.getLogger("shoal.tls")
+
+
+def subject_of(member: Member) -> Subject:
+    """Return what a member's certificate must be for."""
+    record = member.record
+    return Subject(record.name, dict(record.tags).get("dc", ""), record.address.host)
+
+
+class Signer:
+    """Responds to the members' requests for certificates."""
+
+    def __init__(
+        self, issuer: Issuer, domains: Sequence[str], driver: Driver, caller: Caller, responders: Responders
+    ) -> None:
+        self._issuer = issuer
+        self._domains = domains
+        self._driver = driver
+        self._membership = driver.engine.membership
+        self._caller = caller
+        self._responders = responders
+        self._enqueue, self._requests = trio.open_memory_channel[QueryReceived](QUEUE_LENGTH_MAX)
+        responders.built_in[QUERY_NAME] = self._on_request
+
+    def issue_own(self, public_key: bytes) -> str:
+        """Return a certificate for this host. Raises `InvalidRequest` if the CA has expired."""
+        return self._issuer.issue(public_key, subject_of(self._driver.engine.own_member), self._domains, wall_time())
+
+    async def run(self) -> None:
+        """Serve requests until canceled."""
+        async with trio.open_nursery() as nursery:
+            for _ in range(WORKER_COUNT):
+                nursery.start_soon(self._serve)
+
+    def _on_request(self, query: QueryReceived) -> None:
+        try:
+            self._enqueue.send_nowait(query)
+        except trio.WouldBlock:
+            self._responders.finish(query, encode_response(error="it has too many requests"))
+
+    async def _serve(self) -> None:
+        async for query in self._requests:
+            if self._driver.now >= query.deadline:
+                continue
+            try:
+                response = encode_response(await self._issue(query))
+            except (InvalidRequest, MalformedMessage) as error:
+                response = encode_response(error=str(error))
+            self._responders.finish(query, response)
+
+    async def _issue(self, query: QueryReceived) -> str:
+        member = self._find_asker(query)
+        public_key = decode_request(query.payload, member.record.public_key)
+        subject = subject_of(member)
+        await self._check_address(member)
+        self._find_asker(query)  # it may have been revoked during the handshake
+        owner = self._membership.names.find_in_any_case(subject.name, self._membership.get)
+        owns_name = owner is not None and owner.id == member.id
+        certificate = self._issuer.issue(public_key, subject, self._domains if owns_name else (), wall_time())
+        _log.info("issued a certificate to %s at %s", self._membership.shown_name(member), subject.host)
+        return certificate
+
+    def _find_asker(self, query: QueryReceived) -> Member:
+        if self._driver.engine.local.has_left:  # the handshake would bring this node back
+            raise InvalidRequest("it has left the cluster")
+        member = self._membership.get(query.asker)
+        if member is None or not member.is_live:
+            raise InvalidRequest("it does not list this host as a live member")
+        return member
+
+    async def _check_address(self, member: Member) -> None:
+        address = member.address
+        with trio.move_on_after(HANDSHAKE_S):
+            attempt = await self._caller.join(address)
+            if attempt.met == member.id:
+                return
+        raise InvalidRequest(f"it cannot reach this host over TCP at {address}")

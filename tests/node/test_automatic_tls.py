@@ -1,0 +1,266 @@
+"""Automatic TLS in a cluster on the virtual clock. Days pass by moving every host's wall clock."""
+
+import ssl
+from datetime import UTC, datetime
+from ipaddress import ip_address
+
+import pytest
+import trio
+from cryptography import x509
+from cryptography.x509.verification import PolicyBuilder, Store, VerificationError
+
+from shoal.node.messaging.values import QueryResponse
+from shoal.node.runtime.host import running_on, wall_time
+from shoal.node.tls.request import QUERY_NAME, decode_response
+from shoal.node.tls.x509 import HostKey, create_authority
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.wire.field import pack
+from shoal.simulations.operations.cluster import simulate
+
+pytestmark = pytest.mark.slow
+
+DAY_S = 86_400
+NOT_RENEWED = "certificate-not-renewed"
+
+
+class Site:
+    """A cluster with a CA, whose hosts renew their certificates as their listeners would."""
+
+    def __init__(self, cluster, directory, nursery):
+        self.cluster, self.directory, self.nursery = cluster, directory, nursery
+        self.offset_s = 0
+        self.scopes = {}
+        self.new_ca()
+
+    def new_ca(self):
+        self.ca, self.key = create_authority(("consul", "shoal"), wall_time())
+        (self.directory / "ca.pem").write_text(self.ca)
+
+    async def add(self, *, is_signer=False, **settings):
+        machine = self.cluster.create(http_tls_ca=self.directory / "ca.pem", **settings)
+        if is_signer:
+            self.give_key(machine)
+        await self.start(machine)
+        return machine
+
+    def give_key(self, machine):
+        machine.data_dir.mkdir(mode=0o700, exist_ok=True)
+        (machine.data_dir / "ca.key").touch(0o600)
+        (machine.data_dir / "ca.key").write_text(self.key)
+
+    async def start(self, machine):
+        machine.clock_offset_s = self.offset_s
+        await machine.start(self.cluster.running)
+        scope = self.scopes[machine] = trio.CancelScope()
+        with running_on(machine.host):
+            self.nursery.start_soon(self._renew, machine.node.facade.open_renewal(), scope)
+
+    async def _renew(self, renewal, scope):
+        with scope:
+            await renewal.run()
+
+    async def stop(self, machine, how="stop"):
+        self.scopes.pop(machine).cancel()
+        await getattr(machine, how)()
+
+    async def restart(self, machine):
+        await self.stop(machine)
+        await self.start(machine)
+
+    async def pass_days(self, days):
+        self.offset_s += days * DAY_S
+        for machine in self.cluster.running:
+            machine.host.clock_offset_s = self.offset_s
+        await trio.sleep(80)
+
+    def leaf(self, machine):
+        return x509.load_pem_x509_certificate((machine.data_dir / "https.pem").read_bytes())
+
+    def verifies(self, machine, name=None):
+        """Return whether a client that trusts the CA accepts the host's certificate, by default for its address."""
+        subject = x509.IPAddress(ip_address(machine.address)) if name is None else x509.DNSName(name)
+        now = datetime.fromtimestamp(wall_time() + self.offset_s, UTC)
+        store = Store([x509.load_pem_x509_certificate(self.ca.encode())])
+        try:
+            PolicyBuilder().store(store).time(now).build_server_verifier(subject).verify(self.leaf(machine), [])
+        except VerificationError:
+            return False
+        return True
+
+    async def until_all_verify(self, timeout_s=5):
+        await self.cluster.until(lambda: all(map(self.verifies, self.cluster.running)), timeout_s)
+
+    async def findings(self, machine):
+        return [one for one in (await machine.status())["findings"] if one["kind"] == NOT_RENEWED]
+
+
+def run(script, directory, signers=1, others=2):
+    async def main(cluster):
+        async with trio.open_nursery() as nursery:
+            site = Site(cluster, directory, nursery)
+            for number in range(signers + others):
+                await site.add(is_signer=number < signers)
+            await site.until_all_verify()
+            await script(site, *cluster.machines)
+            nursery.cancel_scope.cancel()
+
+    simulate(main)
+
+
+def test_renewals_a_dead_signer_and_an_expulsion(tmp_path):
+    async def script(site, n1, n2, n3, n4):
+        serials = set()
+        for _ in range(7):
+            await site.pass_days(8)
+            assert all(map(site.verifies, site.cluster.running))
+            assert (await n3.status())["findings"] == []
+            serials.add(site.leaf(n3).serial_number)
+        assert len(serials) == 4  # the first, and three renewals
+
+        await site.stop(n1, "lose")
+        await site.pass_days(16)
+        await site.pass_days(16)
+        assert all(map(site.verifies, (n2, n3, n4)))
+
+        response = await n3.http(f"/v1/peers/{n4.node.facade.members.local_id}", "DELETE")
+        assert response.status < 300
+        await site.pass_days(16)
+        await site.pass_days(16)
+        assert [site.verifies(one) for one in (n2, n3, n4)] == [True, True, False]
+
+    run(script, tmp_path, signers=2)
+
+
+def test_without_a_signer_status_warns_early_and_a_copy_of_the_key_repairs_it(tmp_path):
+    async def script(site, n1, n2, n3):
+        await site.stop(n1, "lose")
+        await site.pass_days(15.5)
+        assert await site.findings(n2) == []
+
+        await site.pass_days(1)
+        [finding] = await site.findings(n2)
+        assert (finding["severity"], finding["members"]) == ("warning", ["n2", "n3"])
+        assert "ca.key" in finding["advice"]
+        await site.restart(n2)
+        assert site.verifies(n2)
+
+        await site.pass_days(14)
+        n4 = await site.add()
+        await trio.sleep(30)
+        assert not any(map(site.verifies, (n2, n3, n4)))
+        [finding] = await site.findings(n2)
+        assert (finding["severity"], finding["members"]) == ("critical", ["n2", "n3", "n4"])
+        for machine in (n2, n4):
+            with running_on(machine.host):
+                [metric] = (one for one in machine.node.facade.metrics() if "certificate" in one.name)
+                assert not machine.node.facade.renewal.is_trusted
+            assert metric.samples[0].value <= 0
+            assert site.leaf(machine).not_valid_after_utc.timestamp() > wall_time() + site.offset_s  # for loopback
+
+        site.give_key(n3)
+        await site.restart(n3)
+        await site.until_all_verify()
+        await trio.sleep(10)
+        assert await site.findings(n2) == []
+
+    run(script, tmp_path)
+
+
+def test_certificate_follows_the_address_and_the_name(tmp_path):
+    async def script(site, n1, n2, n3):
+        for machine in (n2, n1):
+            machine.renumber()
+            assert not site.verifies(machine)
+            await site.until_all_verify(60)
+
+        n3.settings["name"] = "Web-1"
+        await site.restart(n3)
+        await site.cluster.until(lambda: site.verifies(n3, "web-1.node.consul"), 5)
+        assert site.verifies(n3, "web-1.node.dc1.shoal")
+        assert site.verifies(n3, "localhost")
+        assert not site.verifies(n3, "n3.node.consul")
+        assert not site.verifies(n3, "consul.service.consul")
+
+    run(script, tmp_path)
+
+
+def test_a_namesake_does_not_get_the_owners_dns_names(tmp_path):
+    async def script(site, n1, n2, n3):
+        namesake = await site.add(name="N2")
+        await site.until_all_verify()
+        assert site.verifies(n2, "n2.node.consul")
+        assert not site.verifies(namesake, "n2.node.consul")
+
+    run(script, tmp_path)
+
+
+@pytest.mark.parametrize("name", ["a..b", "x" * 64, "a.-b"])
+def test_a_name_that_is_no_host_name_still_gets_a_usable_certificate(tmp_path, name):
+    async def script(site, n1):
+        machine = await site.add(name=name)
+        await site.until_all_verify()
+        names = site.leaf(machine).extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        assert names.get_values_for_type(x509.DNSName) == ["localhost"]
+
+    run(script, tmp_path, others=0)
+
+
+def test_no_certificate_without_a_handshake_at_the_address(tmp_path):
+    async def script(site, n1, n2, n3):
+        n4 = await site.add(advertise=f"{n2.address}:7946")
+        await trio.sleep(60)
+        assert site.leaf(n4).issuer == site.leaf(n4).subject
+
+    run(script, tmp_path)
+
+
+def test_a_users_query_gets_no_certificate(tmp_path):
+    async def script(site, n1, n2, n3):
+        for payload in (b"", b"\xc1", pack((HostKey().public, bytes(64)))):
+            with running_on(n2.host), n2.node.query(QUERY_NAME, payload) as results:
+                [response] = [one async for one in results if isinstance(one, QueryResponse)]
+            with pytest.raises(InvalidRequest):
+                decode_response(response.payload)
+
+    run(script, tmp_path)
+
+
+def test_replacing_the_ca_one_host_at_a_time(tmp_path):
+    async def script(site, n1, n2, n3):
+        site.new_ca()
+        site.give_key(n1)
+        await site.restart(n1)
+        await site.restart(n3)  # n2 still signs with the old key
+        await site.cluster.until(lambda: site.verifies(n3), 5)
+        await site.restart(n2)  # its key no longer fits, which must not stop it
+        await site.until_all_verify()
+        members = (await n3.members())["members"]
+        assert [one["name"] for one in members if one.get("is_signer")] == ["n1"]
+
+    run(script, tmp_path, signers=2, others=1)
+
+
+@pytest.mark.parametrize(
+    "damage", [b"", b"\xff\x00", b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"]
+)
+def test_a_damaged_certificate_is_replaced(tmp_path, damage):
+    async def script(site, n1, n2):
+        await site.stop(n2)
+        (n2.data_dir / "https.pem").write_bytes(damage)
+        await site.start(n2)
+        await site.until_all_verify()
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(n2.data_dir / "https.pem")
+
+    run(script, tmp_path, others=1)
+
+
+def test_a_signer_with_a_wrong_clock_does_not_replace_a_valid_certificate(tmp_path):
+    async def script(site, n1, n2):
+        serial = site.leaf(n2).serial_number
+        site.offset_s = n2.host.clock_offset_s = 17 * DAY_S
+        await trio.sleep(120)
+        assert site.leaf(n2).serial_number == serial
+        [finding] = await site.findings(n2)
+        assert "clock" in finding["summary"]
+
+    run(script, tmp_path, others=1)
