@@ -19,7 +19,7 @@ LOGGERS = (
         f"shoal.{name}"
         for name in (
             "address", "agent", "catalog", "check", "dns", "driver", "events", "handler", "http", "join", "journal",
-            "license", "member", "node", "rpc", "service", "state", "stream", "token", "trace",
+            "license", "member", "node", "rpc", "service", "state", "stream", "tls", "token", "trace",
         )
     ),
 )  # fmt: skip

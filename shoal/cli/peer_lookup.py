@@ -70,12 +70,11 @@ def confirm_id(session: Session, text: str, answer: str | None) -> str:
     return peer_id
 
 
-def check_joined_since(session: Session, id: str, without: Sequence[str], *, may_prompt: bool) -> None:
+def check_joined_since(rows: Sequence[MemberAnswer], id: str, without: Sequence[str], *, may_prompt: bool) -> None:
     """List the members that joined after a peer and would receive the new key, and ask whether to continue.
 
     If the agent started after both joined, it compares the creation times in their IDs.
     """
-    rows = session.client.members()["members"]
     peer = next((row for row in rows if row.get("id") == id.upper()), None)
     if peer is None:
         return

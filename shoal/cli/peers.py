@@ -5,7 +5,7 @@ from pathlib import Path
 
 import click
 
-from shoal.api.native.answers import RevocationAnswer, RotationAnswer
+from shoal.api.native.answers import MemberAnswer, RevocationAnswer, RotationAnswer
 from shoal.cli.completion import complete_peer_ids, complete_peers, complete_revoked
 from shoal.cli.keys import print_rotation, rotate_key
 from shoal.cli.lazy_group import CommandGroup
@@ -170,8 +170,11 @@ def delete(
         raise click.UsageError("--without requires --rotate")
     id = confirm_id(session, peer, answer)
     if rotate:
-        check_joined_since(session, id, without, may_prompt=answer is None)
-    _warn_about_signers(session, (id, *without))
+        members = session.client.members()["members"]
+        check_joined_since(members, id, without, may_prompt=answer is None)
+    else:
+        members = _members_if_readable(session)
+    _warn_about_signers(members, (id, *without))
     unsaved = []
     for one in (id, *without):
         try:
@@ -197,12 +200,16 @@ def delete(
         )
 
 
-def _warn_about_signers(session: Session, ids: Sequence[str]) -> None:
-    """Say that revoking a signer does not take the CA's key from it. Call this while it is still listed."""
+def _members_if_readable(session: Session) -> Sequence[MemberAnswer]:
+    """Return the member list, or nothing: a revocation must not depend on it."""
     try:
-        members = session.client.members()["members"]
-    except ClientError:  # the token may allow a revocation but no reads; any other failure recurs in the revocation
-        return
+        return session.client.members()["members"]
+    except ClientError:
+        return ()
+
+
+def _warn_about_signers(members: Sequence[MemberAnswer], ids: Sequence[str]) -> None:
+    """Say that revoking a signer does not take the CA's key from it."""
     wanted = {id.upper() for id in ids}
     for member in members:
         if member.get("is_signer") and member.get("id") in wanted:
@@ -246,7 +253,7 @@ def revoke(session: Session, id: str, operator_key: Path | None) -> None:
     Example:
       shoal peers revoke 01M7YK369WX3QVW8RXX885F0H2
     """
-    _warn_about_signers(session, (id,))
+    _warn_about_signers(_members_if_readable(session), (id,))
     session.report(_set_revoked(session, id, operator_key, revoked=True), f"{id} is revoked")
 
 

@@ -225,7 +225,8 @@ def test_peers_delete_changes_no_key(agent: FakeAgent, run: Run) -> None:
     agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
     assert run("peers", "delete", ID_2).stdout == f"{ID_2} is revoked\n"
     assert json.loads(run("peers", "delete", ID_2, "--json").stdout) == {"deleted": True}
-    assert {asked.method for asked in agent.asked} == {"DELETE"}
+    requests = {(asked.method, asked.path) for asked in agent.asked}
+    assert requests == {("GET", MEMBERS), ("DELETE", f"{PEERS}/{ID_2}")}
 
 
 def test_peers_delete_rotates_the_key_afterwards(agent: FakeAgent, run: Run) -> None:
