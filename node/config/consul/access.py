@@ -44,7 +44,9 @@ def _translate_http(values: Mapping[str, Any], result: Translation) -> None:
     if secure and not _translate_tls(values, result):
         secure = []
     if secure and plain:
-        result.notes.append("ports.http: clients now need TLS on this port too.")
+        result.set("ports.http", "loopback_plaintext", True)
+        if not _are_loopback(plain):
+            result.notes.append("ports.http: clients that are not on loopback now need TLS on this port too.")
     listeners = secure + plain
     if listeners:
         result.set("client_addr", "consul_http", _format_listeners(listeners))

@@ -185,6 +185,7 @@ def test_https_keeps_its_client_certificates(convert, tls, style):
 def test_plain_http_beside_https_stays_on_this_machine(convert, tls):
     settings, _ = convert(tls | {"ports": {"https": 8501}, "addresses": {"https": "0.0.0.0"}})
     assert (settings["consul_http"], settings["http_tls_key"]) == (["0.0.0.0:8501", "127.0.0.1:8500"], tls["key_file"])
+    assert settings["loopback_plaintext"] is True
     assert "http_tls_client_ca" not in settings
 
 
