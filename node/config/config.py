@@ -403,6 +403,12 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         """Check the settings that depend on each other."""
         if (self.http_tls_cert is None) != (self.http_tls_key is None):
             raise ConfigError("http_tls_cert and http_tls_key must be set together")
+        may_inherit_ca = self.join_token is not None or self.join_token_file is not None
+        if not may_inherit_ca:  # otherwise the listeners check it
+            self.check_client_ca()
+
+    def check_client_ca(self) -> None:
+        """Raise `ConfigError` if client certificates are required without TLS."""
         if self.http_tls_client_ca is not None and not self.uses_tls:
             raise ConfigError("http_tls_client_ca needs http_tls_cert or http_tls_ca: client certificates require TLS")
 

@@ -24,6 +24,7 @@ SHARED = (
 
 _USES_TLS = "uses_tls"
 _CA = "ca_certificate"
+_VERIFIES_CLIENTS = "verifies_clients"
 _ALL_HTTP = "http_addresses"
 """Takes the place of `http` if there are several. Older nodes ignore it, and reject a list in `http`."""
 _LISTENERS = ("http", "consul_http", "dns")
@@ -39,7 +40,8 @@ def share_settings(config: Config, ca_certificate: str | None = None) -> str:
     if config.acl:
         shared |= _share_http(config.http)
     if ca_certificate is not None:
-        shared |= {_CA: ca_certificate, **_share_local_listeners(config)}
+        shared |= {_CA: ca_certificate, _VERIFIES_CLIENTS: config.http_tls_client_ca is not None}
+        shared |= _share_local_listeners(config)
     # An older node ignores the CA. This flag keeps it on loopback, so that it serves no cleartext to other hosts.
     return json.dumps(shared | {_USES_TLS: config.uses_tls})
 
@@ -91,8 +93,12 @@ def inherit_settings(config: Config, text: str) -> Config:
     shared = _read_object(text)
     config = replace(config, inherited_ca=shared.get(_CA, ""))
     lacks_tls = shared.get(_USES_TLS) and not config.uses_tls
-    if lacks_tls or not values.get("acl", config.acl):  # the host would be less protected than its issuer
+    lacks_client_ca = shared.get(_VERIFIES_CLIENTS) and config.http_tls_client_ca is None
+    lacks_acl = not values.get("acl", config.acl)
+    if lacks_tls or lacks_client_ca or lacks_acl:  # the host would be less protected than its issuer
         values.pop("http", None)
+    if config.http is None:  # `--http off` means no HTTP at all
+        values.pop("consul_http", None)
     if config.http_tls_client_ca is not None:  # plain connections would bypass this host's own requirement
         values.pop("loopback_plaintext", None)
     return replace(config, **values)

@@ -13,6 +13,7 @@ from shoal.node.node import Node
 from shoal.node.process import log
 from shoal.node.process.systemd import Notifier
 from shoal.node.storage.error import StoreError
+from shoal.node.tls.authority import read_ca_certificate
 from shoal.protocol.error import InvalidRequest
 
 _log = logging.getLogger("shoal.agent")
@@ -46,6 +47,7 @@ class Reloader:
             self._notifier.reloading()
             try:
                 fresh = await trio.to_thread.run_sync(self._load)
+                has_new_ca = await trio.to_thread.run_sync(self._has_new_ca, fresh)
                 with trio.CancelScope(shield=True):
                     changes = await self._apply(fresh)
             except (InvalidRequest, StoreError) as error:
@@ -60,6 +62,8 @@ class Reloader:
             self._node.is_reloaded = True
             self._record("reload", f"reloaded its configuration (changes: {len(changes)})")
             restart = self._started.settings_for_restart(fresh)
+            if has_new_ca and "http_tls_ca" not in restart:
+                restart.append("http_tls_ca")
             if not _log.isEnabledFor(logging.INFO):
                 log.set_level(fresh.log_level)  # otherwise below, so that a change to a quieter level is still logged
             for line in (*changes, "configuration reloaded"):
@@ -70,6 +74,11 @@ class Reloader:
             self._node.follow_log_level()
             await self._node.history.save_actions()
             return ReloadReport(changes, tuple(restart))
+
+    def _has_new_ca(self, fresh: Config) -> bool:
+        """Return whether the CA differs from the one in use, even if its file has the same name."""
+        authority = self._node.authority
+        return authority is not None and read_ca_certificate(fresh) != authority.certificate
 
     def _record(self, event: str, text: str) -> None:
         """Record a reload in the journal, without its changes or its error, which may quote a secret."""

@@ -19,7 +19,7 @@ from shoal.agent.reload import Reloader
 from shoal.api.facade import Facade
 from shoal.api.facade.log import attach_to_log
 from shoal.node.cluster.seeds import JoinRefused
-from shoal.node.config.config import Config
+from shoal.node.config.config import BY_KEY, Config
 from shoal.node.journal.actions import requested_via
 from shoal.node.node import Node, NodeEnded
 from shoal.node.process import log, log_queue
@@ -122,7 +122,7 @@ class _Agent:
                         handlers.start(self._config)  # before the first await, so that webhooks miss no event
                         urls = await self._start_listeners(nursery, servers)
                     except InvalidRequest as error:
-                        raise StartFailed(str(error)) from None
+                        raise StartFailed(self._explain_inherited(str(error))) from None
                     self._url = url_for_commands(self._config, self._facade.http)
                     # First, so that a command that finds the URL finds both.
                     self._record_certificate(self._certificate)
@@ -185,10 +185,20 @@ class _Agent:
             nursery.start_soon(self._inherited.reject_unused, self._shutdown)
         return urls
 
+    def _explain_inherited(self, error: str) -> str:
+        """Add to a listener's error where its address came from, if that is not this host's configuration."""
+        config = self._config
+        for key in ("consul_http", "dns"):
+            is_mentioned = any(str(address) in error for address in config.addresses(key))
+            if is_mentioned and key not in config.given:
+                flag = BY_KEY[key].flag
+                return f"{error}; the join token passed that address on, so set another, or use `{flag} off`"
+        return error
+
     def _record_certificate(self, certificate: str | None) -> None:
         """Tell local commands which certificate to expect. Nothing is written until all listeners are up."""
         self._certificate = certificate
-        if self._url is not None and self._url.startswith("https:") and certificate is not None:
+        if self._url is not None and certificate is not None:
             try:
                 publish_certificate(self._node.config.data_dir, self._url, certificate)
             except OSError as error:

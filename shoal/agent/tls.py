@@ -32,6 +32,7 @@ class ConfiguredTls:
     """Serves the certificate in `http_tls_cert`. Without one, `slot` is None and the listeners serve plain HTTP."""
 
     def __init__(self, facade: Facade, config: Config, on_certificate: OnCertificate) -> None:
+        config.check_client_ca()
         self._facade = facade
         self._on_certificate = on_certificate
         context = open_tls(config)

@@ -30,7 +30,8 @@ def find_certificate(url: str, data_dir: Path | None) -> str | None:
     """Return the certificate (PEM) that a local agent serves at a URL, or None if no local agent listens there."""
     for directory in candidate_directories(data_dir):
         if found := read_certificate(directory, trusts_owner=_is_service_directory(directory)):
-            served_at, certificate = found
+            recorded_url, certificate = found
+            served_at = recorded_url.replace("http://", "https://", 1)  # with --loopback-plaintext, it serves both
             if url in (served_at, _LOOPBACK.sub("//localhost:", served_at)):
                 return certificate
     return None

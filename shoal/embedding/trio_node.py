@@ -6,6 +6,7 @@ for `instances` and `register`.
 
 from collections.abc import AsyncIterator, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
@@ -100,7 +101,9 @@ async def open_node(config: Config, *, serve_http: bool = False) -> AsyncIterato
     async def prepare(node: Node, nursery: trio.Nursery) -> None:
         node._nursery = nursery
         if serve_http:
-            node.http_url = await http.start(nursery, node.facade, node.inherit(config))
+            # The well-known ports that a join token passes on belong to the host's agent.
+            served = replace(node.inherit(config), consul_http=config.consul_http, dns=config.dns)
+            node.http_url = await http.start(nursery, node.facade, served)
 
     async with run_node(config, Node, prepare) as node:
         try:

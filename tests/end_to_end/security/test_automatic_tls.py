@@ -8,6 +8,8 @@ from urllib.request import urlopen
 import pytest
 from click.testing import CliRunner
 
+from shoal import Config
+from shoal.blocking import Cluster
 from shoal.cli.root import shoal
 from shoal.simulations.processes.agent_process import AgentProcess
 from shoal.simulations.processes.port_block import free_address
@@ -77,6 +79,7 @@ def test_a_token_is_all_that_a_host_needs(start, etc, server):
     with urlopen(f"http://{n2.http_bind}/livez") as response:
         assert response.status == 200
     assert json.loads(_run(n3, "status", "--json").stdout)["security"]["tls"]
+    assert "n1" in _run(n2, "members", "--http", f"https://{n2.http_bind}").stdout
     assert _run(n2, "reload").exit_code == 0
     assert _verifies(n2, etc / "ca.pem")
     secret = (etc / "ca.key").read_text().splitlines()[1].encode()
@@ -108,3 +111,30 @@ def test_a_bad_ca_file_is_named(etc, tmp_path, name):
     result = CliRunner().invoke(shoal, words)
     assert result.exit_code != 0
     assert name in result.stderr
+
+
+def test_a_second_node_on_a_host_that_has_the_inherited_ports(start, etc, tmp_path):
+    n1 = start("n1", "--config", str(etc / "shoal.toml"))
+    own = {"bind": "127.0.0.1:0", "http": "127.0.0.1:0", "data_dir": tmp_path / "embedded"}
+    with Cluster(Config.lan(name="embedded", join_token=_token(n1), **own), serve_http=True) as cluster:
+        assert urlopen(f"{cluster.http_url}/livez").status == 200
+
+    agent = AgentProcess("n2", tmp_path, ("--join-token", _token(n1)))
+    agent.spawn()
+    assert agent.wait_end() == 1
+    assert "--consul-http off" in agent.last_words()
+
+
+def test_client_certificates_without_tls_are_rejected_after_the_join(start, etc, tmp_path):
+    n1 = start("n1")
+    agent = AgentProcess("n2", tmp_path, ("--join-token", _token(n1), "--http-tls-client-ca", str(etc / "ca.pem")))
+    agent.spawn()
+    assert agent.wait_end() == 1
+    assert "client certificates require TLS" in agent.last_words()
+
+
+def test_reload_says_that_a_new_ca_needs_a_restart(start, etc, tmp_path):
+    n1 = start("n1", "--config", str(etc / "shoal.toml"))
+    CliRunner().invoke(shoal, ["init", "--tls", str(tmp_path / "new")])
+    (tmp_path / "new" / "ca.pem").replace(etc / "ca.pem")
+    assert "http_tls_ca" in _run(n1, "reload").output

@@ -38,3 +38,14 @@ def test_a_hosts_own_tls_settings_win(client_ca):
     host = inherit_settings(own, share_settings(ISSUER, CA))
     assert (host.http_tls_cert, host.uses_automatic_tls) == (Path("tls.crt"), False)
     assert host.loopback_plaintext is (client_ca is None)
+
+
+def test_a_host_with_http_off_gets_no_other_http_listener():
+    assert not inherit_settings(Config.lan(http="off"), share_settings(ISSUER, CA)).serves_http
+
+
+def test_a_host_stays_on_loopback_unless_it_requires_client_certificates_like_its_issuer():
+    shared = share_settings(ISSUER.replace(http_tls_client_ca="clients.pem"), CA)
+    assert inherit_settings(Config.lan(), shared).http == Config.lan().http
+    joiner = Config.lan(join_token_file="join.token", http_tls_client_ca="clients.pem")
+    assert inherit_settings(joiner, shared).http == ISSUER.http
