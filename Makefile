@@ -13,9 +13,9 @@
 # make coverage branch coverage of the product under `make test`, and then with `make test-slow` added
 # make setup    install the development environment in .venv
 # make format   fix what ruff can fix
-# make clients  fetch Serf, Consul, Prometheus, Alertmanager, VictoriaMetrics, Traefik, Nomad, HAProxy, Unbound, npm's
-#               Consul client, axe-core and py-consul's test suite into .clients; a test whose program is missing is
-#               skipped
+# make clients  fetch Serf, Consul, Prometheus, Alertmanager, VictoriaMetrics, Traefik, Nomad, OpenTofu, Compose,
+#               HAProxy, Unbound, npm's Consul client, axe-core and py-consul's test suite into .clients; a test whose
+#               program is missing is skipped
 # make go-api   run HashiCorp's Go client tests against Shoal; needs Go and golang-github-hashicorp-consul-dev
 # make peers    fetch Serf and kinship into .peers, for `python -m benchmarks compare`
 # make docs     build the manual; open site/index.html

@@ -12,11 +12,19 @@ link() {
     [ -x "$2/$1" ] && ln -sf "../$2/$1" "bin/$1"
 }
 
-# from_conda PROGRAM VERSION
+# from_conda PROGRAM VERSION [PACKAGE]
 from_conda() {
     command -v micromamba >/dev/null &&
-        micromamba create --quiet --yes --prefix "$PWD/$1" --override-channels --channel conda-forge "$1=$2" &&
+        micromamba create --quiet --yes --prefix "$PWD/$1" --override-channels --channel conda-forge "${3:-$1}=$2" &&
         link "$1" "$1/bin"
+}
+
+# from_conda_provider PROGRAM VERSION: a Terraform provider, whose package keeps it in a plugin directory.
+from_conda_provider() {
+    from_conda "$1" "$2"
+    for program in "$1"/plugins/*/*/*/"$2"/*/"$1"_v"$2"; do
+        [ -x "$program" ] && ln -sf "../$program" "bin/$1"
+    done
 }
 
 # from_debian PROGRAM SUITE: uses this machine's Debian mirror, with package lists kept apart from the system's.
@@ -47,9 +55,10 @@ from_debian_daemon() {
     chmod +x "bin/$1"
 }
 
-# fetch SOURCE PROGRAM VERSION
+# fetch SOURCE PROGRAM VERSION [PACKAGE]
 fetch() {
-    [ -x "bin/$2" ] || "from_$1" "$2" "$3" || echo "$2: no package from $1 ($3) here; its tests will be skipped" >&2
+    [ -x "bin/$2" ] || "from_$1" "$2" "$3" "${4:-}" ||
+        echo "$2: no package from $1 ($3) here; its tests will be skipped" >&2
 }
 
 fetch debian serf bookworm
@@ -62,4 +71,7 @@ fetch debian_daemon haproxy bookworm
 fetch debian_daemon unbound bookworm
 fetch conda traefik 3.7.1
 fetch conda nomad 1.11.3
+fetch conda tofu 1.11.5 opentofu
+fetch conda_provider terraform-provider-consul 2.23.0
+fetch conda docker-compose 5.5.1
 echo "In $1/bin:" bin/* | sed 's, bin/, ,g'
