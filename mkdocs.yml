@@ -74,6 +74,7 @@ nav:
       - Set up a production cluster: production.md
       - Running a cluster: machines.md
       - Packages and containers: deploy.md
+      - Recipes for Nomad, Terraform and Compose: recipes.md
       - Services and health checks: services.md
       - DNS: dns.md
       - Cluster status: status.md

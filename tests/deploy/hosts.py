@@ -119,8 +119,8 @@ class Hosts:
         install_without_package(self[address], "/usr/lib/shoal/bin/shoal", manual)
 
     def form_cluster(self, manual: Manual) -> None:
-        """Run `shoal init` on the first host, turn on TLS, and join the others by token."""
-        for heading in ("Create the cluster", "Issue certificates", "Start the hosts"):
+        """Run `shoal init --tls` on the first host, and join the others by token."""
+        for heading in ("Create the cluster", "Start the hosts"):
             self.reader.paste(*manual.blocks(PRODUCTION, heading))
 
     def register_service(self, manual: Manual) -> None:
@@ -203,7 +203,7 @@ class Hosts:
 
 
 @contextmanager
-def _outside_name_server(site: Site) -> Iterator[list[bytes]]:
+def outside_name_server(site: Site) -> Iterator[list[bytes]]:
     """Respond to every query with NXDOMAIN at the gateway's address, and collect the queries."""
     queries: list[bytes] = []
     stopping = threading.Event()
@@ -232,7 +232,7 @@ def _outside_name_server(site: Site) -> Iterator[list[bytes]]:
 @contextmanager
 def running_hosts(directory: Path, systemd: Sequence[Path]) -> Iterator[Hosts]:
     """Boot the hosts with these packages of the distribution, and without Shoal."""
-    with running_site(directory) as site, _outside_name_server(site) as queries:
+    with running_site(directory) as site, outside_name_server(site) as queries:
         hosts = Hosts(site, queries)
         for address in ADDRESSES:
             hosts.boot(address, systemd)

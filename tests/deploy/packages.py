@@ -67,15 +67,21 @@ def download_systemd(directory: Path) -> list[Path]:
 
     Installed here, systemd-resolved would take over /etc/resolv.conf.
     """
-    (directory / "partial").mkdir()
-    download = ("apt-get", "install", "--download-only", "--yes", "--no-install-recommends")
-    options = ("-o", f"Dir::Cache::archives={directory}", "-o", "Acquire::Retries=3", "-o", "Debug::NoLocking=true")
     installed = run("dpkg-query", "--show", "--showformat=${Version}", "systemd").stdout
 
     # The version that matches the installed systemd saves every machine an upgrade, but may have left the archive.
-    done = run(*download, *options, f"systemd-resolved={installed}", timeout_s=BUILD_TIMEOUT_S)
+    return download_package("systemd-resolved", directory, preferred_version=installed)
+
+
+def download_package(name: str, directory: Path, preferred_version: str = "") -> list[Path]:
+    """Download what this machine lacks of a package and its dependencies, and install nothing."""
+    (directory / "partial").mkdir()
+    download = ("apt-get", "install", "--download-only", "--yes", "--no-install-recommends")
+    options = ("-o", f"Dir::Cache::archives={directory}", "-o", "Acquire::Retries=3", "-o", "Debug::NoLocking=true")
+    preferred = f"{name}={preferred_version}" if preferred_version else name
+    done = run(*download, *options, preferred, timeout_s=BUILD_TIMEOUT_S)
     if done.returncode != 0:
         run("apt-get", "update", "-o", "Acquire::Retries=3", timeout_s=BUILD_TIMEOUT_S)
-        done = run(*download, *options, "systemd-resolved", timeout_s=BUILD_TIMEOUT_S)
+        done = run(*download, *options, name, timeout_s=BUILD_TIMEOUT_S)
     assert done.returncode == 0, done.stderr[-2000:]
     return sorted(directory.glob("*.deb"))

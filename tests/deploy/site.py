@@ -103,7 +103,7 @@ class Site:
 
     def journals(self) -> str:
         """Return the end of each machine's service logs."""
-        command = ("journalctl", "--unit=shoal", "--unit=prometheus", "--lines=12", "--output=cat")
+        command = ("journalctl", "--unit=shoal", "--unit=prometheus", "--unit=nomad", "--lines=12", "--output=cat")
         return "".join(f"\n{address}:\n{machine.run(*command).stdout}" for address, machine in self.machines.items())
 
 

@@ -6,12 +6,13 @@ fail unless its own agent is meant to be down.
 
 import os
 import shutil
+import ssl
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from shoal.simulations.processes.agent_process import ExpectationFailed
-from tests.deploy.hosts import ADDRESSES, DEPLOY, DNS, N1, N2, N3, PRODUCTION, running_hosts
+from tests.deploy.hosts import ADDRESSES, DEPLOY, DNS, N1, N2, N3, PRODUCTION, TIMEOUT_S, running_hosts
 from tests.deploy.machine import running_machine, why_no_machine
 from tests.deploy.manual import Manual
 from tests.deploy.packages import build_current, build_release, download_systemd, repack_as_later, why_no_build
@@ -123,7 +124,10 @@ def test_hosts_without_the_package_restore_and_leave(package, hosts):
 
 @pytest.mark.parametrize("version", RELEASES)
 def test_unattended_upgrade_keeps_the_settings(version, released, package, hosts):
-    """The first host's shoal.toml is from `shoal init`, the second's is edited, and the third's is untouched."""
+    """The first host's shoal.toml is from `shoal init`, the second's is edited, and the third's is untouched.
+
+    All three have their own certificates, made with openssl as the release's guide says.
+    """
     has_socket = version != "0.2.0"
     set_up_released_cluster(hosts, released, Manual(RELEASES[version]), has_socket)
     ids = hosts.ids()
@@ -149,6 +153,7 @@ def test_unattended_upgrade_keeps_the_settings(version, released, package, hosts
     reboot(hosts, N3)
     assert hosts.ids() == ids
     check_options(hosts)
+    check_own_certificates(hosts)
 
     hosts.follow(N3, MANUAL, "Remove a host")
     check_purged(hosts, N3)
@@ -194,7 +199,7 @@ def set_up_released_cluster(hosts, package, manual, has_socket):
 def move_to_port_53(hosts, address):
     heading = "Port 53 and other sockets"
     with hosts.outage(address):
-        hosts.type(address, f"sed -i 's/127.0.0.1:8600/127.0.0.1:53/' {CONFIG}")
+        hosts.type(address, f"""echo 'dns = "127.0.0.1:53"' >>{CONFIG}""")  # it overrides the inherited address
         hosts.override(address, "shoal.socket", *MANUAL.blocks(DEPLOY, heading, "ini"))
         hosts.follow(address, MANUAL, heading)
         hosts.override(address, "shoal-resolved.service", *MANUAL.blocks(DNS, "systemd-resolved", "ini"))
@@ -209,6 +214,14 @@ def check_options(hosts):
         assert hosts.http_status(address) in (401, 403)
         assert hosts.http_status(address, token) == 200
     hosts.check_clients(*ADDRESSES)
+
+
+def check_own_certificates(hosts):
+    """Check that every host serves the certificate that the operator issued to it."""
+    for address in ADDRESSES:
+        with hosts.site.network.inside():
+            served = ssl.get_server_certificate((address, 4646), timeout=TIMEOUT_S)
+        assert served.strip() == hosts.type(address, "cat /etc/shoal/tls.crt")
 
 
 # --- events in a host's life ---

@@ -6,21 +6,21 @@ import shutil
 import ssl
 import time
 from contextlib import closing
-from http.client import HTTPConnection, HTTPSConnection
-from pathlib import Path
+from http.client import HTTPSConnection
 
 import pytest
 import yaml
 
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from tests.deploy.machine import why_no_machine
+from tests.deploy.manual import Manual
+from tests.deploy.monitor import DISCOVERY_TIMEOUT_S, MONITOR, boot_monitor, start_scraping, wait_for_targets
 from tests.deploy.site import Reader, running_site
 from tests.support import ROOT
 from tests.support.polling import wait_until
 
 PAGE = "".join((ROOT / "docs" / name).read_text() for name in ("production.md", "machines.md"))
-MONITOR = "10.0.0.9"
-DISCOVERY_TIMEOUT_S = 90.0
+TLS = "docs/tls.md"
 REVOCATION_BOUND_S = 5.0
 """How soon every node must reject a revoked token."""
 
@@ -34,35 +34,12 @@ def blocks(heading, language="sh"):
 def site(tmp_path):
     if reason := why_no_machine():
         pytest.skip(reason)
-    if shutil.which("openssl") is None:
-        pytest.skip("openssl is not installed")
     with running_site(tmp_path) as site:
         try:
             site.boot("10.0.0.1", "n1")
         except ExpectationFailed as error:
             pytest.skip(str(error))
         yield site
-
-
-def targets(site):
-    """Return the node, health and last error of each of Prometheus's targets, by address."""
-    with site.network.inside(), closing(HTTPConnection(MONITOR, 9090, timeout=10)) as connection:
-        try:
-            connection.request("GET", "/api/v1/targets?state=active")
-            found = json.load(connection.getresponse())["data"]["activeTargets"]
-        except (OSError, ValueError):  # it is still starting
-            return {}
-    assert all(target["scrapeUrl"].startswith("https://") for target in found)
-    return {one["labels"]["instance"]: (one["labels"]["node"], one["health"], one["lastError"]) for one in found}
-
-
-def wait_for_targets(site, hosts, health="up", error=""):
-    """Wait until Prometheus has exactly these targets, given as {last byte of the address: name}."""
-    expected = {f"10.0.0.{number}:4646": (name, health, error) for number, name in hosts.items()}
-    try:
-        wait_until("Prometheus has the expected targets", lambda: targets(site) == expected, DISCOVERY_TIMEOUT_S)
-    except ExpectationFailed:
-        assert targets(site) == expected, site.journals()
 
 
 def statuses(site, token):
@@ -91,23 +68,17 @@ def test_the_job_is_the_example():
 
 @pytest.mark.long
 @pytest.mark.end_to_end
-def test_the_page_sets_up_monitors_and_maintains_a_cluster(site):
-    if not Path("/lib/systemd/system/prometheus.service").exists():
-        pytest.skip("Debian's prometheus package is not installed")
+def test_the_page_sets_up_monitors_and_maintains_a_cluster(site, tmp_path_factory):
     if shutil.which("dig") is None:
         pytest.skip("dig is not installed")
     reader, hosts = Reader(site), {1: "n1", 2: "n2", 3: "n3"}
-    for address, name in (("10.0.0.2", "n2"), ("10.0.0.3", "n3"), (MONITOR, "monitor")):
+    for address, name in (("10.0.0.2", "n2"), ("10.0.0.3", "n3")):
         site.boot(address, name)
-    reader.paste(*blocks("Create the cluster"), *blocks("Issue certificates"), *blocks("Start the hosts"))
+    boot_monitor(site, tmp_path_factory.mktemp("prometheus"))
+    reader.paste(*blocks("Create the cluster"), *blocks("Start the hosts"))
     reader.paste(*blocks("Create an operator token"))
 
-    sign, reload = blocks("Monitor with Prometheus")
-    reader.paste(sign)
-    (job,) = blocks("Monitor with Prometheus", "yaml")
-    (site.machines[MONITOR].shared / "job").write_text(f"global:\n  scrape_interval: 1s\n{job}")
-    site.machines[MONITOR].output("install", "-m", "644", "/mnt/job", "/etc/prometheus/prometheus.yml")
-    reader.paste(reload)
+    start_scraping(reader, Manual())
     wait_for_targets(site, hosts)
     assert statuses(site, "") == {401}
 
@@ -122,15 +93,11 @@ def test_the_page_sets_up_monitors_and_maintains_a_cluster(site):
     hosts[5] = hosts.pop(3)
     wait_for_targets(site, hosts)
 
-    for address, machine in site.machines.items():
-        keys = machine.output("find", "/etc/shoal", "/root", "-name", "cluster.key", "-o", "-name", "operator.key")
-        assert keys == ("/etc/shoal/cluster.key" if address == "10.0.0.1" else "")
+    for address in site.machines.keys() - {MONITOR}:
+        keys = site.machines[address].output("find", "/etc/shoal", "/root", "-name", "*.key").split()
+        assert sorted(keys) == (["/etc/shoal/ca.key", "/etc/shoal/cluster.key"] if address == "10.0.0.1" else [])
     assert sorted(path.name for path in site.workdir.glob("*.key")) == ["ca.key", "operator.key"]
 
-    old_certificate = (site.workdir / "10.0.0.2.crt").read_text()
-    reader.paste(*blocks("Renew a certificate"))  # which also restarts a node that has a spent token
-    with site.network.inside():
-        assert ssl.get_server_certificate(("10.0.0.2", 4646), timeout=10) != old_certificate
     site.machines["10.0.0.4"].output("sh", "-ec", "rm /etc/shoal/join.token; systemctl restart shoal; shoal wait")
 
     old_token, (old_id,) = monitoring_token(site), monitoring_ids(reader)
@@ -153,8 +120,40 @@ def test_the_page_sets_up_monitors_and_maintains_a_cluster(site):
         assert "operator" in reader.shell(f"shoal token list --http https://10.0.0.{number}:4646")
 
     lookup = reader.paste(*blocks("Register a service"))
-    assert set(re.findall(r"^```sh\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)) <= set(reader.pasted)
     assert lookup.splitlines()[-1] == "10.0.0.2"
+
+    replace_the_signer(site, reader)
+    assert set(re.findall(r"^```sh\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)) <= set(reader.pasted)
+
+
+def replace_the_signer(site, reader):
+    """Lose the only signer, add a host, and check that it gets a certificate once another host has the key."""
+    site.power_off("10.0.0.1")
+    site.boot("10.0.0.6", "n6")
+    (add,) = blocks("Add a host")
+    reader.paste(add.replace("10.0.0.4", "10.0.0.6"))
+    probe = "shoal members --http https://10.0.0.6:4646 >&2 && echo served || true"
+    assert not reader.shell(probe)
+
+    reader.paste(*Manual().blocks(TLS, "Signers"))  # which also restarts a node that has a spent token
+    wait_until("the new host serves TLS", lambda: reader.shell(probe), DISCOVERY_TIMEOUT_S)
+
+
+@pytest.mark.long
+@pytest.mark.end_to_end
+def test_replacing_the_ca_gives_every_host_a_new_certificate(site):
+    reader = Reader(site)
+    site.boot("10.0.0.2", "n2")
+    site.boot("10.0.0.3", "n3")
+    reader.paste(*blocks("Create the cluster"), *blocks("Start the hosts"))
+    reader.paste(*Manual().blocks(TLS, "Replace the CA"))
+
+    def verified_by(ca):
+        probe = f"shoal health --live --ca-file {ca} --http https://$host:4646 >&2"
+        return reader.shell(f"for host in {' '.join(site.machines)}; do if {probe}; then echo $host; fi; done").split()
+
+    wait_until("the new CA verifies every host", lambda: verified_by("new/ca.pem") == list(site.machines))
+    assert verified_by("ca.pem") == []
 
 
 @pytest.mark.long

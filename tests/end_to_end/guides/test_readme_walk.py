@@ -235,7 +235,8 @@ def test_readme_installs_and_joins_two_machines(tmp_path: Path) -> None:
                 continue
             name = "n2" if "--join" in typed else "n1"
             machine = {"SHOAL_NAME": name, "SHOAL_DATA_DIR": f"{tmp_path}/{name}"}
-            machine |= {variable: f"127.0.0.1:{free_port()}" for variable in ("SHOAL_BIND", "SHOAL_HTTP")}
+            listeners = ("SHOAL_BIND", "SHOAL_HTTP", "SHOAL_CONSUL_HTTP", "SHOAL_DNS")
+            machine |= {variable: f"127.0.0.1:{free_port()}" for variable in listeners}
             running.append(Terminal(typed, source, environ | machine))
             if "pip install" in typed and "Successfully" not in running[-1].wait_for(INSTALLED):
                 pytest.skip("no packages to be had here")
