@@ -17,6 +17,7 @@ from typing import Any
 import trio
 
 from shoal.agent.activation import NO_SOCKETS, Inherited
+from shoal.agent.local_url import url_for_commands
 from shoal.agent.offering import offer_metrics
 from shoal.agent.reload import PrepareTls
 from shoal.agent.tls import AutomaticTls, ConfiguredTls, open_tls
@@ -48,6 +49,8 @@ class Listening:
     """Returns once requests are being served. Raises `InvalidRequest` if a library is missing."""
     requested: trio.Event
     """Set when a request is waiting for `load_apps`."""
+    url: str
+    """The URL of `http`, or of `consul_http` if that is the only listener."""
 
     async def load_apps_after(self, synced: Trigger) -> None:
         """Call `load_apps` once the node has synced, a request is waiting, or the join's head start is over.
@@ -193,4 +196,11 @@ async def open_listeners(
         nursery.start_soon(tls.run, shutdown)
 
     load_apps = partial(_load_apps, facade, config, http_app, consul_app)
-    return Listening(facade.http, consul_http, tls.prepare, load_apps, requested)
+    url = _describe_url(config, facade.http or consul_http)
+    return Listening(facade.http, consul_http, tls.prepare, load_apps, requested, url)
+
+
+def _describe_url(config: Config, listener: Address | None) -> str:
+    if config.loopback_plaintext and (local := url_for_commands(config, listener)):
+        return local
+    return f"{'https' if config.uses_tls else 'http'}://{listener}"

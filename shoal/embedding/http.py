@@ -3,7 +3,6 @@
 import trio
 
 from shoal.agent.http import start_http
-from shoal.agent.local_url import url_for_commands
 from shoal.api.facade import Facade
 from shoal.api.http.server.connection_limit import CONNECTIONS_MAX
 from shoal.node.config.config import Config
@@ -33,7 +32,4 @@ async def start(nursery: trio.Nursery, facade: Facade, config: Config) -> str:
         listening = await start_http(nursery, facade, config, trio.Event(), CONNECTIONS_MAX)
     except InvalidRequest as error:
         raise StartFailed(str(error)) from None
-    listener = listening.http or listening.consul_http
-    if config.loopback_plaintext and (url := url_for_commands(config, listener)):
-        return url
-    return f"{'https' if config.uses_tls else 'http'}://{listener}"
+    return listening.url
