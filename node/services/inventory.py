@@ -11,6 +11,7 @@ from typing import Literal, NamedTuple
 import trio
 
 from shoal.node.storage.services import CONFIGURED, NODE, Edit, Registered, encode_definition
+from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.check import Check, CheckKind, check_key, clip_text, maintenance_check, maintenance_id
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.parts import FACT_OVERHEAD, published_size
@@ -69,6 +70,8 @@ class Inventory:
     def __init__(self) -> None:
         self.services: dict[str, Service] = {}
         self.checks: dict[str, LocalCheck] = {}
+        self._check_ids: dict[str, dict[str, None]] = {}
+        """The keys of `checks` by service ID."""
         self._token_ids: dict[Registered, str] = {}
         self._usage: dict[bytes, Usage] = {}
         self._used = NOTHING
@@ -84,11 +87,8 @@ class Inventory:
             InvalidRequest: the quota would be exceeded.
         """
         named = {definition.id for definition in checks}
-        dropped = [
-            id
-            for id in self._checks_of(service.id)
-            if replace_checks and self.checks[id].definition is not None and id not in named
-        ]
+        replaced = self._checks_of(service.id) if replace_checks else []
+        dropped = [id for id in replaced if self.checks[id].definition is not None and id not in named]
         edit = self._plan_checks(checks, dropped, token_id, {service_key(service.id): _service_usage(service)})
         if self.services.get(service.id) != service or self._token_id("services", service.id) != token_id:
             edit.services[service.id] = service
@@ -215,7 +215,7 @@ class Inventory:
             raise NoSuchService(id)
 
     def _checks_of(self, service_id: str) -> list[str]:
-        return [id for id, local in self.checks.items() if local.check.service_id == service_id]
+        return list(self._check_ids.get(service_id, ()))
 
     def _definition(self, id: str) -> CheckDefinition | None:
         local = self.checks.get(id)
@@ -241,8 +241,13 @@ class Inventory:
 
     def put_check(self, local: LocalCheck) -> None:
         """Add a check, or replace it."""
-        self.checks[local.check.id] = local
-        self._set_usage(check_key(local.check.id), _check_usage(local.check, local.definition))
+        id, service_id = local.check.id, local.check.service_id
+        before = self.checks.get(id)
+        if before is not None and before.check.service_id != service_id:
+            discard_from(self._check_ids, before.check.service_id, id)
+        self.checks[id] = local
+        self._check_ids.setdefault(service_id, {})[id] = None
+        self._set_usage(check_key(id), _check_usage(local.check, local.definition))
 
     def drop_service(self, id: str) -> Service:
         """Remove a service, and return it."""
@@ -254,7 +259,7 @@ class Inventory:
         """Remove a check."""
         self._token_ids.pop(("checks", id), None)
         self._set_usage(check_key(id), NOTHING)
-        del self.checks[id]
+        discard_from(self._check_ids, self.checks.pop(id).check.service_id, id)
 
     def _set_usage(self, key: bytes, usage: Usage) -> None:
         before = self._usage.pop(key, NOTHING)
