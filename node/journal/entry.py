@@ -58,8 +58,15 @@ class Entry(NamedTuple):
 
     def fields(self) -> dict[str, Any]:
         """Return the fields to store, truncated, and without the optional ones that are empty."""
-        fields = self._asdict() | {"budget": None, "at": None, "evidence": [clip(line) for line in self.evidence]}
-        return {"name": ""} | {key: clip(one) if isinstance(one, str) else one for key, one in fields.items() if one}
+        fields: dict[str, Any] = {"name": ""}
+        for key, value in zip(self._fields, self, strict=True):
+            if value and isinstance(value, str):
+                fields[key] = clip(value)
+        if self.evidence:
+            fields["evidence"] = [clip(line) for line in self.evidence]
+        if self.until:
+            fields["until"] = self.until
+        return fields
 
 
 class Observation(NamedTuple):
@@ -109,7 +116,15 @@ class Page:
     whole_since: float
 
 
+def clip_all(texts: tuple[str, ...]) -> tuple[str, ...]:
+    """Apply `clip` to several texts. Usually they are short enough even together, which takes only one check."""
+    joined = "".join(texts)
+    return texts if clip(joined) == joined else tuple(map(clip, texts))
+
+
 def clip(text: str) -> str:
     """Truncate text to `FIELD_SIZE_MAX` bytes of valid UTF-8."""
+    if len(text) <= FIELD_SIZE_MAX and text.isascii():
+        return text
     data = text.encode(errors="replace")
     return data.decode() if len(data) <= FIELD_SIZE_MAX else data[: FIELD_SIZE_MAX - 3].decode(errors="ignore") + "..."

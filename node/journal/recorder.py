@@ -19,7 +19,7 @@ from shoal.node.transport.driver import Driver, MembersChanged, Rejected
 from shoal.node.view.completeness import Completeness
 from shoal.node.view.member_list import MemberList
 from shoal.protocol.address import format_host_port
-from shoal.protocol.catalog.check import SERF_HEALTH_ID, is_pending_id, maintenance_reason
+from shoal.protocol.catalog.check import SERF_HEALTH_ID, CheckStatus, is_pending_id, maintenance_reason
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind, OthersDropped
 from shoal.protocol.swim.values.evidence import NOTES, Cause
@@ -44,6 +44,7 @@ _TEXTS = {
     ServiceChangeKind.UPDATED: "was updated",
     ServiceChangeKind.DEREGISTERED: "was deregistered",
 }
+_STATUS_NAMES = {None: ""} | {status: status.value for status in CheckStatus}
 _MISSING = "it has not responded since this node started"
 _ACCUSING = (ChangeKind.SUSPECT, ChangeKind.FAILED)
 _GONE = {Status.FAILED: ChangeKind.FAILED, Status.LEFT: ChangeKind.LEAVE}
@@ -251,18 +252,20 @@ class Recorder:
         check = change.check
         if check.id == SERF_HEALTH_ID or is_pending_id(check.id):  # a copy of the member's status, and a placeholder
             return
-        previous, status = (
-            "" if one is None else "maintenance" if check.is_maintenance else one.value
-            for one in (change.previous, change.status)
-        )
+        previous, status = _STATUS_NAMES[change.previous], _STATUS_NAMES[change.status]
         if check.is_maintenance:
+            previous = "maintenance" if previous else ""
+            status = "maintenance" if status else ""
             text = "began" if status else "ended"
+            reason = maintenance_reason(check.notes) if status else ""
         else:
             text = f"is {status}" if status else "was removed"
+            reason = ""
         service = check.service_id if change.service is None else change.service.name
-        entry = Entry(CHECK, at, change.kind.value, check.name, text, check.id, change.node, service, check.service_id)
-        reason = maintenance_reason(check.notes) if check.is_maintenance and status else ""
-        entry = entry._replace(status=status, previous=previous, reason=reason)
+        names = check.id, change.node, service, check.service_id
+        entry = Entry(
+            CHECK, at, change.kind.value, check.name, text, *names, status=status, previous=previous, reason=reason
+        )
         self._observe(entry, change.node_id, "" if status else None, is_new=not previous)
 
     def _observe(

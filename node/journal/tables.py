@@ -18,6 +18,8 @@ from hashlib import blake2b
 from itertools import chain
 from typing import Any
 
+import msgspec
+
 from shoal.node.journal.baseline import Known, compare, describe_missing
 from shoal.node.journal.entry import (
     ADMIN,
@@ -31,7 +33,7 @@ from shoal.node.journal.entry import (
     Page,
     Retention,
     Search,
-    clip,
+    clip_all,
 )
 from shoal.node.runtime.host import wall_time
 
@@ -47,7 +49,6 @@ CHUNK_MAX = 500
 _LISTED = "id IN (SELECT value FROM json_each(?))"
 _KIND, _NAME, _NODE = (f"json_extract(body, '$[{Known._fields.index(one)}]')" for one in ("kind", "name", "node"))
 """Fields of a row of the baseline."""
-_encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
 class Tables:
@@ -103,29 +104,42 @@ class Tables:
 
     def _observe_chunk(self, observations: Sequence[Observation], retention: Retention) -> None:
         keys = {seen.subject: _subject_key(seen.subject) for seen in observations if seen.subject}
-        selection, ids = f"FROM baseline WHERE {_LISTED}", _encode(list(keys.values()))
-        baseline = {key: Known(*body) for key, body in self._select(selection, ids)}
+        found = self._select(f"FROM baseline WHERE {_LISTED}", _encode(list(keys.values())))
+        stored = {key: Known(*body) for key, body in found}
+        baseline = stored.copy()
         free = retention.size * BASELINE_SHARE - self._size("baseline")
-        rows: dict[int, tuple[Any, ...]] = {}
+        epochs: dict[int, int] = {}
         entries = []
         for seen in observations:
             entry, key = seen.entry, keys.get(seen.subject, 0)
             known = baseline.pop(key, None)
-            rows.pop(key, None)
             if seen.subject and seen.version is not None:
                 if known or free > 0 or entry.budget is MEMBER:
-                    baseline[key] = Known(entry.status, seen.version, entry.budget.kind, *map(clip, entry.names))
-                    body = _encode(baseline[key])
-                    size = _row_size(body) * 5 // 4  # random keys leave pages partly empty
-                    rows[key] = (key, size, seen.epoch, body)
-                    free -= 0 if known else size
+                    baseline[key] = Known(entry.status, seen.version, entry.budget.kind, *clip_all(entry.names))
+                    epochs[key] = seen.epoch
+                    free -= 0 if known else _baseline_size(_encode(baseline[key]))
                 elif seen.is_late:  # a full baseline cannot tell whether this is news
                     continue
             if news := compare(seen, known):
                 entries.append(news)
-        self._execute(f"DELETE {selection}", (ids,))
-        self._insert("baseline", list(rows.values()))
+        self._update_baseline(stored, baseline, epochs)
         self.add(entries)
+
+    def _update_baseline(self, before: dict[int, Known], after: dict[int, Known], epochs: dict[int, int]) -> None:
+        """Write the differences between two versions of some rows. After a restart, most only get a new epoch."""
+        outdated = [key for key, known in before.items() if after.get(key) != known]
+        self._execute(f"DELETE FROM baseline WHERE {_LISTED}", (_encode(outdated),))
+        rows = []
+        unchanged: dict[int, list[int]] = {}
+        for key, known in after.items():
+            if known == before.get(key):
+                unchanged.setdefault(epochs[key], []).append(key)
+            else:
+                body = _encode(known)
+                rows.append((key, _baseline_size(body), epochs[key], body))
+        self._insert("baseline", rows)
+        for epoch, keys in unchanged.items():
+            self._execute(f"UPDATE baseline SET epoch = ? WHERE {_LISTED}", (epoch, _encode(keys)))
 
     def remove_missing(self, epoch: int, spared: Collection[str], now: float) -> None:
         """Record the disappearance of what has not been observed in this epoch, except on the `spared` nodes."""
@@ -222,6 +236,10 @@ class Tables:
         return int(self._execute("SELECT size FROM usage WHERE name = ?", (table,)).fetchone()[0])
 
 
+def _encode(value: object) -> str:
+    return msgspec.json.encode(value).decode()
+
+
 def _time_key(at: float) -> int:
     """Return the first key of a millisecond. Like the API's timestamps, it rounds to microseconds and truncates."""
     return (round(min(max(at, 0.0), TIME_MAX_S) * 1e6) // 1000) << SERIAL_BITS
@@ -237,7 +255,12 @@ def _subject_key(subject: str) -> int:
 
 def _name_list(*names: str) -> str:
     """Join names so that the list of one name is a substring of every list that has it."""
-    return "\n".join(("", *dict.fromkeys(clip(name).lower().replace("\0", " ") for name in names if name), ""))
+    distinct = dict.fromkeys(map(str.lower, filter(None, clip_all(names))))
+    return "\n".join(("", *distinct, "")).replace("\0", " ")
+
+
+def _baseline_size(body: str) -> int:
+    return _row_size(body) * 5 // 4  # random keys leave pages partly empty
 
 
 def _row_size(text: str) -> int:
