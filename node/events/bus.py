@@ -18,7 +18,7 @@ from operator import attrgetter
 
 import trio
 
-from shoal.node.events.event import KIND_OF, MEMBERS, AnyChange, ChangeBatch, Event, EventKind, Kinds, UserEvent
+from shoal.node.events.event import KIND_OF, MEMBERS, USER, AnyChange, ChangeBatch, Event, EventKind, Kinds, UserEvent
 from shoal.node.events.member_times import MemberTimes
 from shoal.node.runtime.host import wall_time
 from shoal.protocol.swim.effects import Change, Changed, ChangeKind
@@ -89,11 +89,12 @@ class EventBus:
         """Publish a change that happened at the given Unix time."""
         kind = KIND_OF[type(change)]
         ring = self._rings[kind]
-        count_max = USER_RING_MAX if kind is EventKind.USER else RING_MAX
+        count_max = USER_RING_MAX if kind in USER else RING_MAX
         ring.size += _size(change)
         while len(ring.events) >= count_max or ring.size > USER_RING_SIZE_MAX:
             evicted = ring.events.popleft()
-            ring.size -= _size(evicted.change)
+            if ring.size:
+                ring.size -= _size(evicted.change)
             ring.evicted_count += 1
             ring.floor, ring.whole_since = evicted.index, evicted.at
         self._newest += 1
@@ -125,8 +126,9 @@ class EventBus:
 
     def wake(self, kind: EventKind) -> None:
         """Wake the readers of a kind."""
-        for kinds in [kinds for kinds in self._waiters if kind in kinds]:
-            self._waiters.pop(kinds).set()
+        for kinds in tuple(self._waiters):
+            if kind in kinds:
+                self._waiters.pop(kinds).set()
 
     # --- reading --------------------------------------------------------------------------------
 

@@ -5,11 +5,17 @@ The index is a sorted list, so that a binary search finds both an address and an
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterator, Mapping
+from functools import lru_cache
 from typing import NamedTuple
 
 from shoal.protocol.address import pack_host
 from shoal.protocol.catalog.dns import lan_addresses
 from shoal.protocol.ulid import MemberId
+
+PACKED_HOSTS_MAX = 1_024
+"""Addresses whose packed form is cached. The instances of a node tend to share one, and parsing it is slow."""
+
+_pack_host = lru_cache(PACKED_HOSTS_MAX)(pack_host)
 
 
 class Holder(NamedTuple):
@@ -37,7 +43,9 @@ class AddressIndex:
     def put(self, owner: MemberId, service_id: str, name: str, address: str, tagged: Mapping[str, str]) -> None:
         """Replace the addresses of an instance, or of the node itself if `service_id` is empty."""
         self.remove(owner, service_id)
-        packed = {pack_host(address) if address else b"", *lan_addresses(tagged).values()} - {b""}
+        if not (address or tagged):
+            return
+        packed = {_pack_host(address) if address else b"", *lan_addresses(tagged).values()} - {b""}
         holders = tuple(
             Holder(len(one), one.hex(), bool(service_id), len(name), name, owner, service_id) for one in packed
         )

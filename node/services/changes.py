@@ -7,6 +7,7 @@ stays listed, so its failure is reported as a change of its serfHealth check.
 """
 
 from collections.abc import Callable, Iterator
+from functools import lru_cache
 
 import trio
 
@@ -15,6 +16,10 @@ from shoal.node.services.listings import Listings
 from shoal.protocol.ulid import format_ulid
 
 REPORTS_PER_ITERATION = 128
+FORMATTED_IDS_MAX = 256
+"""Node IDs whose text is cached, so that the events of one node share it."""
+
+_format_id = lru_cache(FORMATTED_IDS_MAX)(format_ulid)
 
 OnChange = Callable[[ServiceChange | CheckChange], None]
 
@@ -41,17 +46,18 @@ def _pop_service(listings: Listings) -> ServiceChange | None:
     (owner, id), before = listings.services_before.popitem(last=False)
     now = listings.listed_service(owner, id)
     if now is None:
-        return None if before is None else ServiceChange(ServiceChangeKind.DEREGISTERED, format_ulid(owner), *before)
+        return None if before is None else ServiceChange(ServiceChangeKind.DEREGISTERED, _format_id(owner), *before)
     if before is None:
-        return ServiceChange(ServiceChangeKind.REGISTERED, format_ulid(owner), *now)
-    return None if before[1] == now[1] else ServiceChange(ServiceChangeKind.UPDATED, format_ulid(owner), *now)
+        return ServiceChange(ServiceChangeKind.REGISTERED, _format_id(owner), *now)
+    return None if before[1] == now[1] else ServiceChange(ServiceChangeKind.UPDATED, _format_id(owner), *now)
 
 
 def _pop_check(listings: Listings) -> CheckChange | None:
     (owner, id), before = listings.checks_before.popitem(last=False)
     now = listings.listed_check(owner, id)
-    previous, status = (None if listed is None else listed.check.status for listed in (before, now))
+    previous = None if before is None else before.check.status
+    status = None if now is None else now.check.status
     last = now or before
     if last is None or previous is status:
         return None
-    return CheckChange(format_ulid(owner), last.node, last.service, last.check, previous, status)
+    return CheckChange(_format_id(owner), last.node, last.service, last.check, previous, status)

@@ -175,9 +175,9 @@ class Listings:
 
     def _update_pending(self, owner: MemberId, scopes: list[str]) -> None:
         """Add, change or remove the placeholder checks of some scopes."""
-        checks = self.nodes[owner].checks
+        checks, completeness = self.nodes[owner].checks, self._completeness(owner)
         for scope in scopes:
-            id, status = pending_id(scope), self._completeness(owner).pending_status(scope)
+            id, status = pending_id(scope), completeness.pending_status(scope)
             if status is not (checks[id].value.status if id in checks else CheckStatus.PASSING):
                 self._store_check(owner, id, None if status is CheckStatus.PASSING else pending_check(scope, status))
 
@@ -233,9 +233,11 @@ class Listings:
         if not self._tracks_changes or not (services or checks):
             return
         for id in services:
-            self.services_before.setdefault((owner, id), self.listed_service(owner, id))
+            if (owner, id) not in self.services_before:
+                self.services_before[owner, id] = self.listed_service(owner, id)
         for id in checks:
-            self.checks_before.setdefault((owner, id), self.listed_check(owner, id))
+            if (owner, id) not in self.checks_before:
+                self.checks_before[owner, id] = self.listed_check(owner, id)
         self.changed.set()
 
 

@@ -107,11 +107,14 @@ class TopicIndex:
     def touch(self, topics: Iterable[Topic], sources: Iterable[Topic] = ()) -> int:
         """Assign the next index to some topics and sources, wake their waiters, and return it."""
         self.newest += 1
-        for topic in dict.fromkeys(topics):
-            self._assign(topic)
-            self._end_waiting(topic)
+        for topic in topics:
+            self._changed[topic] = self.newest
+            self._changed.move_to_end(topic)
+            if topic in self._waiting:
+                self._end_waiting(topic)
         for source in sources:
-            self._assign(source)
+            self._changed[source] = self.newest
+            self._changed.move_to_end(source)
             self._source_changed = self.newest
             for topic in tuple(self._waiting_on.get(source, ())):
                 self._end_waiting(topic)
@@ -119,10 +122,6 @@ class TopicIndex:
             _, index = self._changed.popitem(last=False)
             self.floor = max(self.floor, index)
         return self.newest
-
-    def _assign(self, topic: Topic) -> None:
-        self._changed[topic] = self.newest
-        self._changed.move_to_end(topic)
 
     def touch_all(self) -> None:
         """Assign the next index to every topic, and wake all waiters."""

@@ -99,11 +99,13 @@ class CheckDigests:
 
     def _count(self, id: str, summary: _Summary, change: int) -> None:
         scope, token, status = summary
-        if scope != NODE_SCOPE and status is not CheckStatus.PASSING:
-            self.failing ^= make_token(id, _STATUSES.index(status))
         if digest := self._digests.pop(scope, 0) ^ token:
             self._digests[scope] = digest
-        if status is not CheckStatus.PASSING and (count := self._counts.pop((scope, status), 0) + change):
+        if status is CheckStatus.PASSING:
+            return
+        if scope != NODE_SCOPE:
+            self.failing ^= make_token(id, _STATUSES.index(status))
+        if count := self._counts.pop((scope, status), 0) + change:
             self._counts[scope, status] = count
 
     def digest(self, scope: str) -> int:
@@ -116,7 +118,10 @@ class CheckDigests:
 
     def status(self, scope: str) -> CheckStatus:
         """Return the worst status among the checks of a scope and those of the node."""
-        return worst(one for one in _STATUSES if (scope, one) in self._counts or (NODE_SCOPE, one) in self._counts)
+        for status in reversed(_STATUSES):
+            if (scope, status) in self._counts or (NODE_SCOPE, status) in self._counts:
+                return status
+        return CheckStatus.PASSING
 
 
 def worst(statuses: Iterable[CheckStatus]) -> CheckStatus:
@@ -236,10 +241,16 @@ class Completeness:
 
     def _update(self, scope: str, risk: CheckStatus) -> None:
         manifests = self._manifests.get(scope)
-        if manifests is None or any(self._matches(scope, manifest) for manifest in manifests):
+        if manifests is None or self._matches_any(scope, manifests):
             self._pending.pop(scope, None)
         else:
             self._pending[scope] = worst((self.pending_status(scope), risk))
+
+    def _matches_any(self, scope: str, manifests: tuple[Manifest, ...]) -> bool:
+        for manifest in manifests:  # noqa: SIM110  # a generator would cost more than the comparison
+            if self._matches(scope, manifest):
+                return True
+        return False
 
     def _matches(self, scope: str, manifest: Manifest) -> bool:
         if self._is_external:
@@ -248,5 +259,8 @@ class Completeness:
             return False
         if scope == NODE_SCOPE:
             return manifest.failing in (0, self._digests.failing)
-        node_stamp = max((held.node_stamp for held in self._manifests.get(NODE_SCOPE, ())), default=0)
-        return NODE_SCOPE not in self._pending and node_stamp >= manifest.node_stamp
+        if NODE_SCOPE in self._pending:
+            return False
+        if not manifest.node_stamp:
+            return True
+        return any(held.node_stamp >= manifest.node_stamp for held in self._manifests.get(NODE_SCOPE, ()))
