@@ -6,9 +6,13 @@ An embedded node never pauses it, because the collector belongs to the program.
 
 import gc
 
+YOUNG_OBJECTS_MAX = 5_000
+"""Net allocations between two collections. With Python 3.11's 700, loading a large catalog causes many full ones."""
+
 
 def resume_gc() -> None:
     """End a pause, if there is one, and exempt all existing objects from later collections, even those at exit."""
     if not gc.isenabled():
         gc.freeze()
+        gc.set_threshold(YOUNG_OBJECTS_MAX)
         gc.enable()
