@@ -240,7 +240,7 @@ class Components:
         nursery.start_soon(self._state.files.run)
         nursery.start_soon(self._state.tokens.run)
         nursery.start_soon(self.services.run)
-        nursery.start_soon(self.catalog.run)
+        nursery.start_soon(self.catalog.run, lambda: self.completeness.is_readable, self.history.wait_for_capacity)
         nursery.start_soon(self.completeness.run)
         nursery.start_soon(self.external.run)
         nursery.start_soon(idle_loop.serve, self.driver)
@@ -248,7 +248,7 @@ class Components:
         # After the last checkpoint, so that the caller can attach a journal before any event is delivered.
         nursery.start_soon(self.messaging.events.run)
         journal_nursery.start_soon(self.history.run)
-        nursery.start_soon(self._recorder.run)
+        nursery.start_soon(self._recorder.run, self.catalog.wait_reported)
         nursery.start_soon(self.keyring.run)
         nursery.start_soon(self.revoker.run)
         nursery.start_soon(self.join_tokens.run)

@@ -8,6 +8,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from math import inf
 
 import trio
 
@@ -33,7 +34,11 @@ SLOW_APPEND_S = 1.0
 """If the last append takes this long, a stopping node skips the transaction, which would take four times as long."""
 RETRY_S = 5.0
 QUEUE_MAX = 16_384
-"""Unwritten entries of each budget: about 8 MB, and more than a sync delivers between two writes."""
+"""Unwritten entries of each budget: about 8 MB."""
+QUEUE_HIGH = QUEUE_MAX * 3 // 4
+"""From this many entries of one budget, `wait_for_capacity` waits for the next write."""
+CAPACITY_WAIT_S = 5.0
+"""How long it waits for one write, so that a stalled disk does not hold up events."""
 TOUCH_S = 10.0
 """How often an idle node marks the file, and so how precisely the time of a crash is known."""
 PAUSE_MIN_S = 3 * TOUCH_S
@@ -72,6 +77,8 @@ class Journal:
         """The arguments of a `settle` that is not written yet."""
         self._is_due = trio.Event()
         self._has_unsaved = trio.Event()
+        self._written = trio.Event()
+        self._capacity_deadline = inf
         self._lock = trio.Lock()
         self.record(Observation(Entry(AGENT, self._started_at, "agent-start", node_name, f"started Shoal {VERSION}")))
 
@@ -90,6 +97,14 @@ class Journal:
             self._is_due.set()
         else:
             self._has_unsaved.set()
+
+    async def wait_for_capacity(self) -> None:
+        """Wait for the next write if the queue is nearly full. Call it between batches of many observations."""
+        if self.failure or max(self._counts.values(), default=0) < QUEUE_HIGH:
+            return
+        self._capacity_deadline = min(self._capacity_deadline, trio.current_time() + CAPACITY_WAIT_S)
+        with trio.move_on_at(self._capacity_deadline):
+            await self._written.wait()
 
     def record_action(self, event: str, name: str, text: str, *, id: str = "", is_routine: bool = False) -> None:
         """Queue an administrative action and who requested it. No argument may contain a secret.
@@ -228,6 +243,9 @@ class Journal:
             if self.failure:
                 _log.info("the journal is being written again")
             self.failure = ""
+        self._written.set()
+        self._written = trio.Event()
+        self._capacity_deadline = inf
 
     async def _write(self, stopped_at: float | None) -> None:
         batch, counts, gaps, settled = self._queue.copy(), self._counts.copy(), self._gaps.copy(), self._settled

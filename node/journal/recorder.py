@@ -3,7 +3,7 @@
 User events, check output and the values of tags and metadata are left out, because they may contain secrets.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from zlib import crc32
 
 import trio
@@ -83,14 +83,14 @@ class Recorder:
 
     # --- catching up ----------------------------------------------------------------------------
 
-    async def run(self) -> None:
-        """Record the changes that raise no event, until canceled."""
+    async def run(self, wait_reported: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint) -> None:
+        """Record the changes that raise no event, until canceled. `wait_reported` is `Catalog.wait_reported`."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._observe_gone_members)
             nursery.start_soon(self._follow_isolation)
-            await self._follow_syncs()
+            await self._follow_syncs(wait_reported)
 
-    async def _follow_syncs(self) -> None:
+    async def _follow_syncs(self, wait_reported: Callable[[], Awaitable[None]]) -> None:
         """After the start and after each rejoin, wait for the cluster's state and record what has disappeared."""
         while True:
             with trio.CancelScope() as self._following:
@@ -98,6 +98,7 @@ class Recorder:
                     self._is_catching_up = True
                     await self._sync.wait_changed()
                 await trio.sleep(REPORT_S)
+                await wait_reported()
                 self._is_catching_up = False
                 await self._settle()
                 await trio.sleep_forever()

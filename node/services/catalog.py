@@ -5,14 +5,14 @@ listed, and `changes` reports what changed.
 """
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import TypeVar
 
 import trio
 
 from shoal.node.clock import unix_ms
-from shoal.node.services.changes import OnChange, report_changes
+from shoal.node.services.changes import ChangeReporter, OnChange
 from shoal.node.services.external_entries import AHEAD_MAX_MS, ExternalEntries
 from shoal.node.services.listings import Listings, NodeFacts
 from shoal.node.services.node_list import NodeList
@@ -48,7 +48,7 @@ class Catalog:
         *,
         on_change: OnChange | None = None,
     ) -> None:
-        """`on_change` is called from `run` for each visible change (`node.services.changes`)."""
+        """While `run` runs, `on_change` is called for each visible change (`node.services.changes`)."""
         self.listings = Listings(first_index, tracks_changes=on_change is not None)
         self.topics = self.listings.topics
         self.external = ExternalEntries()
@@ -56,14 +56,23 @@ class Catalog:
         self.removals = RemovalQueue()
         self._membership = membership
         self._unix_ms = unix_ms
-        self._on_change = on_change
+        self._reporter = None if on_change is None else ChangeReporter(self.listings, on_change)
 
-    async def run(self) -> None:
-        """Report changes and perform deferred removals, until canceled."""
+    async def run(
+        self,
+        is_readable: Callable[[], bool] = lambda: True,
+        wait_for_capacity: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint_if_cancelled,
+    ) -> None:
+        """Report changes and perform deferred removals, until canceled. The arguments are for `ChangeReporter.run`."""
         async with trio.open_nursery() as nursery:
-            if self._on_change is not None:
-                nursery.start_soon(report_changes, self.listings, self._on_change)
+            if self._reporter is not None:
+                nursery.start_soon(self._reporter.run, is_readable, wait_for_capacity)
             await self.removals.run()
+
+    async def wait_reported(self) -> None:
+        """Wait until the changes that were deferred during a load have been reported."""
+        if self._reporter is not None:
+            await self._reporter.wait_caught_up()
 
     # --- reads ----------------------------------------------------------------------------------
 

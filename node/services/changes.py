@@ -4,18 +4,27 @@ A report compares the listings with what they showed before the current loop ite
 reader could see are therefore never reported, such as a placeholder check between two facts of one datagram. When a
 node disappears from the listings, its services are reported as deregistered and its checks as removed. A failed member
 stays listed, so its failure is reported as a change of its serfHealth check.
+
+While a starting node loads a large catalog, its readers wait for the facts but not for the reports. The reports are
+therefore deferred until the load ends. If an entry changes again in the meantime, its first change is reported at once,
+so deferring merges no changes, except those of placeholder checks.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from functools import lru_cache
 
 import trio
 
-from shoal.node.events.event import CheckChange, ServiceChange, ServiceChangeKind
-from shoal.node.services.listings import Listings
-from shoal.protocol.ulid import format_ulid
+from shoal.node.events.event import CheckChange, EventKind, ServiceChange, ServiceChangeKind
+from shoal.node.services.listings import ListedService, Listings
+from shoal.protocol.catalog.check import is_pending_id
+from shoal.protocol.catalog.listed import ListedCheck
+from shoal.protocol.ulid import MemberId, format_ulid
 
 REPORTS_PER_ITERATION = 128
+LOAD_CHANGES_MIN = 32
+"""This many changes at once begin a load, which lasts while as many follow in every `LOAD_POLL_S`."""
+LOAD_POLL_S = 0.2
 FORMATTED_IDS_MAX = 256
 """Node IDs whose text is cached, so that the events of one node share it."""
 
@@ -24,15 +33,63 @@ _format_id = lru_cache(FORMATTED_IDS_MAX)(format_ulid)
 OnChange = Callable[[ServiceChange | CheckChange], None]
 
 
-async def report_changes(listings: Listings, on_change: OnChange) -> None:
-    """Call `on_change` for each change, until canceled."""
-    while True:
-        await listings.changed.wait()
-        listings.changed = trio.Event()
-        for count, change in enumerate(pop_changes(listings), 1):
-            on_change(change)
-            if count % REPORTS_PER_ITERATION == 0:
-                await trio.lowlevel.checkpoint()
+class ChangeReporter:
+    """Calls `on_change` for each change of the listings."""
+
+    def __init__(self, listings: Listings, on_change: OnChange) -> None:
+        self._listings = listings
+        self._on_change = on_change
+        self._caught_up = trio.Event()
+        self._caught_up.set()
+
+    async def run(self, is_readable: Callable[[], bool], wait_for_capacity: Callable[[], Awaitable[None]]) -> None:
+        """Report changes until canceled.
+
+        Args:
+            is_readable: Returns False while readers wait for the node's first sync.
+            wait_for_capacity: Called between two batches of reports, to let their receivers catch up.
+        """
+        listings = self._listings
+        while True:
+            await listings.changed.wait()
+            listings.changed = trio.Event()
+            backlog = len(listings.services_before) + len(listings.checks_before)
+            if backlog >= LOAD_CHANGES_MIN and not is_readable():
+                self._caught_up = trio.Event()
+                listings.on_overwrite = self._report_early
+                await self._wait_for_load(is_readable)
+            for count, change in enumerate(pop_changes(listings), 1):
+                self._on_change(change)
+                if count % REPORTS_PER_ITERATION == 0:
+                    listings.on_overwrite = self._report_early
+                    await wait_for_capacity()
+                    await trio.lowlevel.checkpoint()
+            listings.on_overwrite = None
+            self._caught_up.set()
+
+    async def wait_caught_up(self) -> None:
+        """Wait until the changes that were deferred during a load have been reported."""
+        await self._caught_up.wait()
+
+    async def _wait_for_load(self, is_readable: Callable[[], bool]) -> None:
+        """Wait until the node can serve reads, or until facts stop arriving in bulk."""
+        topics = self._listings.topics
+        while not is_readable():
+            before = topics.newest
+            await trio.sleep(LOAD_POLL_S)
+            if topics.newest - before < LOAD_CHANGES_MIN:
+                return
+
+    def _report_early(self, kind: EventKind, owner: MemberId, id: str) -> None:
+        """Report a change of the backlog that another is about to replace."""
+        listings = self._listings
+        change: ServiceChange | CheckChange | None = None
+        if kind is EventKind.SERVICE:
+            change = _service_change(listings, owner, id, listings.services_before.pop((owner, id)))
+        elif not is_pending_id(id):
+            change = _check_change(listings, owner, id, listings.checks_before.pop((owner, id)))
+        if change is not None:
+            self._on_change(change)
 
 
 def pop_changes(listings: Listings) -> Iterator[ServiceChange | CheckChange]:
@@ -44,6 +101,10 @@ def pop_changes(listings: Listings) -> Iterator[ServiceChange | CheckChange]:
 
 def _pop_service(listings: Listings) -> ServiceChange | None:
     (owner, id), before = listings.services_before.popitem(last=False)
+    return _service_change(listings, owner, id, before)
+
+
+def _service_change(listings: Listings, owner: MemberId, id: str, before: ListedService | None) -> ServiceChange | None:
     now = listings.listed_service(owner, id)
     if now is None:
         return None if before is None else ServiceChange(ServiceChangeKind.DEREGISTERED, _format_id(owner), *before)
@@ -54,6 +115,10 @@ def _pop_service(listings: Listings) -> ServiceChange | None:
 
 def _pop_check(listings: Listings) -> CheckChange | None:
     (owner, id), before = listings.checks_before.popitem(last=False)
+    return _check_change(listings, owner, id, before)
+
+
+def _check_change(listings: Listings, owner: MemberId, id: str, before: ListedCheck | None) -> CheckChange | None:
     now = listings.listed_check(owner, id)
     previous = None if before is None else before.check.status
     status = None if now is None else now.check.status

@@ -9,11 +9,12 @@ without knowing about manifests (`protocol.catalog.manifest`).
 """
 
 from collections import OrderedDict
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
 import trio
 
+from shoal.node.events.event import EventKind
 from shoal.node.services.address_index import AddressIndex
 from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, SERVICES, Topic, TopicIndex
 from shoal.protocol.bounded import discard_from
@@ -77,6 +78,8 @@ class Listings:
         self.checks_before: OrderedDict[tuple[MemberId, str], ListedCheck | None] = OrderedDict()
         """What was listed before the changes that `node.services.changes` has not reported yet."""
         self.changed = trio.Event()
+        self.on_overwrite: Callable[[EventKind, MemberId, str], None] | None = None
+        """Called just before a service or check changes again, if its last change has not been reported."""
 
     def node(self, id: MemberId, *, is_external: bool = False) -> NodeFacts:
         """Return the stored facts of a node, adding it if it is unknown."""
@@ -233,9 +236,13 @@ class Listings:
         if not self._tracks_changes or not (services or checks):
             return
         for id in services:
+            if self.on_overwrite is not None and (owner, id) in self.services_before:
+                self.on_overwrite(EventKind.SERVICE, owner, id)
             if (owner, id) not in self.services_before:
                 self.services_before[owner, id] = self.listed_service(owner, id)
         for id in checks:
+            if self.on_overwrite is not None and (owner, id) in self.checks_before:
+                self.on_overwrite(EventKind.CHECK, owner, id)
             if (owner, id) not in self.checks_before:
                 self.checks_before[owner, id] = self.listed_check(owner, id)
         self.changed.set()

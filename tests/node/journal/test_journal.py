@@ -66,6 +66,25 @@ async def test_the_file_shrinks_to_its_limit(path, lines):
     assert MIB / 2 < path.stat().st_size <= MIB
 
 
+async def test_a_producer_that_waits_for_capacity_loses_nothing(path, nursery, monkeypatch):
+    for name, value in (("QUEUE_MAX", 8), ("QUEUE_HIGH", 6), ("SPOOLED_MAX", 2), ("BATCH_S", 0)):
+        monkeypatch.setattr(module, name, value)
+    journal = start(path)
+    nursery.start_soon(journal.run)
+    for number in range(14):
+        add(journal, CHECK, f"c{number}")
+        await journal.wait_for_capacity()
+    assert len(await read(journal, "check")) == 14
+
+
+async def test_a_stalled_write_delays_a_producer_only_once(path, autojump_clock, monkeypatch):
+    monkeypatch.setattr(module, "QUEUE_HIGH", 1)
+    journal = start(path)
+    for _ in range(3):
+        await journal.wait_for_capacity()
+    assert trio.current_time() == module.CAPACITY_WAIT_S
+
+
 async def test_a_full_baseline_stays_bounded_and_reports_nothing_twice(path):
     for _ in range(2):
         journal, began = start(path), time.time()

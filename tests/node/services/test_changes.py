@@ -3,10 +3,12 @@
 from dataclasses import replace
 
 import pytest
+import trio
 import trio.testing
 
 from shoal.node.events.event import ServiceChange
 from shoal.node.services.catalog import Catalog
+from shoal.node.services.changes import LOAD_CHANGES_MIN, LOAD_POLL_S
 from shoal.node.services.publisher import ServicePublisher
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.service import Service
@@ -55,6 +57,43 @@ async def rig(nursery):
     rig = Rig()
     nursery.start_soon(rig.catalog.run)
     return rig
+
+
+def load(rig, batch):
+    """Deliver enough services to count as a load."""
+    for number in range(LOAD_CHANGES_MIN):
+        id = f"s{batch}-{number}"
+        rig.catalog.apply_fact(SUBJECT.id, sign_fact(SUBJECT, b"s" + id.encode(), 1, Service(id, "db").encode()))
+
+
+@pytest.mark.parametrize("ends_with", ["sync", "silence"])
+async def test_reports_wait_for_the_end_of_a_load(nursery, autojump_clock, ends_with):
+    rig, synced = Rig(), trio.Event()
+    nursery.start_soon(rig.catalog.run, synced.is_set)
+    for batch in range(4):
+        load(rig, batch)
+        await trio.sleep(LOAD_POLL_S * 0.6)
+    assert not rig.changes
+    if ends_with == "sync":
+        synced.set()
+    with trio.fail_after(LOAD_POLL_S * (1 if ends_with == "sync" else 2)):
+        await rig.catalog.wait_reported()
+    assert len(rig.changes) == 4 * LOAD_CHANGES_MIN
+
+
+async def test_a_load_merges_no_changes(nursery, autojump_clock):
+    rig = Rig()
+    nursery.start_soon(rig.catalog.run, lambda: False)
+    load(rig, 0)
+    seen = []
+    for port, status in ((80, PASSING), (81, CRITICAL), (81, PASSING)):
+        rig.register(port, status)
+        seen += await rig.reports()
+    await rig.catalog.wait_reported()
+    seen += await rig.reports()
+    assert (seen.count("REGISTERED"), seen.count("UPDATED")) == (LOAD_CHANGES_MIN + 1, 1)
+    checks = [one[1:] for one in seen if isinstance(one, tuple)]
+    assert checks == [(None, PASSING), (PASSING, CRITICAL), (CRITICAL, PASSING)]
 
 
 async def test_only_visible_changes_are_reported(rig):
