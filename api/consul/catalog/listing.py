@@ -44,7 +44,10 @@ COORDINATES: Final = TopicWatch("coordinates")
 LARGE_SIZE: Final = 64 * 1_024
 """Bytes from which watchers share a body after it has become outdated."""
 REUSE_S_PER_BYTE: Final = 1e-6
-"""For how long they share it: about ten times as long as it takes to build."""
+"""For how long they share a very large body, which is expensive both to build and to send to each of them."""
+FULL_REUSE_FACTOR: Final = 16
+"""The time per byte rises with the size, up to this multiple of `LARGE_SIZE`. Watchers of a service with 200 instances
+(200 KB) thus get up to 25 changes per second without delay."""
 
 EMPTY_BODY: Final = re.compile(rb'(\[\s*]|{\s*}|null|{\s*"Node":\s*null,.*)\s*', re.DOTALL)
 """The ways in which a listing says that nothing matches. Filters run during encoding, so only the body tells."""
@@ -191,7 +194,8 @@ class Lister(Handlers):
         content = yield from build_with_backoff(request, self._backoff, key, version, wait_s, steps)
         content.version, size = version, len(content.body)
         if size >= LARGE_SIZE:
-            content.reuse_until = trio.current_time() + size * REUSE_S_PER_BYTE
+            share = min(1.0, size / (FULL_REUSE_FACTOR * LARGE_SIZE))
+            content.reuse_until = trio.current_time() + share * size * REUSE_S_PER_BYTE
         self._cache.keep(key, None, content, size + len(options.filter_text))
         return content
 
