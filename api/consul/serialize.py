@@ -1,7 +1,10 @@
 """Build Consul's JSON for nodes, services and checks. Empty lists and objects are never written as null."""
 
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from ipaddress import IPv4Address, ip_address
+from itertools import groupby
+from operator import attrgetter
 from typing import Final
 
 from shoal.api.consul.answers import (
@@ -93,13 +96,19 @@ def local_check_shape(listed: ListedCheck) -> ConsulCheck:
     return check_shape(listed) | {"Type": "", "Definition": definition}
 
 
-def entry_shape(instance: Instance, is_redacted: bool = False) -> ConsulHealthEntry:
-    """Serialize an instance with its node and checks, for /v1/health/service."""
-    return {
-        "Node": node_shape(instance.node),
-        "Service": indexed_service_shape(instance.service),
-        "Checks": [check_shape(check) for check in redact_checks(instance.checks, is_redacted)],
-    }
+def entry_shapes(instances: Iterable[Instance], is_redacted: bool) -> Iterator[ConsulHealthEntry]:
+    """Serialize instances with their nodes and checks, for /v1/health/service. Each node is serialized only once."""
+    for checks, neighbors in groupby(instances, attrgetter("node_checks")):
+        shared = [check_shape(check) for check in redact_checks(checks.of_node, is_redacted)]
+        node = None
+        for instance in neighbors:
+            node = node or node_shape(instance.node)
+            own = redact_checks(checks.of_service(instance.service.value), is_redacted)
+            yield {
+                "Node": node,
+                "Service": indexed_service_shape(instance.service),
+                "Checks": [*shared, *map(check_shape, own)],
+            }
 
 
 def node_shape(node: CatalogNode) -> ConsulNode:

@@ -5,6 +5,7 @@ A loopback address means something different on every host, so it is a target on
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import partial
 from ipaddress import ip_address
 from typing import NamedTuple
 
@@ -59,7 +60,8 @@ def agent_targets(facade: Facade, client: str) -> Steps[AgentTargets]:
 
 def service_targets(facade: Facade, name: str, tags: frozenset[str], client: str) -> Steps[list[Target]]:
     """Return the instances of a service that have all the tags, whatever their health."""
-    instances = yield from read_instances(facade.catalog.instances(name), facade.catalog.checks_of)
+    checks_of = partial(facade.catalog.checks_of, service=name)
+    instances = yield from read_instances(facade.catalog.instances(name), checks_of)
     instances = (yield from gather(instances, lambda one: one.service.value.name == name)) or instances
     instances = yield from gather(instances, lambda one: tags.issubset(one.service.value.tags))
     return (yield from _locate(facade, instances, client))

@@ -6,6 +6,7 @@ make a blocking query, as in Consul.
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import Final
 
 from shoal.api.facade import Facade
@@ -188,7 +189,7 @@ def list_instances(
     catalog: CatalogView, name: str, tags: frozenset[str], is_passing: bool, is_redacted: bool = False
 ) -> Steps[Fields]:
     """Return the instances of a service that have all the tags and, with `is_passing`, pass."""
-    instances = yield from read_instances(catalog.instances(name), catalog.checks_of)
+    instances = yield from read_instances(catalog.instances(name), partial(catalog.checks_of, service=name))
     instances = (yield from gather(instances, lambda one: one.service.value.name == name)) or instances
     instances = yield from gather(instances, lambda one: tags.issubset(one.service.value.tags))
     yield from limit_repeats([one.node_checks for one in instances])

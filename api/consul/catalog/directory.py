@@ -5,6 +5,7 @@ this module synthesizes it, with the member's gossip port.
 """
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import chain
 from operator import itemgetter
 from typing import TypeVar
@@ -52,7 +53,8 @@ class Directory:
 
     def instances(self, name: str, *, with_checks: bool) -> Steps[list[Instance]]:
         """Return a service's instances that have all the requested tags, ignoring case."""
-        checks_of = self._catalog.checks_of if with_checks else lambda _: ()
+        service = None if name.lower() == OWN_SERVICE else name  # the catalog does not index `consul`
+        checks_of = partial(self._catalog.checks_of, service=service) if with_checks else lambda _: ()
         instances = yield from read_instances(self._offers(name), checks_of)
         if wanted := {tag.lower() for tag in self._options.query.every("tag")}:
             instances = yield from gather(instances, lambda one: wanted <= set(map(str.lower, one.service.value.tags)))
@@ -73,17 +75,19 @@ class Directory:
         """Return all checks of a service, ignoring the case of its name."""
         lower = name.lower()
         nodes = (node for node, _ in self._catalog.instances(name))
-        return self._checks(nodes, lambda check: check.service_name.lower() == lower)
+        return self._checks(nodes, lambda check: check.service_name.lower() == lower, name)
 
     def checks(self, keep: Callable[[ListedCheck], bool]) -> Steps[list[ListedCheck]]:
         """Return those checks of all nodes that `keep` selects."""
         return self._checks(self._catalog.nodes(), keep)
 
-    def _checks(self, nodes: Iterator[CatalogNode], keep: Callable[[ListedCheck], bool]) -> Steps[list[ListedCheck]]:
+    def _checks(
+        self, nodes: Iterator[CatalogNode], keep: Callable[[ListedCheck], bool], service: str | None = None
+    ) -> Steps[list[ListedCheck]]:
         """Read each node and its checks in the same step, because serfHealth derives from the node's status."""
         found: list[tuple[CatalogNode, list[ListedCheck]]] = []
         for node in nodes:
-            if self._options.wants(node) and (kept := list(filter(keep, self._catalog.checks_of(node)))):
+            if self._options.wants(node) and (kept := list(filter(keep, self._catalog.checks_of(node, service)))):
                 found.append((node, kept))
             yield
         return list(chain.from_iterable(kept for _, kept in (yield from self._ordered(found, itemgetter(0)))))

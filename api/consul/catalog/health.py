@@ -10,7 +10,7 @@ from shoal.api.consul.filters import CHECK, ENTRY
 from shoal.api.consul.handlers import NODE_NAME_MISSING
 from shoal.api.consul.query_options import Options, read_options
 from shoal.api.consul.request import path_parameter
-from shoal.api.consul.serialize import check_shape, entry_shape
+from shoal.api.consul.serialize import check_shape, entry_shapes
 from shoal.api.facade.catalog import TopicWatch, redact_checks
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.encoding import JsonList
@@ -86,7 +86,7 @@ class HealthRoutes(Handlers):
             instances = [] if is_peered else (yield from directory.instances(name, with_checks=True))
             if is_passing:
                 instances = yield from gather(instances, lambda one: one.status is CheckStatus.PASSING)
-            return JsonList((entry_shape(one, request.is_redacted) for one in instances), options.keep)
+            return JsonList(entry_shapes(instances, request.is_redacted), options.keep)
 
         key = ("health service", name.lower(), tuple(options.query.every("tag")), is_passing, is_peered)
         # every node offers `consul`, so it depends on every node's checks

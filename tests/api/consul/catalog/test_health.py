@@ -1,6 +1,6 @@
 """The health routes: which checks they list, and which instances pass."""
 
-from unittest.mock import ANY
+from unittest.mock import ANY, patch
 
 import pytest
 
@@ -23,6 +23,15 @@ async def _with_web() -> MemoryNode:
 
 async def _ids(view: MemoryNode, target: str) -> list[str]:
     return [check["CheckID"] for check in (await fetch_consul(view, "GET", target)).json]
+
+
+@pytest.mark.parametrize("path", ["/v1/health/service/web", "/v1/health/checks/web"])
+async def test_a_service_is_listed_without_reading_the_checks_of_others(path: str) -> None:
+    view = await _with_web()
+    await fetch_consul(view, "PUT", "/v1/agent/service/register", {"Name": "db", "Check": {"TTL": "10s"}})
+    with patch.object(view.services, "check", wraps=view.services.check) as read:
+        await fetch_consul(view, "GET", path)
+    assert {call.args[0] for call in read.call_args_list} == {"disk", "service:w1", "service:w2"}
 
 
 async def test_fresh_agent_has_one_check() -> None:
