@@ -112,7 +112,7 @@ class Inventory:
         usages: Mapping[bytes, Usage],
     ) -> Edit:
         """Plan the checks that differ from the current ones or have a different token."""
-        check_usages = {check_key(one.id): _check_usage(one.begin(), one) for one in checks}
+        check_usages = {check_key(one.id): _check_usage(one.initial_check(), one) for one in checks}
         self._check_quota({**check_usages, **{check_key(id): NOTHING for id in dropped}, **usages})
         changed = {
             one.id: one

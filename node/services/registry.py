@@ -84,6 +84,7 @@ class ServiceRegistry:
         self.store = store
         self._inventory = Inventory()
         self._publisher = ServicePublisher(publish, unix_time)
+        self._has_published = False
         self._ttls = Timers()
         self._states = CheckStates(store, unix_time)
         self._runner = CheckRunner(self._handle_result, rng, perform, aliases)
@@ -94,6 +95,7 @@ class ServiceRegistry:
     def publish_all(self) -> None:
         """Publish all services and checks again."""
         self._publisher.publish_all()
+        self._has_published = True
 
     def services(self) -> Mapping[str, Service]:
         """Return the services by ID, in order of registration."""
@@ -297,7 +299,7 @@ class ServiceRegistry:
 
     def _put_check(self, definition: CheckDefinition) -> None:
         local = self._inventory.checks.get(definition.id)
-        check = definition.begin()
+        check = definition.initial_check()
         if local is not None:
             check = replace(check, status=local.check.status, output=local.check.output)
         self.add_check(check, definition)
@@ -371,7 +373,8 @@ class ServiceRegistry:
 
     async def run(self) -> None:
         """Run checks and publish changes until canceled."""
-        self.publish_all()
+        if not self._has_published:
+            self.publish_all()
         async with trio.open_nursery() as nursery:
             for task in (self._runner.run, self._states.run, self._publisher.run, self._expire_ttls, self._reap):
                 nursery.start_soon(task)

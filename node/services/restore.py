@@ -133,9 +133,10 @@ def _restore_check(
 ) -> None:
     _check_service(registry, definition.service_id)
     registry.check_scripts([definition])
-    check = replace(definition.begin(), status=status)
-    if state is not None:
-        check = replace(check, status=state.status, output=state.output)
+    if state is None:
+        check = replace(definition.initial_check(), status=status)
+    else:
+        check = replace(definition.initial_check(), status=state.status, output=state.output)
     registry.add_check(check, definition, check.output)
 
 

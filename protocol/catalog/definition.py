@@ -156,8 +156,12 @@ class CheckDefinition:
         Raises:
             InvalidRequest: a text field exceeds its limit.
         """
+        return self.initial_check().checked()
+
+    def initial_check(self) -> Check:
+        """Like `begin`, for a definition that `check_definition` has validated."""
         status = self.status or CheckStatus.CRITICAL
-        return Check(self.id, self.name, status, self.notes, "", self.service_id, self.kind).checked()
+        return Check(self.id, self.name, status, self.notes, "", self.service_id, self.kind)
 
     def runs_like(self, other: "CheckDefinition") -> bool:
         """Return whether two definitions differ only in name, notes and initial status."""
@@ -194,7 +198,7 @@ def check_definition(definition: CheckDefinition) -> CheckDefinition:
     """
     if not definition.name:
         raise InvalidRequest("a check must have a name")
-    named = replace(definition, id=definition.id or definition.name)
+    named = definition if definition.id else replace(definition, id=definition.name)
     if named.id == SERF_HEALTH_ID or Check(named.id, named.name).is_maintenance or is_pending_id(named.id):
         raise InvalidRequest(f"check ID {named.id!r} is reserved for a built-in check: choose another ID")
     named.begin()

@@ -1,5 +1,7 @@
 """Plans of changes to a node's services and checks: which edit each change is, without any effect."""
 
+from dataclasses import replace
+
 import pytest
 
 from shoal.node.services.inventory import Inventory, LocalCheck
@@ -7,6 +9,7 @@ from shoal.node.storage.services import Edit
 from shoal.protocol.catalog.check import maintenance_check
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import NoSuchService, Service
+from tests.support.work import count_lines
 
 WEB = Service("web1", "web")
 TTL = CheckDefinition("up", "up", service_id="web1", ttl_s=10.0)
@@ -23,6 +26,24 @@ def inventory() -> Inventory:
     inventory.put_check(LocalCheck(maintenance_check("web1", "r"), None, None))
     inventory.put_token_ids({("services", "web1"): "t", ("checks", "up"): "t", ("checks", "port"): "t"})
     return inventory
+
+
+def test_planning_does_not_grow_with_the_inventory(inventory: Inventory) -> None:
+    def plan() -> None:
+        inventory.plan_service(WEB, [TTL], replace_checks=True, token_id="t")
+        inventory.plan_removal(WEB.id)
+
+    before = count_lines(plan)
+    for number in range(20):
+        definition = replace(TTL, id=f"c{number}", service_id="other")
+        inventory.put_check(LocalCheck(definition.begin(), definition))
+    assert count_lines(plan) == before
+
+
+def test_a_check_that_moves_is_not_removed_with_its_former_service(inventory: Inventory) -> None:
+    moved = replace(TTL, service_id="other")
+    inventory.put_check(LocalCheck(moved.begin(), moved))
+    assert list(inventory.plan_removal(WEB.id).checks) == [TCP.id]
 
 
 def test_equal_registration_is_an_empty_edit(inventory: Inventory) -> None:
