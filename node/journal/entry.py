@@ -2,8 +2,10 @@
 
 from collections.abc import Collection
 from dataclasses import dataclass
+from itertools import compress
 from math import inf
-from typing import Any, NamedTuple
+from operator import attrgetter
+from typing import Any, NamedTuple, get_type_hints
 
 FIELD_SIZE_MAX = 256
 """Longer text is truncated to this many bytes, so that an entry fits in a database page."""
@@ -58,15 +60,18 @@ class Entry(NamedTuple):
 
     def fields(self) -> dict[str, Any]:
         """Return the fields to store, truncated, and without the optional ones that are empty."""
+        texts = clip_all(_texts_of(self))
         fields: dict[str, Any] = {"name": ""}
-        for key, value in zip(self._fields, self, strict=True):
-            if value and isinstance(value, str):
-                fields[key] = clip(value)
+        fields.update(compress(zip(_TEXT_FIELDS, texts, strict=True), texts))
         if self.evidence:
             fields["evidence"] = [clip(line) for line in self.evidence]
         if self.until:
             fields["until"] = self.until
         return fields
+
+
+_TEXT_FIELDS = tuple(name for name, kind in get_type_hints(Entry).items() if kind is str)
+_texts_of = attrgetter(*_TEXT_FIELDS)
 
 
 class Observation(NamedTuple):

@@ -7,8 +7,8 @@ The wall clock may be wrong, so entries expire on a *retention clock*, which adv
 has run. `ended_at` is that clock's reading when an entry was written. The clock is a row of `usage`, which older
 releases ignore. They store Unix times in `ended_at`, so the clock starts at the latest of those.
 
-Rows go in and out in bulk, as JSON. Python's sqlite3 releases the GIL for every row, and getting it back from a busy
-event loop can take 5 ms each time.
+Rows go in by the hundreds in one statement, and come out as one JSON value. Python's sqlite3 releases the GIL for every
+statement and result row, and getting it back from a busy event loop can take 5 ms each time.
 """
 
 import json
@@ -56,6 +56,7 @@ class Tables:
 
     def __init__(self, connection: sqlite3.Connection, serials: Iterator[int]) -> None:
         self._execute = connection.execute
+        self._parameters_max = connection.getlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER)
         self._serials = serials
         self.has_action = False
         """Whether this transaction has added an entry of the `ADMIN` budget, which must survive a power cut."""
@@ -182,9 +183,15 @@ class Tables:
             self._execute("UPDATE usage SET whole_since = max(whole_since, ?) WHERE name = ?", (_time_of(last), table))
 
     def _insert(self, table: str, rows: Sequence[tuple[Any, ...]]) -> None:
-        if rows:
-            columns = ", ".join(f"json_extract(value, '$[{index}]')" for index in range(len(rows[0])))
-            self._execute(f"INSERT OR IGNORE INTO {table} SELECT {columns} FROM json_each(?)", (_encode(rows),))
+        if not rows:
+            return
+        width = len(rows[0])
+        rows_max = min(CHUNK_MAX, self._parameters_max // width)
+        placeholders = f"({','.join('?' * width)})"
+        for start in range(0, len(rows), rows_max):
+            chunk = rows[start : start + rows_max]
+            values = ",".join([placeholders] * len(chunk))
+            self._execute(f"INSERT OR IGNORE INTO {table} VALUES {values}", list(chain.from_iterable(chunk)))
 
     # --- reading --------------------------------------------------------------------------------
 
