@@ -279,9 +279,7 @@ def _with_kind(check: CheckDefinition, fields: Fields) -> CheckDefinition:
     method = fields.text("method") or "GET"
     body, no_redirects, tcp_tls = fields.text("body"), fields.flag("disableredirects"), fields.flag("tcpusetls")
     grpc_tls = fields.flag("grpcusetls")
-    with_tls = replace(
-        check, tls_skip_verify=fields.flag("tlsskipverify"), tls_server_name=fields.text("tlsservername")
-    )
+    skips_verify, server_name = fields.flag("tlsskipverify"), fields.text("tlsservername")
     node, service = fields.text("aliasnode"), fields.text("aliasservice")
     if node or service:
         if is_run:
@@ -292,6 +290,7 @@ def _with_kind(check: CheckDefinition, fields: Fields) -> CheckDefinition:
     if ttl_s > 0:
         return replace(check, ttl_s=ttl_s)
     if interval_s > 0:
+        with_tls = replace(check, tls_skip_verify=skips_verify, tls_server_name=server_name)
         if http:
             check = replace(with_tls, interval_s=interval_s, http=http, method=method, headers=headers, body=body)
             return replace(check, disable_redirects=no_redirects)

@@ -54,7 +54,7 @@ async def list_instances(facade: Facade, name: str, passing: bool = False, tags:
     for node, services in facade.catalog.instances(name):
         view = None if node.is_external or node.is_failed else facade.members.get(MemberId(parse_ulid(node.member_id)))
         if view is not None and (member := convert_member(view)).is_live:
-            checks = NodeChecks(one for one in facade.catalog.checks_of(node) if one.check.id != SERF_HEALTH_ID)
+            checks = NodeChecks(one for one in facade.catalog.checks_of(node, name) if one.check.id != SERF_HEALTH_ID)
             found += [
                 Instance(member, one.value, checks.status(one.value)) for one in services if one.value.name == name
             ]
