@@ -14,6 +14,7 @@ COMMANDS = {
     "compare": ("shoal.benchmarks.compare.command:command", "Compare Shoal with Serf and kinship in real clusters."),
     "scale": ("shoal.benchmarks.scale.command:command", "Measure how cost and detection time grow with cluster size."),
     "http": ("shoal.benchmarks.http.command:command", "Measure HTTP throughput and failure detection under load."),
+    "discovery": ("shoal.benchmarks.discovery.command:command", "Measure changes to the catalog, and loading it."),
     "dns": ("shoal.benchmarks.dns.command:command", "Compare the cost of DNS queries with Consul's."),
     "journal": ("shoal.benchmarks.journal:command", "Measure searches of a full journal."),
     "status": ("shoal.benchmarks.status:command", "Measure how long `shoal status` takes in a real cluster."),

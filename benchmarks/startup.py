@@ -6,7 +6,6 @@ differs. The first round is discarded because it compiles the bytecode.
 
 import json
 import subprocess
-import sys
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing
@@ -28,12 +27,13 @@ from shoal.benchmarks.http_load import best_client
 from shoal.benchmarks.micro.material import make_author
 from shoal.benchmarks.micro.peer import PlayedMember, bound_socket
 from shoal.benchmarks.process_cost import read_memory_mib, read_used
+from shoal.benchmarks.release import SHOAL, trees_with_release
 from shoal.client.error import ClientError
 from shoal.client.http import Client
 from shoal.node.storage.key_file import read_key_file, write_key_file
 from shoal.protocol.address import Address
 from shoal.protocol.ulid import MemberId, parse_ulid
-from shoal.simulations.machine import ROOT, this_machine
+from shoal.simulations.machine import this_machine
 from shoal.simulations.processes.agent_process import ExpectationFailed, wait_until
 from shoal.simulations.processes.child import child_environ, signals_interrupt
 from shoal.simulations.processes.port_block import free_port
@@ -64,8 +64,6 @@ TARGETS = {
 ROUNDS = 5
 IDLE_S = 10.0
 QUERY_COUNT = 1_000
-SHOAL = (sys.executable, "-P", "-m", "shoal")
-"""Without -P, a checkout in the working directory would take precedence over PYTHONPATH."""
 TIMEOUT_S = 60.0
 POLL_S = 0.005
 
@@ -81,11 +79,7 @@ def command(is_tiny: bool, as_json: bool) -> int:
     machine = this_machine()
     try:
         with signals_interrupt(), TemporaryDirectory(prefix="shoal-") as name:
-            trees = {"shoal": ROOT}
-            if _export_release(Path(name)):
-                trees[RELEASE] = Path(name) / RELEASE
-            else:
-                click.echo(f"Commit {RELEASE} is not in the git history, so it is left out.", err=True)
+            trees = trees_with_release(RELEASE, Path(name))
             figures = list(_compare(trees, 1 if is_tiny else ROUNDS, 1.0 if is_tiny else IDLE_S))
     except (OSError, ClientError, ExpectationFailed, subprocess.SubprocessError) as error:
         raise click.ClickException(str(error)) from None
@@ -94,17 +88,6 @@ def command(is_tiny: bool, as_json: bool) -> int:
     else:
         print(f"{machine.as_line()}\n\n{format_figures(figures)}")
     return 0
-
-
-def _export_release(directory: Path) -> bool:
-    """Unpack the release into a subdirectory named after it. Return False if git or the commit is missing."""
-    git = ["git", "-C", str(ROOT), "archive", f"--prefix={RELEASE}/", RELEASE]
-    try:
-        archive = subprocess.run(git, capture_output=True, check=True, timeout=TIMEOUT_S).stdout
-    except (FileNotFoundError, subprocess.CalledProcessError):
-        return False
-    subprocess.run(["tar", "-xf", "-"], input=archive, cwd=directory, check=True, timeout=TIMEOUT_S)
-    return True
 
 
 def _compare(trees: Mapping[str, Path], rounds: int, idle_s: float) -> Iterator[Figure]:

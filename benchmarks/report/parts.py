@@ -156,6 +156,8 @@ PARTS = {
     "scale": Part("scale", "--nodes 200 --simulated 1000", _read_scale),
     "routes": Part("http --only routes", "--rounds 1 --connections 16 --connections 256", _read_routes),
     "load": Part("http --only alarm", "--alarm-s 10", _read_alarms),
+    "discovery": Part("discovery --only changes --only load", "", _read_figures, is_optional=True),
+    "limit": Part("discovery --only limit", "", _read_figures, is_optional=True),
     "dns": Part("dns", "", _read_figures, is_optional=True),
     "status": Part("status", "--members 100", _read_figures, is_optional=True),
     "journal": Part("journal", "", _read_figures, is_optional=True),

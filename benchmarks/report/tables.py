@@ -8,6 +8,7 @@ from textwrap import fill
 
 from shoal.benchmarks import journal, startup
 from shoal.benchmarks.compare.row import FAULTS, ROWS, Row
+from shoal.benchmarks.discovery import command as discovery
 from shoal.benchmarks.dns import measure as dns
 from shoal.benchmarks.report.parts import NODE_COUNT, PARTS, PRODUCTS
 from shoal.benchmarks.report.results import PartResult, Reading, Results
@@ -240,6 +241,11 @@ def _dns(part: PartResult) -> Table:
     return table
 
 
+def _discovery(part: PartResult, rows: Rows) -> Table:
+    titles = {"shoal": "Shoal", "consul": "Consul", discovery.RELEASE: "Shoal 0.3.0"}
+    return _by_group(part, {group: titles[group] for group in titles if group in part.groups()}, rows)
+
+
 def _status(part: PartResult) -> Table:
     table = Table(part, ["", "Shoal"])
     for label in part.readings:
@@ -314,6 +320,8 @@ def _tables(results: Results) -> dict[str, Table]:
         "scale": lambda part: _by_group(part, {size: f"{size} nodes" for size in part.groups()}, SCALE),
         "routes": _routes,
         "load": lambda part: _by_group(part, {key: LOADS[key] for key in part.groups()}, LOAD),
+        "discovery": partial(_discovery, rows=(*discovery.CHANGE_ROWS, *discovery.LOAD_ROWS)),
+        "limit": partial(_discovery, rows=discovery.LIMIT_ROWS),
         "dns": _dns,
         "status": _status,
         "journal": _journal,

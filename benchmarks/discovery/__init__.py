@@ -1,0 +1,5 @@
+"""What it costs to change the catalog, and to load it.
+
+Reading order: `agents` starts Shoal and Consul clusters that serve the same API. `changes` registers instances and
+changes their status in either. `load` restarts an agent beside a large catalog. `command` runs them in turn.
+"""

@@ -1,0 +1,23 @@
+"""The discovery benchmark runs, and its results reach the report."""
+
+import pytest
+
+from shoal.benchmarks.report.parts import PARTS
+from shoal.benchmarks.report.results import read_results
+from shoal.benchmarks.report.tables import render_blocks
+from shoal.simulations.machine import ROOT, this_machine
+from tests.clients.client_process import find_program
+
+pytestmark = [pytest.mark.long, pytest.mark.end_to_end]
+
+
+def test_tiny_run_fills_the_table():
+    find_program("consul")
+    part = PARTS["discovery"].measure(this_machine(), is_tiny=True)
+    readings = part.readings
+    assert readings["shoal: change cpu"].at_most == pytest.approx(
+        1.2 * readings["consul: change cpu"].median, rel=0.001
+    )
+    assert readings["shoal: restart"].at_most == pytest.approx(0.35 * readings["e2c9dfd5: restart"].median, rel=0.001)
+    assert readings["shoal: restart wrong"].median == readings["shoal: newcomer wrong"].median == 0
+    assert "| Shoal | Consul | Shoal 0.3.0 |" in render_blocks(read_results(ROOT) | {"discovery": part})["discovery"]
