@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from shoal.benchmarks.dns.servers import find_consul
 from shoal.benchmarks.process import Process
@@ -25,7 +25,8 @@ REQUEST_MAX_S = 120.0
 SERVICE_NAME_COUNT = 20
 
 
-class Reply(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Reply:
     """A response. `index` is that of a blocking query, or 0."""
 
     status: int

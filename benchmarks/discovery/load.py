@@ -105,5 +105,6 @@ def _load(
                     raise ExpectationFailed(f"{process.name} did not load the catalog: {process.last_words()}")
                 time.sleep(POLL_S)
             wrong_count += api.count_passing(ALL_CHECKS) != catalog.check_count
+    process.wait_listening()
     wait_until_quiet([shoal.describe(one) for one in shoal.cluster.agents])
     return time_s, read_cpu_s(process.pid), wrong_count

@@ -123,7 +123,7 @@ class UserEvents:
 
     def send_queued(self) -> None:
         """Send the fired events that are waiting for the rate limit."""
-        if self._driver.engine.events.writer.queued_size:
+        if self._driver.engine.events.writer.queued_size or self._driver.engine.facts.direct.queued_size:
             self._driver.perform(self._driver.engine.flush_events(self._driver.now))
 
     # --- delivering -----------------------------------------------------------------------------

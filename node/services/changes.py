@@ -87,6 +87,9 @@ class ChangeReporter:
         if kind is EventKind.SERVICE:
             change = _service_change(listings, owner, id, listings.services_before.pop((owner, id)))
         elif not is_pending_id(id):
+            listed = listings.listed_check(owner, id)
+            if listed is not None and (owner, listed.check.service_id) in listings.services_before:
+                self._report_early(EventKind.SERVICE, owner, listed.check.service_id)  # a service precedes its checks
             change = _check_change(listings, owner, id, listings.checks_before.pop((owner, id)))
         if change is not None:
             self._on_change(change)

@@ -310,6 +310,8 @@ class StreamConnection:
         raise ConnectionEnded(f"the peer was silent for {timeout_s:g} s")
 
     def _handle(self, text: bytes, peer: PeerHello) -> None:
+        if self._finishing and Purpose.TUNNEL not in (self._purpose, peer.purpose):
+            return  # the engine has closed the stream, so verifying the frames that were in flight would be wasted
         driver = self._driver
         _, effects = handle_frame(driver.engine, driver.verifier, driver.cipher, driver.now, self._number, peer, text)
         driver.perform(effects)

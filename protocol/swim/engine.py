@@ -123,6 +123,7 @@ class Engine(Components):
             Timer.PROBE: self.prober.handle_timer,
             Timer.RING: self.ring_check.handle_timer,
             Timer.GOSSIP: self.gossip.handle_timer,
+            Timer.DIRECT_FACTS: self.facts.direct.flush,
             Timer.SYNC: self.streams.handle_sync_timer,
             Timer.RETRY: self.reconnector.handle_timer,
             Timer.CHECK: self.late_accusations.handle_timer,
@@ -238,6 +239,7 @@ class Engine(Components):
         """
         self.check_stall(now)
         self.events.writer.flush(now)
+        self.facts.direct.flush(now)
         self.stop_sequence.begin(now, grace_s)
         return self.context.drain()
 
@@ -376,8 +378,9 @@ class Engine(Components):
         return self.events.fire(now, name, payload, filter, coalesce=coalesce), self.context.drain()
 
     def flush_events(self, now: float) -> list[Effect]:
-        """Send the queued events regardless of the rate limit, because this node is about to stop."""
+        """Send the queued events and facts regardless of rate limits, because this node is about to stop."""
         self.events.writer.flush(now)
+        self.facts.direct.flush(now)
         return self.context.drain()
 
     def replay_events(self, now: float) -> list[UserEvent]:

@@ -23,6 +23,8 @@ class Timer(IntEnum):
     """A suspicion has timed out."""
     GOSSIP = auto()
     """The next round of gossip."""
+    DIRECT_FACTS = auto()
+    """Send this node's new facts to every member."""
     SYNC = auto()
     """The periodic sync."""
     RETRY = auto()

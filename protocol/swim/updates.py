@@ -14,7 +14,7 @@ from shoal.protocol.swim.detector.planned_restart import PlannedRestarts
 from shoal.protocol.swim.detector.suspicion import configured_timeout_s
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.effects import ChangeKind, KeyChangeReceived
-from shoal.protocol.swim.facts.publisher import FactPublisher
+from shoal.protocol.swim.facts.publisher import FactPublisher, Relay
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import NEVER, Member
@@ -27,14 +27,13 @@ from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact, fact_id
 from shoal.protocol.wire.key_change import KeyChange
-from shoal.protocol.wire.message import Claim, Forgotten
+from shoal.protocol.wire.message import SENT_TO_ALL, Claim, Forgotten
 from shoal.protocol.wire.statement import (
     OTHER_STATEMENTS,
     Accusation,
     Eviction,
     Record,
     Revocation,
-    Statement,
     statement_subject,
 )
 
@@ -46,6 +45,9 @@ RECORDS_BURST = 32
 RECORDS_PERIOD = 0.25
 """Rate limit for new records of a known member: the burst, and then the probe intervals per record. It is twice what a
 member needs under constant accusation. Each record costs a log line, an event and a broadcast."""
+
+BULK_FACTS_MIN = 32
+"""A sync message with this many facts is part of a bulk transfer. They would fill five rounds of gossip."""
 
 CORRECTIONS_BURST = 1
 """Corrections per sender and subject in a burst; after that, one per probe interval."""
@@ -77,8 +79,6 @@ class UpdateHandler:
         self._late = late
         self._accusations = Budget(context.settings.probe_interval_s, ACCUSATIONS_BURST)
         self._records = Budget(context.settings.probe_interval_s * RECORDS_PERIOD, RECORDS_BURST)
-        self._relays_revocation = True
-        """Whether the revocation that is being merged should be gossiped."""
         self._corrections = Budget(context.settings.probe_interval_s, CORRECTIONS_BURST)
         self._replies: list[Claim] = []
         self._accused: dict[tuple[MemberId, int], int] = {}
@@ -117,36 +117,38 @@ class UpdateHandler:
         is not announced, and users see it as failed while this node verifies that with its own suspicion.
         """
         self._begin(claims)
-        forgotten = [
-            claim for claim in claims if self._allows_synced(now, claim) and not self.accept(now, sender, claim)
-        ]
-        self._relays_revocation = True
+        relay = Relay.SYNC if is_bulk(claims) else Relay.GOSSIP
+        forgotten = []
+        for claim in claims:
+            statement = claim.statement
+            if type(statement) is Fact:
+                if self._facts.allows_synced(now, statement):
+                    self._accept_fact(now, sender, statement, relay)
+            elif type(statement) is Revocation:
+                # It is always merged, but gossiped only within the rate limit, so that a flood cannot delay other news.
+                self._accept_revocation(now, sender, statement, relays=self._revocations.allows(now, statement))
+            elif not self.accept(now, sender, claim):
+                forgotten.append(claim)
         self._end(now)
         return forgotten
-
-    def _allows_synced(self, now: float, claim: Claim) -> bool:
-        """Return whether to merge a claim from a sync.
-
-        Revocations are always merged, but are gossiped only within their rate limit, so that a flood of them cannot
-        delay other broadcasts.
-        """
-        statement = claim.statement
-        if type(statement) is Revocation:
-            self._relays_revocation = self._revocations.allows(now, statement)
-        return type(statement) is not Fact or self._facts.allows_synced(now, statement)
 
     def accept_gossip(self, now: float, sender: MemberId, claims: Sequence[Claim]) -> None:
         """Merge the verified claims of a datagram like `accept_all`, but with the stricter rate limits for gossip."""
         self._begin(claims)
         for claim in claims:
-            if type(claim.statement) is Record or self._allows_gossiped(now, claim.statement):
+            statement = claim.statement
+            if type(statement) is Fact:
+                relay = Relay.PIGGYBACK if claim.age_s == SENT_TO_ALL else Relay.GOSSIP
+                if self._facts.allows_gossiped(now, statement):
+                    self._accept_fact(now, sender, statement, relay)
+            elif type(statement) is not Revocation or self._revocations.allows(now, statement):
                 self.accept(now, sender, claim)
         self._end(now)
 
-    def _allows_gossiped(self, now: float, statement: Statement) -> bool:
-        if type(statement) is Revocation and not self._revocations.allows(now, statement):
-            return False
-        return type(statement) is not Fact or self._facts.allows_gossiped(now, statement)
+    @property
+    def merged_fact_count(self) -> int:
+        """How many new facts of other members have been merged."""
+        return self._facts.merged_count
 
     def _begin(self, claims: Sequence[Claim]) -> None:
         kinds = {type(claim.statement) for claim in claims}
@@ -250,16 +252,22 @@ class UpdateHandler:
     def _accept_other(self, now: float, sender: MemberId, statement: Revocation | Fact | KeyChange) -> None:
         """Merge a statement that is not part of a member's entry."""
         if isinstance(statement, Revocation):
-            better = self._revocations.merge(now, statement, relay=self._relays_revocation)
-            if better is not None and self._may_correct(now, sender, statement.subject):
-                self._context.counters.corrections += 1
-                self._replies.append(better)
+            self._accept_revocation(now, sender, statement, relays=True)
         elif isinstance(statement, Fact):
-            better = self._facts.merge(now, statement)
-            if better is not None and self._may_correct(now, sender, fact_id(statement.owner, statement.key)):
-                self._replies.append(better)
+            self._accept_fact(now, sender, statement, Relay.GOSSIP)
         else:
             self._context.emit(KeyChangeReceived(sender, statement))
+
+    def _accept_revocation(self, now: float, sender: MemberId, revocation: Revocation, *, relays: bool) -> None:
+        better = self._revocations.merge(now, revocation, relay=relays)
+        if better is not None and self._may_correct(now, sender, revocation.subject):
+            self._context.counters.corrections += 1
+            self._replies.append(better)
+
+    def _accept_fact(self, now: float, sender: MemberId, fact: Fact, relay: Relay) -> None:
+        better = self._facts.merge(now, fact, relay)
+        if better is not None and self._may_correct(now, sender, fact_id(fact.owner, fact.key)):
+            self._replies.append(better)
 
     def _send_revocation(self, now: float, sender: MemberId, subject: MemberId) -> None:
         """Send the revocation to a peer that still relays a revoked member. Not every node stores it."""
@@ -462,6 +470,11 @@ class UpdateHandler:
     def _check_name_conflict(self, now: float, member: Member) -> None:
         if self._context.membership.names.is_disputed(member.record.name):
             self._context.change(now, ChangeKind.CONFLICT, member, note="another live member has this name")
+
+
+def is_bulk(claims: Sequence[Claim]) -> bool:
+    """Return whether the claims of a sync message are part of a bulk transfer of facts."""
+    return sum(type(claim.statement) is Fact for claim in claims) >= BULK_FACTS_MIN
 
 
 def _accused_in(claims: Sequence[Claim]) -> dict[tuple[MemberId, int], int]:

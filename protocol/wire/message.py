@@ -120,12 +120,16 @@ class Padding:
     """The number of filler bytes."""
 
 
+SENT_TO_ALL = 1
+"""In place of a fact's age: its owner has sent it to every member, so it needs no gossip. Older releases ignore it."""
+
+
 @light_value
 class Claim:
     """A verified statement in transit, with its age.
 
     `age_s` is how long ago the subject failed, left or was accused, according to the sender. It is 0 for an alive
-    record. The age is not signed, and the greater age wins.
+    record. The age is not signed, and the greater age wins. A fact has no age, so its field is 0 or `SENT_TO_ALL`.
     """
 
     statement: Statement

@@ -49,6 +49,9 @@ DIGEST_SIZE = 16
 BUCKETS_SIZE = 4_096
 BUCKET_COUNT = 256
 
+_TOPICS = {topic.value: topic for topic in Topic}
+_TOPIC_MAX = max(_TOPICS)
+
 
 def sync_fields(message: SyncSummaries | SyncClaims | KeyringOffer) -> tuple[object, ...]:
     """Return the msgpack array for a sync message."""
@@ -124,7 +127,7 @@ def _raw(item: Any) -> bytes:
 
 
 def _topic(value: Any) -> Topic:
-    return Topic(expect_int(value, "topic", max(Topic)))
+    return _TOPICS[expect_int(value, "topic", _TOPIC_MAX)]
 
 
 def _sync_key(value: Any) -> SyncKey:

@@ -64,7 +64,7 @@ def _measures(node: Node) -> Iterator[Measure]:
     yield "RECENT_MAX (promises)", len(membership.admission._promised), RECENT_MAX
     yield "FORMER_KEYS_MAX", len(engine.gossip._former_keys), FORMER_KEYS_MAX
     yield "BROADCASTS_MAX", len(engine.gossip.queue), BROADCASTS_MAX
-    yield "FACT_BROADCASTS_MAX", len(engine.gossip.fact_queue), FACT_BROADCASTS_MAX
+    yield "FACT_BROADCASTS_MAX", max(len(engine.gossip.fact_queue), len(engine.gossip.piggyback_queue)), FACT_BROADCASTS_MAX
     owned = membership.facts._owned
     yield "FACTS_MAX", max((len(held.facts) for held in owned.values()), default=0), FACTS_MAX
     yield "FACTS_SIZE_MAX", max((held.size for held in owned.values()), default=0), FACTS_SIZE_MAX

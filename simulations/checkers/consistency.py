@@ -45,6 +45,7 @@ class PartsAgree(Checker):
             _ring(node),
             _broadcasts(node.engine.gossip.queue),
             _broadcasts(node.engine.gossip.fact_queue),
+            _broadcasts(node.engine.gossip.piggyback_queue),
             _facts(node),
             self._timers(node, members),
         ):

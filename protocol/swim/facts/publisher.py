@@ -1,12 +1,14 @@
 """Publishing and compacting this node's facts, and merging and relaying the facts of other members."""
 
 from collections.abc import Callable
+from enum import Enum, auto
 from itertools import chain
 
 from shoal.protocol.budget import Budget
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.effects import ChangeKind, FactDropped, FactMerged
+from shoal.protocol.swim.gossip.direct_facts import DirectFacts
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.members.fact_store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FactOutcome
 from shoal.protocol.swim.members.tags import TAGS_KEY
@@ -51,6 +53,16 @@ WATERMARKS_PERIOD = WATERMARK_INTERVALS / 4
 """The same for watermarks from any source. Each one requires a scan of its owner's facts."""
 
 
+class Relay(Enum):
+    """How a node passes on a new fact of another member."""
+
+    GOSSIP = auto()
+    PIGGYBACK = auto()
+    """Its owner has sent it to every member."""
+    SYNC = auto()
+    """It came in bulk, which gossip could not carry."""
+
+
 class FactPublisher:
     """Writes this node's facts and merges incoming ones. `now` is engine time, and `unix_ms` is wall-clock time."""
 
@@ -61,6 +73,9 @@ class FactPublisher:
         self._sign = sign
         self.push: Callable[[float, Fact], None]
         """Receives each new fact (`FactPush.record_fact`). `Components` sets it, because syncs depend on this class."""
+        self.direct = DirectFacts(context, gossip, self._spread)
+        self.merged_count = 0
+        """How many new facts of other members have been merged."""
         self._version = local.incarnation
         """The highest version seen for this node's facts. It starts at the incarnation, which is also in Unix ms."""
         self._live_count = 0
@@ -185,12 +200,25 @@ class FactPublisher:
             if said is not None and said.value:
                 self._live_count += sign
                 self._size += sign * len(said.raw)
-        self._spread(now, fact, direct=direct)
-
-    def _spread(self, now: float, fact: Fact, *, direct: bool = False) -> None:
         self._context.emit(FactMerged(fact.owner, fact))
-        self._gossip.broadcast_fact(now, fact, direct=direct)
+        if direct and self.direct.offer(now, fact, is_new_key=held is None):
+            self._gossip.forget_fact(fact)
+        else:
+            self.direct.forget(fact)
+            self._spread(now, fact)
+
+    def _spread(self, now: float, fact: Fact) -> None:
+        self._gossip.broadcast_fact(now, fact)
         self.push(now, fact)
+
+    def _relay(self, now: float, fact: Fact, relay: Relay) -> None:
+        match relay:
+            case Relay.GOSSIP:
+                self._spread(now, fact)
+            case Relay.PIGGYBACK:
+                self._gossip.piggyback_fact(fact)
+            case Relay.SYNC:
+                self.push(now, fact)
 
     def _merge(self, now: float, fact: Fact) -> FactOutcome:
         """Merge a fact, and emit an effect for each fact that it evicts."""
@@ -252,7 +280,7 @@ class FactPublisher:
         self._ending += count
         return True
 
-    def merge(self, now: float, fact: Fact) -> Claim | None:
+    def merge(self, now: float, fact: Fact, relay: Relay = Relay.GOSSIP) -> Claim | None:
         """Merge a verified fact. If it is stale, return the claim that supersedes it."""
         context = self._context
         if fact.owner == context.own_id:
@@ -261,7 +289,9 @@ class FactPublisher:
             return None
         outcome = self._merge(now, fact)
         if outcome is FactOutcome.NEWS:
-            self._spread(now, fact)
+            self.merged_count += 1
+            context.emit(FactMerged(fact.owner, fact))
+            self._relay(now, fact, relay)
         elif outcome is FactOutcome.STALE:
             better = context.membership.facts.beats(fact)
             return None if better is None else Claim(better)

@@ -30,9 +30,10 @@ DialSync = Callable[[MemberId], int | None]
 class FactPush:
     """Schedules the syncs with this node's children. `Streams` runs them and reports when each has finished."""
 
-    def __init__(self, context: Context, dial: DialSync) -> None:
+    def __init__(self, context: Context, dial: DialSync, is_loading: Callable[[float], bool]) -> None:
         self._context = context
         self._dial = dial
+        self._is_loading = is_loading
         self._window_s = context.settings.gossip_interval_s
         self._budget = Budget(self._window_s, PUSHES_BURST)
         self._recent: OrderedDict[MemberId, tuple[float, int]] = OrderedDict()
@@ -43,6 +44,8 @@ class FactPush:
         self._in_flight: dict[int, MemberId] = {}
         self._repeats: set[MemberId] = set()
         """Peers whose sync may be past the point where it would include the latest facts."""
+        self._postponed: set[MemberId] = set()
+        """Owners whose facts are pushed when the sync that is loading them has ended."""
 
     def record_fact(self, now: float, fact: Fact) -> None:
         """Count a new fact, and push once its owner's recent facts exceed a datagram."""
@@ -52,12 +55,21 @@ class FactPush:
         member = self._context.membership.get(owner)
         if member is None or now - member.first_seen < self._window_s:  # these facts come with a join
             return
+        if self._context.peers.is_doubted(owner):  # this node is catching up, so its children are ahead of it
+            return
         since, size = recent.get(owner, (now, 0))
         size += len(fact.raw)
         recent[owner] = (since, size)
-        if size > FACT_BROADCAST_SIZE_MAX:
-            for child in self._children(now, owner):
-                self._push(now, child)
+        if size <= FACT_BROADCAST_SIZE_MAX:
+            return
+        if self._is_loading(now):
+            self._postponed.add(owner)
+        else:
+            self._push_to_children(now, owner)
+
+    def _push_to_children(self, now: float, owner: MemberId) -> None:
+        for child in self._children(now, owner):
+            self._push(now, child)
 
     def handle_opened(self, stream: int) -> None:
         """Record that a sync is about to begin, so it includes all facts so far."""
@@ -71,6 +83,11 @@ class FactPush:
             self._repeats.remove(peer)
             if finished:
                 self._push(now, peer)
+        if self._postponed and not self._is_loading(now):
+            owners = sorted(self._postponed)
+            self._postponed.clear()
+            for owner in owners:
+                self._push_to_children(now, owner)
 
     def _children(self, now: float, owner: MemberId) -> list[MemberId]:
         if now - self._ring_at >= self._window_s:

@@ -27,6 +27,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.claim import encoded_claim_size
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.message import (
+    SENT_TO_ALL,
     Ack,
     Claim,
     Forgotten,
@@ -43,6 +44,8 @@ from shoal.protocol.wire.statement import Accusation, Statement
 
 MESSAGE_SIZE_MAX = 48
 """Encoded size of any control message, rounded up."""
+PACKET_OVERHEAD = 4
+"""Bytes of a packet that are neither messages nor claims."""
 ACCUSATIONS_MAX = 1
 """Accusations sent to their subject. If it does not know the accuser, `request_refutation` follows."""
 FACT_BROADCASTS_MAX = 256
@@ -52,9 +55,8 @@ FACT_RETRANSMITS = 6
 change per second would cost each of 100 members 5,400 B/s."""
 FACT_BROADCAST_SIZE_MAX = 1_150
 """Bytes. A larger fact does not fit one datagram and is pushed by sync (`fact_push`)."""
-DIRECT_PEERS_MAX = 32
-"""With up to this many peers, the owner also sends a new fact to each. Random gossip occasionally misses a member,
-which would then wait seconds for a sync."""
+PIGGYBACK_RETRANSMITS = 3
+"""Transmissions of a fact that its owner has sent to every member. They only make up for a lost datagram."""
 PIGGYBACKS_BURST = 3
 """How many pings and acks in a burst may carry one of a claim's last `RETRANSMITS_MIN` transmissions; after that, one
 per gossip round. Without this limit, a member that pings continuously would receive every copy."""
@@ -92,8 +94,8 @@ class Gossiper:
         self.queue = BroadcastQueue()
         """Claims about members."""
         self.fact_queue = BroadcastQueue(FACT_BROADCASTS_MAX)
-        self._direct_facts = BroadcastQueue(FACT_BROADCASTS_MAX)
-        """The facts that the next round sends to every peer."""
+        self.piggyback_queue = BroadcastQueue(FACT_BROADCASTS_MAX)
+        """Facts that ride only on pings and acks, and start no rounds."""
         self.quiet_since = 0.0
         """When the queue last became empty."""
         self._last_round_at = float("-inf")
@@ -180,7 +182,7 @@ class Gossiper:
         piggyback: bool,
     ) -> tuple[Claim, ...]:
         """Return the claims for one datagram: the required ones first, then queued ones."""
-        room = self.room(to, introduce) - 4 - MESSAGE_SIZE_MAX * message_count
+        room = self.room(to, introduce) - PACKET_OVERHEAD - MESSAGE_SIZE_MAX * message_count
         chosen = list(_fitting(claims, room))
         if self._context.paths.get(to) is PathCondition.SMALL_MTU:
             room -= SMALL_MTU_RESERVE
@@ -192,22 +194,25 @@ class Gossiper:
             chosen += [claim for claim in queued if claim.statement.raw not in packed]
         return tuple(chosen)
 
-    def _dequeue(self, now: float, to: MemberId, room: int, *, is_round: bool) -> list[Claim]:
-        """Return queued claims that fit in `room` bytes. Only transmissions to alive members are counted."""
+    def _dequeue(self, now: float, to: MemberId, capacity: int, *, is_round: bool) -> list[Claim]:
+        """Return queued claims that fit in `capacity` bytes. Only transmissions to alive members are counted."""
         membership = self._context.membership
         member = membership.get(to)
         counts = member is not None and member.status is Status.ALIVE
         reserve = RETRANSMITS_MIN if counts and not is_round and not self._piggybacks.take(now) else 0
         limit = retransmit_limit(self._context.settings.retransmit_mult, membership.live_count)
         had = len(self.queue)
-        chosen = self.queue.take(room, limit if counts else None, reserve=reserve)
+        chosen = self.queue.take(capacity, limit if counts else None, reserve=reserve)
         if not counts and self._is_unresponsive(to):
             chosen = [claim for claim in chosen if type(claim.statement) is not Accusation]
         if had and not len(self.queue):
             self.quiet_since = now
         if len(self.fact_queue):
-            room -= sum(encoded_claim_size(claim) for claim in chosen)
+            room = capacity - sum(map(encoded_claim_size, chosen))
             chosen += self.fact_queue.take(room, min(limit, FACT_RETRANSMITS) if counts else None, reserve=reserve)
+        if len(self.piggyback_queue) and not is_round:
+            room = capacity - sum(map(encoded_claim_size, chosen))
+            chosen += self.piggyback_queue.take(room, PIGGYBACK_RETRANSMITS if counts else None, reserve=reserve)
         return chosen
 
     def send_to_former(self, id: MemberId, public_key: bytes, address: Address, claim: Claim) -> None:
@@ -245,12 +250,21 @@ class Gossiper:
     @property
     def has_broadcasts(self) -> bool:
         """Whether anything is queued."""
+        return self.queue.size > 0 or self.fact_queue.size > 0 or self.piggyback_queue.size > 0
+
+    @property
+    def has_facts(self) -> bool:
+        """Whether facts are being spread, which is enough to make views differ."""
+        return self.fact_queue.size > 0 or self.piggyback_queue.size > 0
+
+    @property
+    def _needs_round(self) -> bool:
         return self.queue.size > 0 or self.fact_queue.size > 0
 
     @property
     def queued_size(self) -> int:
         """The encoded size of all queued claims, in bytes."""
-        return self.queue.size + self.fact_queue.size
+        return self.queue.size + self.fact_queue.size + self.piggyback_queue.size
 
     def broadcast(self, now: float, *claims: Claim) -> None:
         """Queue claims about members and schedule a gossip round."""
@@ -264,16 +278,24 @@ class Gossiper:
             limit = retransmit_limit(self._context.settings.retransmit_mult, self._context.membership.live_count)
             self.queue.record_heard(statement, limit)
 
-    def broadcast_fact(self, now: float, fact: Fact, *, direct: bool = False) -> None:
-        """Queue a fact, if it fits in a datagram. With `direct`, the next round sends it to all of a small cluster."""
-        if len(fact.raw) > FACT_BROADCAST_SIZE_MAX:
+    def broadcast_fact(self, now: float, fact: Fact) -> None:
+        """Queue a fact and schedule a gossip round, if the fact fits in a datagram."""
+        self.forget_fact(fact)
+        if len(fact.raw) <= FACT_BROADCAST_SIZE_MAX:
+            self.fact_queue.add(Claim(fact))
+            self.arm(now)
+
+    def piggyback_fact(self, fact: Fact) -> None:
+        """Queue a fact that its owner has sent to every member."""
+        if self.fact_queue.size:
             self.fact_queue.forget(fact)
-            self._direct_facts.forget(fact)
-            return
-        if direct and 0 < self._context.membership.live_count - 1 <= DIRECT_PEERS_MAX:
-            self._direct_facts.add(Claim(fact))
-        self.fact_queue.add(Claim(fact))
-        self.arm(now)
+        self.piggyback_queue.add(Claim(fact, SENT_TO_ALL))
+
+    def forget_fact(self, fact: Fact) -> None:
+        """Stop sending any version of a fact."""
+        for queue in (self.fact_queue, self.piggyback_queue):
+            if queue.size:
+                queue.forget(fact)
 
     def arm(self, now: float) -> None:
         """Schedule the next round one interval after the last, or immediately if that time has passed."""
@@ -287,9 +309,7 @@ class Gossiper:
         """Run a gossip round, and schedule another if claims remain."""
         context = self._context
         self._last_round_at = now
-        if self._direct_facts.size:
-            self._send_direct_facts(now)
-        if context.silent or not self.has_broadcasts:
+        if context.silent or not self._needs_round:
             return
         context.counters.gossip_rounds += 1
         targets = self._choose_targets(now)
@@ -297,22 +317,11 @@ class Gossiper:
             context.trace("gossip", members=len(targets), queued=len(self.queue) + len(self.fact_queue))
         for id in targets:
             self.send(now, id, ())
-        if self.has_broadcasts:
+        if self._needs_round:
             if context.membership.live_count > 1:
                 self.arm(now)
             else:
                 self.quiet_since = now
-
-    def _send_direct_facts(self, now: float) -> None:
-        """Send each peer one datagram of facts. `fact_push` spreads a burst that exceeds it."""
-        context = self._context
-        claims = self._direct_facts.take(PAYLOAD_CAPACITY, None)
-        self._direct_facts = BroadcastQueue(FACT_BROADCASTS_MAX)
-        if context.silent:
-            return
-        for id in sorted(context.membership.live_ids()):
-            if (address := context.address(id)) and self.proofs.is_proven(id, address):
-                self.send(now, id, (), claims, piggyback=False)
 
     def _choose_targets(self, now: float) -> list[MemberId]:
         """Choose random members, suspects last. Include a long-lived peer if needed, and sometimes a failed member."""

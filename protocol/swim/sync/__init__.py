@@ -6,4 +6,5 @@ Read in this order:
     join_check    whether to accept a peer during its handshake
     streams       routes each stream's messages, using the state in stream_state
     sync_limiter  when to start a sync, and with whom
+    load          keeps other syncs from repeating a bulk transfer
 """

@@ -13,6 +13,7 @@ from shoal.protocol.wire.sync import POSITION_SIZE
 TOPICS = (Topic.REVOCATION, Topic.MEMBER, Topic.FACT, Topic.WATERMARK)
 """Listing order. A revocation precedes the record that it excludes, a record precedes its facts, and a watermark
 follows the facts that were rewritten for it."""
+_RANKS = {topic: bytes((rank,)) for rank, topic in enumerate(TOPICS)}
 START = b""
 END = b"\xff" * POSITION_SIZE
 MEMBERS_END = bytes((TOPICS.index(Topic.MEMBER),)) + b"\xff" * (POSITION_SIZE - 1)
@@ -22,7 +23,7 @@ MEMBERS_END = bytes((TOPICS.index(Topic.MEMBER),)) + b"\xff" * (POSITION_SIZE - 
 def position_of(key: SyncKey) -> bytes:
     """Return an entry's position in the listing."""
     topic, id = key
-    return bytes((TOPICS.index(topic), id[-1])) + id
+    return _RANKS[topic] + id[-1:] + id
 
 
 def iterate_summaries(context: Context, buckets: bytes, after: bytes, until: bytes) -> Iterator[Summary]:

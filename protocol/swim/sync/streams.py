@@ -24,7 +24,7 @@ from shoal.protocol.swim.sync.push_pull import PushPullSync, SyncStage
 from shoal.protocol.swim.sync.stream_state import JOINS, Expecting, StreamState, is_own_join
 from shoal.protocol.swim.sync.sync_limiter import Pair, SyncLimiter
 from shoal.protocol.swim.timers import Timer
-from shoal.protocol.swim.updates import UpdateHandler
+from shoal.protocol.swim.updates import UpdateHandler, is_bulk
 from shoal.protocol.swim.values.evidence import PathResult
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import (
@@ -34,6 +34,7 @@ from shoal.protocol.wire.message import (
     StreamMessage,
     StreamPing,
     StreamPong,
+    SyncClaims,
     SyncRoot,
     Unknown,
 )
@@ -83,7 +84,7 @@ class Streams:
         self._keys = keys
         self._streams: dict[int, StreamState] = {}
         self.limiter = SyncLimiter(context, gossip)
-        self.push = FactPush(context, self.dial_extra_sync)
+        self.push = FactPush(context, self.dial_extra_sync, self.limiter.load.is_running)
         self.id_refusal = IdRefusal(context, pinger)
         self._agreed_at = self._disagreed_at = float("-inf")
         """When an ack last showed a matching view hash, and a different one."""
@@ -147,6 +148,7 @@ class Streams:
         if view_hash == context.membership.hash.hint:
             times.agreed_at = self._agreed_at = now
             times.differs = False
+            self.limiter.record_agreement(now - self._disagreed_at)
             if context.peers.needs_sync:  # gossip brought everything, so no sync will start
                 context.emit(Synced(peer))
             return
@@ -324,6 +326,8 @@ class Streams:
                 context.answered_at = now  # without UDP, the handshake may be the only sign that the network works
                 context.emit(StreamSend(stream, StreamPong(message.number, context.membership.hash.hint)))
                 self._close(stream)
+            case SyncRoot() if purpose is Purpose.SYNC and self.limiter.load.is_running(now):
+                self._close(stream)  # the peer tries again later
             case SyncRoot() if purpose is Purpose.SYNC and state.peer is not None:
                 self._advance_sync(now, stream, self._begin_exchange(state, state.peer, SyncStage.ROOT), message)
             case Join() if purpose in JOINS:
@@ -378,7 +382,15 @@ class Streams:
         self._send_next(now, stream, state, self._begin_exchange(state, peer, SyncStage.ANSWER))
 
     def _advance_sync(self, now: float, stream: int, exchange: PushPullSync, message: StreamMessage) -> None:
+        merged_before = self._updates.merged_fact_count
         exchange.receive(now, message)
+        if isinstance(message, SyncClaims) and is_bulk(message.claims):
+            load = self.limiter.load
+            if load.is_running_elsewhere(now, stream):
+                self._end_sync(now, stream, finished=False)
+                self._close(stream)
+                return
+            load.record_facts(now, stream, self._updates.merged_fact_count - merged_before)
         self.handle_sent(now, stream)  # the stream is gone if the message revoked the peer
 
     def handle_sent(self, now: float, stream: int) -> None:
@@ -422,8 +434,8 @@ class Streams:
         self._context.emit(StreamClose(stream))
 
     def _end_sync(self, now: float, stream: int, *, finished: bool) -> None:
-        self.push.handle_ended(now, stream, finished=finished)
         sync = self.limiter.end(now, stream, finished=finished)
+        self.push.handle_ended(now, stream, finished=finished)
         if sync is None:
             return
         self._context.trace("sync", sync.peer, result="done" if finished else "aborted", took_s=now - sync.began_at)

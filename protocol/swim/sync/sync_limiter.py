@@ -11,18 +11,22 @@ from shoal.protocol.bounded import back_off, put_bounded
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.peer_table import ARRIVING
+from shoal.protocol.swim.sync.load import Load
 from shoal.protocol.ulid import MemberId
 
 MISMATCH_QUIET_S = 1.0
 """Time after the last broadcast in which a differing view may still converge through gossip."""
 CONGESTED_SIZE = 2_600
-"""Queued broadcast bytes (two datagrams) above which a differing view triggers a sync immediately. Gossip alone takes 4
-s to converge when 50 nodes start together, and 25 s for 300."""
+"""Queued bytes about members (two datagrams) above which a differing view triggers a sync immediately. Gossip alone
+takes 4 s to converge when 50 nodes start together, and 25 s for 300."""
 UNQUIET_LONGEST_S = 10.0
 """Longest wait for gossip to go quiet. Otherwise a member that updates its record constantly would block all
 repairs."""
 FACTS_SYNC_PAUSE_S = 3.0
-"""Minimum time between syncs while facts are being broadcast, which is enough to make views differ."""
+"""While facts are being spread, how long every ack must have shown a different view. A fact in flight causes a brief
+difference, and a lost one a lasting difference. The wait is longer after an expensive sync."""
+AGREED_INTERVALS = 3
+"""Probe intervals of matching acks after which an earlier difference is forgotten."""
 SYNC_PAUSE_S = 1.0
 """Minimum time between the starts of two syncs."""
 SYNCS_MAX = 3
@@ -71,6 +75,10 @@ class SyncLimiter:
         """When the last syncs ended, by peer."""
         self._waits_since: float | None = None
         """When a differing view began waiting for gossip to go quiet."""
+        self._differs_since: float | None = None
+        """The time of the first of the acks in a row that have shown a different view."""
+        self._last_took_s = 0.0
+        self.load = Load()
         self.settled: OrderedDict[Pair, None] = OrderedDict()
         """Pairs of view hashes that a sync could not reconcile, because one side rejects an entry of the other."""
         self.backoffs: OrderedDict[MemberId, tuple[int, float]] = OrderedDict()
@@ -82,6 +90,8 @@ class SyncLimiter:
             return False
         if is_periodic:
             return True
+        if self.load.is_running(now):
+            return False
         if now - self._last_at < SYNC_PAUSE_S and self._context.membership.live_count > 1:
             return False  # a node that is alone is exempt, so it can try its contacts quickly
         count = sum(now - sync.began_at < SYNC_LONGEST_S for sync in self._under_way.values())
@@ -95,18 +105,30 @@ class SyncLimiter:
 
     def begin(self, now: float, stream: int, peer: MemberId, pair: Pair | None) -> None:
         """Record the start of a sync."""
-        self._last_at, self._waits_since = now, None
+        self._last_at = now
+        self._waits_since = self._differs_since = None
         self._under_way[stream] = OwnSync(peer, pair, now)
 
+    def record_agreement(self, agreed_s: float) -> None:
+        """Record that a peer has the same view. `agreed_s` is the time since any peer showed a different one."""
+        self._differs_since = None
+        if agreed_s >= AGREED_INTERVALS * self._context.settings.probe_interval_s:  # gossip has reconciled them
+            self._waits_since = None
+
     def is_due(self, now: float) -> bool:
-        """Return whether to stop waiting for gossip, because it is quiet, congested or has had long enough."""
-        quiet = not len(self._gossip.queue) and now - self._gossip.quiet_since >= MISMATCH_QUIET_S
-        if quiet and len(self._gossip.fact_queue):  # constant fact updates must not delay member repairs
-            quiet = now - self._last_at >= FACTS_SYNC_PAUSE_S
-        backlog = self._gossip.queued_size - self._gossip.queue.accusations_size  # ring checks repair accusations
-        if quiet or self._context.peers.doubted_count or backlog > CONGESTED_SIZE:
+        """Record that a peer has a different view, and return whether to stop waiting for gossip to reconcile it."""
+        if self._differs_since is None:
+            self._differs_since = now
+        queue = self._gossip.queue
+        is_quiet = not len(queue) and now - self._gossip.quiet_since >= MISMATCH_QUIET_S
+        if is_quiet and self._gossip.has_facts:
+            pause_s = max(FACTS_SYNC_PAUSE_S, BACKOFF_FACTOR * self._last_took_s)
+            is_quiet = now - self._differs_since >= pause_s
+        is_congested = queue.size - queue.accusations_size > CONGESTED_SIZE  # ring checks repair accusations
+        if is_quiet or is_congested or self._context.peers.doubted_count:
             return True
-        self._waits_since = now if self._waits_since is None else self._waits_since
+        if self._waits_since is None:
+            self._waits_since = now
         return now - self._waits_since >= UNQUIET_LONGEST_S
 
     def is_useless(self, now: float, peer: MemberId, pair: Pair) -> bool:
@@ -125,12 +147,14 @@ class SyncLimiter:
 
     def end(self, now: float, stream: int, *, finished: bool) -> OwnSync | None:
         """Record the end of a sync and return it. A slow or unfinished one puts the peer in backoff."""
+        self.load.handle_ended(stream)
         sync = self._under_way.pop(stream, None)
         if sync is None:
             return None
         put_bounded(self._ended, sync.peer, now, RECENT_MAX, refresh=True)
         count, _ = self.backoffs.pop(sync.peer, (0, 0.0))
         count, took_s = 0 if finished else count + 1, now - sync.began_at
+        self._last_took_s = took_s if finished else 0.0
         wait_s = back_off(SYNC_PAUSE_S, BACKOFF_LONGEST_S, count) if count else 0.0
         if took_s >= SLOW_MIN_S:
             wait_s = max(wait_s, BACKOFF_FACTOR * took_s)

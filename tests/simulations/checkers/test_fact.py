@@ -113,7 +113,7 @@ def test_facts_grow_reports_a_fact_resurrected_below_the_watermark(monkeypatch: 
 
 def test_facts_grow_reports_an_engine_without_events(monkeypatch: pytest.MonkeyPatch) -> None:
 
-    def take(self: FactPublisher, now: float, fact: Fact) -> None:
+    def take(self: FactPublisher, now: float, fact: Fact, relay: object) -> None:
         self._context.membership.facts.merge(fact)
 
     harness = CheckerHarness()
@@ -185,6 +185,7 @@ def test_parts_agree_reports_inconsistent_fact_bookkeeping(
 def test_bounds_reports_an_oversized_fact_queue(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = CheckerHarness()
     monkeypatch.setattr(Gossiper, "arm", lambda self, now: None)
+    monkeypatch.setattr("shoal.protocol.swim.gossip.direct_facts.DIRECT_PEERS_MAX", 0)  # as in a large cluster
     harness.nodes[1].engine.gossip.fact_queue._broadcasts_max = 10_000
     for n in range(300):
         publish(harness, 1, b"%d" % n, b"v", 0.0)

@@ -18,6 +18,7 @@ from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.planned_restart import PlannedRestarts
 from shoal.protocol.swim.detector.suspicion import Suspicion
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
+from shoal.protocol.swim.gossip.direct_facts import DirectFacts
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.reaper import Reaper
 from shoal.simulations.cli.root import simulations
@@ -66,6 +67,7 @@ def raised_timeouts_are_ignored(patch):
 
 def facts_are_not_gossiped(patch):
     patch(Gossiper, "broadcast_fact", do_nothing)
+    patch(DirectFacts, "offer", do_nothing)
 
 
 def catalog_keeps_the_first_check_status(patch):

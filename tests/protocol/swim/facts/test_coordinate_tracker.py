@@ -115,7 +115,7 @@ def test_coordinate_waits_while_other_facts_are_gossiped() -> None:
     """A coordinate is published once few facts are queued: all that start together would otherwise publish at once."""
     engine = engine_after(PUBLISH_FIRST)
     for number in range(QUEUED_MAX + 1):
-        engine.put_fact(0.0, 1, b"k%d" % number, b"v")
+        engine.facts.put(0.0, 1, b"k%d" % number, b"v", direct=False)
     engine.coordinates.measure(PUBLISH_FIRST + 2.0, PEER.id, 0.08)
     assert engine.membership.facts.get(ME.id, COORDINATE_KEY) is None
     while len(engine.gossip.fact_queue):

@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.swim.effects import Effect, FactDropped, FactMerged
+from shoal.protocol.swim.effects import Effect, FactDropped, FactMerged, Send
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.facts import publisher
 from shoal.protocol.swim.members.fact_store import FactOutcome, Facts
@@ -49,7 +49,8 @@ def test_put_publishes_and_broadcasts_a_signed_fact() -> None:
     assert fact is not None
     assert (fact.owner, fact.key, fact.version, fact.value) == (ME.id, b"web", T, b"80")
     assert fact.raw[:64] == ME.sign(fact.raw[64:])
-    assert len(engine.gossip.fact_queue) == 1
+    sent = [claim.statement for send in only(Send, engine.handle_timer(0.0)) for claim in send.packet.claims]
+    assert fact in sent
 
 
 def test_put_of_the_same_value_publishes_nothing() -> None:
