@@ -10,7 +10,7 @@ from shoal.protocol.swim.detector.ping import PINGS_MAX, RELAYS_EACH_MAX, RELAYS
 from shoal.protocol.swim.detector.relayed_ack import ROUNDS as RELAYED_ACK_ROUNDS
 from shoal.protocol.swim.facts.coordinate_tracker import PEERS_MAX
 from shoal.protocol.swim.gossip.broadcast_queue import BROADCASTS_MAX
-from shoal.protocol.swim.gossip.gossiper import FACT_BROADCASTS_MAX, FORMER_KEYS_MAX
+from shoal.protocol.swim.gossip.gossiper import FACT_BROADCASTS_MAX, FORMER_KEYS_MAX, Gossiper
 from shoal.protocol.swim.members.address_book import CONTACTS_MAX
 from shoal.protocol.swim.members.admission import RECENT_MAX
 from shoal.protocol.swim.members.fact_overflow import OVERFLOW_SIZE_MAX, OVERFLOW_TOTAL_MAX
@@ -53,6 +53,11 @@ class Bounds(Checker):
                 self.violate(self.world.now, node, f"{there} exceeds the limit of {bound} set by {name}")
 
 
+def _measure_fact_queues(gossip: Gossiper) -> Iterator[Measure]:
+    for queue in (gossip.fact_queue, gossip.piggyback_queue):
+        yield "FACT_BROADCASTS_MAX", len(queue), FACT_BROADCASTS_MAX
+
+
 def _measures(node: Node) -> Iterator[Measure]:
     engine = node.engine
     context, membership, pinger, suspicions = engine.context, engine.membership, engine.pinger, engine.suspicions
@@ -64,7 +69,7 @@ def _measures(node: Node) -> Iterator[Measure]:
     yield "RECENT_MAX (promises)", len(membership.admission._promised), RECENT_MAX
     yield "FORMER_KEYS_MAX", len(engine.gossip._former_keys), FORMER_KEYS_MAX
     yield "BROADCASTS_MAX", len(engine.gossip.queue), BROADCASTS_MAX
-    yield "FACT_BROADCASTS_MAX", max(len(engine.gossip.fact_queue), len(engine.gossip.piggyback_queue)), FACT_BROADCASTS_MAX
+    yield from _measure_fact_queues(engine.gossip)
     owned = membership.facts._owned
     yield "FACTS_MAX", max((len(held.facts) for held in owned.values()), default=0), FACTS_MAX
     yield "FACTS_SIZE_MAX", max((held.size for held in owned.values()), default=0), FACTS_SIZE_MAX
