@@ -154,7 +154,7 @@ class Completeness:
         return self._peers.is_doubted(id) or (self.view is View.WAITING and self._membership.get(id) is None)
 
     async def wait_readable(self) -> None:
-        """Wait while the node waits for its first sync, which takes `GIVE_UP_S` at most."""
+        """Wait while the node waits for its first sync, which takes `LOAD_WAIT_S_MAX` at most."""
         while self.view is View.WAITING and not self._is_stopping:
             await self._changed.wait()
 

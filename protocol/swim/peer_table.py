@@ -25,6 +25,8 @@ SEED_WAIT_S: Final = 8.0
 """How long a new node holds reads for its seeds to respond, before it serves its own services."""
 GIVE_UP_S: Final = 30.0
 """How long a starting node that knows of members holds reads for its first sync."""
+LOAD_WAIT_S_MAX: Final = 120.0
+"""How long it holds them if that sync is still delivering a large catalog."""
 STRAGGLER_WAIT_S: Final = 5.0
 """How long it holds them after that sync for the remaining peers, which may be starting too."""
 DOUBT_INTERVALS: Final = 45
@@ -223,6 +225,11 @@ class PeerTable:
         if self._ids[SILENT]:  # it stopped during a doubt
             self._loss.doubted_since = now
 
+    def wait_for_load(self, now: float, until: float) -> None:
+        """Keep holding reads, if they are still held, because facts are arriving in bulk."""
+        if now < self._wait_until:
+            self._wait_until = max(self._wait_until, min(until, self._started_at + LOAD_WAIT_S_MAX))
+
     def stop_joining_at(self, at: float) -> None:
         """Set a time after which a node that has found no cluster is a cluster of one."""
         self._join_until = min(self._join_until, at)
@@ -341,7 +348,8 @@ class PeerTable:
         if self.first_sync is FirstSync.DONE and not is_awaiting:
             self._wait_until = -inf
         elif self.first_sync is FirstSync.JOINING and is_awaiting and now < self._wait_until:
-            self._wait_until = self._started_at + GIVE_UP_S  # a seed has responded, and a large catalog takes a while
+            # A seed has responded, and a large catalog takes a while.
+            self._wait_until = max(self._wait_until, self._started_at + GIVE_UP_S)
 
         if self._loss.cut_off_at is not None and not self._may_be_isolated:  # its peers were forced to leave
             self._end_isolation(now)

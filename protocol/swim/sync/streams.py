@@ -20,6 +20,7 @@ from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.own_record import OwnRecord
+from shoal.protocol.swim.sync.load import PAUSE_MAX_S
 from shoal.protocol.swim.sync.push_pull import PushPullSync, SyncStage
 from shoal.protocol.swim.sync.stream_state import JOINS, Expecting, StreamState, is_own_join
 from shoal.protocol.swim.sync.sync_limiter import Pair, SyncLimiter
@@ -391,6 +392,7 @@ class Streams:
                 self._close(stream)
                 return
             load.record_facts(now, stream, self._updates.merged_fact_count - merged_before)
+            self._context.peers.wait_for_load(now, now + PAUSE_MAX_S)
         self.handle_sent(now, stream)  # the stream is gone if the message revoked the peer
 
     def handle_sent(self, now: float, stream: int) -> None:

@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from shoal.node.runtime.host import current_host, running_on
+from shoal.node.transport.connection import StreamConnection
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.wire.fact import Fact
@@ -175,3 +176,23 @@ async def test_gossip_repairs_a_lone_change_at_once(cluster):
         assert cut_off.node.catalog.shown_ids(f"new{number}")
         cluster.links.heal()
         await trio.sleep(10)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("how", ["restart", "newcomer"])
+@simulated(nodes=3)
+async def test_reads_wait_for_as_long_as_a_slow_load_makes_progress(cluster, monkeypatch, how):
+    await register(cluster["n1"], 500)
+    await cluster.until(lambda: agree(cluster.machines))
+    send = StreamConnection._send
+
+    async def send_slowly(self, frame, timeout_s):
+        await trio.sleep(len(frame) / 64_000)
+        await send(self, frame, timeout_s)
+
+    monkeypatch.setattr(StreamConnection, "_send", send_slowly)
+    monkeypatch.setattr("shoal.protocol.swim.peer_table.GIVE_UP_S", 1.5)
+    machine = cluster["n3"] if how == "restart" else cluster.create()
+    await (machine.restart() if how == "restart" else machine.start([cluster["n1"]]))
+    assert await cluster.until(lambda: machine.node.completeness.is_readable) > 1.5
+    assert len(machine.node.catalog.instances("web", cluster["n1"].node.local.id)) == 500
