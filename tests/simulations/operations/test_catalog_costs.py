@@ -195,4 +195,4 @@ async def test_reads_wait_for_as_long_as_a_slow_load_makes_progress(cluster, mon
     machine = cluster["n3"] if how == "restart" else cluster.create()
     await (machine.restart() if how == "restart" else machine.start([cluster["n1"]]))
     assert await cluster.until(lambda: machine.node.completeness.is_readable) > 1.5
-    assert len(machine.node.catalog.instances("web", cluster["n1"].node.local.id)) == 500
+    assert len(machine.node.catalog.instances("web", cluster["n1"].node.local.id)) == 501  # every machine has one
