@@ -51,7 +51,9 @@ ADVICE: Final[dict[str, str]] = {
     Kind.ISOLATED: "Check its network and firewall. If its peers are gone for good, `shoal force-leave` each of them.",
     Kind.NOT_JOINED: "See `shoal logs` for details, and join through a live member with `shoal join ADDRESS`.",
     Kind.NOT_SYNCED: "Try again in a few seconds. If an awaited member is gone for good, `shoal force-leave` it.",
-    Kind.MEMBER_FAILED: "See `shoal explain {member}`. Fix its host or network, or run `shoal force-leave {member}`.",
+    Kind.MEMBER_FAILED: (
+        "See `shoal explain {member}`. Check its agent, host and network, or run `shoal force-leave {member}`."
+    ),
     Kind.MEMBER_FLAPPING: "See `shoal history {member}`, and check for a crash loop, overload or an unstable link.",
     Kind.MEMBER_UNRESPONSIVE: "Try again in a few seconds. If it persists, see `shoal explain {member}`.",
     Kind.ADDRESS_UNREACHABLE: "Correct its `--advertise` address, or allow incoming UDP and TCP on the gossip port.",
@@ -85,6 +87,8 @@ ADVICE: Final[dict[str, str]] = {
     Kind.TOKEN_EXPIRING: "Replace it with `shoal token create`, and remove the old one with `shoal token revoke`.",
     Kind.LICENSE_EXPIRING: "Run `shoal license apply FILE` with the renewed license on every member.",
 }
+EXITED_ADVICE: Final = "Its process exited: see its log and start it again, or run `shoal force-leave {member}`."
+"""For failed members whose hosts refused the connection, and so were up and reachable."""
 UNKNOWN_ADVICE: Final = "Run `shoal status` on that member, which has a newer version."
 
 
@@ -98,11 +102,13 @@ class Finding:
     members: tuple[str, ...] = ()
     services: tuple[str, ...] = ()
     is_critical: bool = False
+    specific_advice: str = ""
+    """A template that replaces the kind's advice, if the cause is known."""
 
     @property
     def advice(self) -> str:
         """What to do, with commands in backticks."""
-        template = ADVICE.get(self.kind, UNKNOWN_ADVICE)
+        template = self.specific_advice or ADVICE.get(self.kind, UNKNOWN_ADVICE)
         return template.format(member=_argument(self.members), service=_argument(self.services))
 
 

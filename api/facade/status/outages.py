@@ -8,7 +8,7 @@ from shoal.node.events.bus import STATUS_CHANGES
 from shoal.node.node import Node
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
-from shoal.protocol.swim.values.evidence import PathResult, dial_result
+from shoal.protocol.swim.values.evidence import Cause, PathResult, dial_result
 from shoal.protocol.ulid import MemberId, format_ulid
 
 FLAP_WINDOW_S: Final = 600.0
@@ -65,6 +65,15 @@ class Outages:
             history.refutations = ()
         elif before.status in DOWN and change.status is Status.ALIVE:
             history.refutations = (*history.refutations, change.at)[-REFUTATIONS_MIN:]
+
+    def has_exited(self, id: str) -> bool:
+        """Return whether a member was declared failed because its host refused connections to the gossip port."""
+        member = self._node.member_list.find(id)
+        entry = None if member is None else self._node.member_list.get(member.id)
+        if entry is None:
+            return False
+        current = (one for one in entry.evidence if one.incarnation == entry.member.incarnation)
+        return any(one.cause is Cause.EXITED for one in current)
 
     def flapping(self) -> set[str]:
         """Return the IDs of the members that keep going down."""

@@ -8,10 +8,11 @@ and finds UDP blocked to everyone. Each member therefore gets only the first dia
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 from shoal.api.facade.members import MemberView
-from shoal.api.facade.status.finding import Finding, Kind, describe_duration, list_names
+from shoal.api.facade.status.finding import EXITED_ADVICE, Finding, Kind, describe_duration, list_names
 from shoal.api.facade.status.outages import FLAP_WINDOW_S, FLAPS_MIN, Outages
 from shoal.api.facade.status.report import Report
 from shoal.node.clock import MINUTE_S
@@ -53,7 +54,9 @@ def diagnose_members(
         down = list_names(member.name for member in flapping if member.id in failed)
         yield _finding(Kind.MEMBER_FLAPPING, flapping, summary + (f" Down now: {down}." if down else ""))
     if dead := take(failed):
-        yield _finding(Kind.MEMBER_FAILED, dead, f"failed {_describe_when(dead)}.")
+        finding = _finding(Kind.MEMBER_FAILED, dead, f"failed {_describe_when(dead)}.")
+        have_exited = all(outages.has_exited(member.id) for member in dead)
+        yield replace(finding, specific_advice=EXITED_ADVICE) if have_exited else finding
     paths = list(_list_paths(reports, silent))
     for condition, (kind, fault) in (REACH_FAULTS | PATH_FAULTS).items():
         peers: defaultdict[str, set[str]] = defaultdict(set)

@@ -138,6 +138,26 @@ async def test_crash_after_refuted_suspicions_is_an_ordinary_failure(view):
     assert await findings(view) == [("member-failed", "warning", "n2")]
 
 
+@pytest.mark.parametrize(("exited", "silent"), [((2,), ()), ((2, 3), ()), ((), (2,)), ((2,), (3,))])
+async def test_host_is_not_blamed_for_a_process_that_exited(view, exited, silent):
+    lose(view, *exited, has_exited=True)
+    for number in silent:
+        view.set_status(number, Status.FAILED)
+    (finding,) = (await fetch(view, "GET", PATH)).json["findings"]
+    assert finding["kind"] == "member-failed"
+    assert ("network" in finding["advice"]) == bool(silent)
+    assert ("exited" in finding["advice"]) == (not silent)
+
+
+async def test_earlier_exit_does_not_explain_a_later_failure(view):
+    view.node.engine.gossip.proofs.prove(identity(2).id, member_address(2))
+    lose(view, 2, has_exited=True)
+    regain(view, 2)
+    view.set_status(2, Status.FAILED)
+    (finding,) = (await fetch(view, "GET", PATH)).json["findings"]
+    assert "network" in finding["advice"]
+
+
 async def test_node_that_has_not_synced_does_not_vouch_for_the_cluster():
     view = MemoryNode(1)
     view.catalog.sync.start(FirstSync.JOINING)
