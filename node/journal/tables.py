@@ -11,6 +11,7 @@ Rows go in by the hundreds in one statement, and come out as one JSON value. Pyt
 statement and result row, and getting it back from a busy event loop can take 5 ms each time.
 """
 
+import glob
 import json
 import sqlite3
 from collections.abc import Collection, Iterator, Sequence
@@ -36,6 +37,7 @@ from shoal.node.journal.entry import (
     clip_all,
 )
 from shoal.node.runtime.host import wall_time
+from shoal.protocol.swim.members.name_index import SUFFIX_LENGTH
 
 VERSION = 1
 PAGE_SIZE = 4_096
@@ -49,6 +51,8 @@ CHUNK_MAX = 500
 _LISTED = "id IN (SELECT value FROM json_each(?))"
 _KIND, _NAME, _NODE = (f"json_extract(body, '$[{Known._fields.index(one)}]')" for one in ("kind", "name", "node"))
 """Fields of a row of the baseline."""
+_HAS_NAME = "(instr(names, :name) OR (instr(names, '~') AND names GLOB :suffixed))"
+"""A member that has lost its name to another one is recorded as `name~last4` from then on."""
 
 
 class Tables:
@@ -225,11 +229,18 @@ class Tables:
         end = _time_key(search.until) + (1 << SERIAL_BITS)
         if search.cursor is not None:
             end = min(end, search.cursor)
-        condition, start = "id >= :start AND instr(names, :name)", _time_key(since)
+        condition = f"id >= :start AND {_HAS_NAME}"
         if budget is AGENT:  # a period without records may begin earlier, and concerns every name
             condition = f"{condition} OR json_extract(body, '$.until') >= :start / {1000 << SERIAL_BITS}.0"
         selection = f"FROM {budget.table} WHERE ({condition}) AND id < :end ORDER BY id DESC LIMIT :limit"
-        values = {"start": start, "end": end, "name": _name_list(search.name), "limit": search.limit + 1}
+        name = _name_list(search.name)
+        values = {
+            "start": _time_key(since),
+            "end": end,
+            "name": name,
+            "suffixed": _suffixed_pattern(name),
+            "limit": search.limit + 1,
+        }
         (keys,) = self._execute(f"SELECT json_group_array(id) FROM (SELECT id {selection})", values).fetchone()
         return list(json.loads(keys))
 
@@ -264,6 +275,12 @@ def _name_list(*names: str) -> str:
     """Join names so that the list of one name is a substring of every list that has it."""
     distinct = dict.fromkeys(map(str.lower, filter(None, clip_all(names))))
     return "\n".join(("", *distinct, "")).replace("\0", " ")
+
+
+def _suffixed_pattern(name_list: str) -> str:
+    """Given the list of one name, return a GLOB pattern for every list that has `name~last4`."""
+    literal = glob.escape(name_list.removesuffix("\n"))
+    return f"*{literal}~{'?' * SUFFIX_LENGTH}\n*"
 
 
 def _baseline_size(body: str) -> int:

@@ -51,6 +51,18 @@ async def test_a_members_life_with_its_evidence():
     assert await entries(view, "name=n") == await entries(view, "until=2d") == []
 
 
+async def test_name_finds_the_end_of_a_member_that_was_replaced():
+    view = MemoryNode()
+    view.set_status(2, Status.FAILED)
+    view.add_member(4, name="n2")
+    view.add_remote("n3", remote_service("n2~canary"))
+    found = await entries(view, "name=n2")
+    old = [one for one in found if one["id"] == member_id(2)]
+    assert [one["event"] for one in old[-3:]] == ["member-failed", "member-leave", "member-reap"]
+    assert {one["id"] for one in found} == {member_id(2), member_id(4)}
+    assert await entries(view, f"name={old[-1]['name']}") == old[-2:]
+
+
 async def test_check_transitions_are_found_by_service():
     view = MemoryNode()
     for status in (CheckStatus.PASSING, CheckStatus.PASSING, CheckStatus.CRITICAL):
