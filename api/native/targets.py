@@ -8,6 +8,7 @@ import logging
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final
+from urllib.parse import parse_qsl
 
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode
@@ -138,8 +139,21 @@ def _group(target: Target, described: dict[str, str]) -> TargetGroupAnswer:
     if meta.get("scheme") in ("http", "https"):
         labels["__scheme__"] = meta["scheme"]
     if meta.get("metrics_path", "").startswith("/"):
-        labels["__metrics_path__"] = meta["metrics_path"]
+        labels |= _path_labels(meta["metrics_path"])
     return {"targets": [target.address], "labels": labels}
+
+
+def _path_labels(metrics_path: str) -> dict[str, str]:
+    """Prometheus escapes a `?` in the path, so each parameter of the query needs its own label.
+
+    A label has one value, so the first one wins. A parameter whose name does not fit in a label name is left out.
+    """
+    path, _, query = metrics_path.partition("?")
+    labels = {"__metrics_path__": path}
+    for name, value in parse_qsl(query):
+        if name and not _NOT_IN_LABEL_NAME.search(name):
+            labels.setdefault(f"__param_{name}", value)
+    return labels
 
 
 def _describe_omitted(names: Sequence[str]) -> str:

@@ -79,6 +79,24 @@ async def test_agent_labels():
     assert "__scheme__" not in old["labels"]
 
 
+@pytest.mark.parametrize(
+    ("query", "parameters"),
+    [
+        ("format=prometheus", {"format": "prometheus"}),
+        ("a=x%20y&b_2=/?&a=second", {"a": "x y", "b_2": "/?"}),
+        ("match[]=up&not-a-label=1&=1&empty=&kept=1", {"kept": "1"}),
+        ("", {}),
+    ],
+)
+async def test_query_of_the_metrics_path_becomes_parameter_labels(query, parameters):
+    view = MemoryNode()
+    offer(view, 2, meta=(("metrics_path", f"/v1/metrics?{query}"),))
+    (group,) = (await fetch(view, "GET", PATH)).json
+    labels = {name: value for name, value in group["labels"].items() if not name.startswith("__meta_")}
+    assert labels.pop("__metrics_path__") == "/v1/metrics"
+    assert labels == {f"__param_{name}": value for name, value in parameters.items()}
+
+
 async def test_service_instances():
     view = MemoryNode()
     view.add_remote("n2", Service("w2", "web", ("v2", "blue"), "web.internal", 80, (("a-b", "c"), ("scheme", "ftp"))))
