@@ -1,6 +1,12 @@
 // Health checks, as the Services tab and the member panel show them.
 
 import { byName, counted, make, statusMark } from "./dom.js";
+import { localizeTimes, timestamp } from "./time.js";
+
+/** The check that mirrors a member's status. The API gives it Consul's ID, name and output. */
+const MEMBER_CHECK_ID = "serfHealth";
+/** The evidence for a member that has not responded since this node started. */
+const MISSING = "missing";
 
 /** From the most to the least urgent. */
 export const HEALTH = ["critical", "warning", "maintenance", "passing"];
@@ -37,25 +43,51 @@ export function maintenanceNotices(checks) {
   ));
 }
 
-/** Return a card for each check other than maintenance. Passing checks come last, in a disclosure named `key`. */
-export function checkCards(checks, key) {
+/** Describe when and why a member failed, or return null if it has not. `explanation` is its evidence, if fetched. */
+export function failureOf(member, explanation) {
+  if (member?.status !== "failed") return null;
+  const verdict = explanation?.entries?.findLast((entry) => entry.status === "failed");
+  const why = verdict ? `It ${localizeTimes(verdict.text)}.` : "";
+  // A member that was already gone when this node started has no known time of failure.
+  const isMissing = verdict?.change === MISSING;
+  return { when: `${member.name} failed ${isMissing ? "before" : "at"} ${timestamp(member.since)}.`, why };
+}
+
+/**
+ * Return a card for each check other than maintenance. Passing checks come last, in a disclosure named `key`.
+ * `failure` is the result of `failureOf` for their member.
+ */
+export function checkCards(checks, key, failure) {
   const sorted = checks.filter((check) => !isMaintenance(check))
     .sort((one, other) => byHealth(one.status, other.status) || !one.service_id - !other.service_id || byName(one.name, other.name));
   const failing = sorted.filter((check) => check.status !== "passing");
   const passing = sorted.slice(failing.length);
-  return make("div", { class: "checks" }, failing.length ? cards(failing) : null, passing.length ? make(
+  return make("div", { class: "checks" }, failing.length ? cards(failing, failure) : null, passing.length ? make(
     "details", {}, make("summary", { "data-key": key }, counted(passing.length, "passing check")), cards(passing),
   ) : null);
 }
 
-function cards(checks) {
+function cards(checks, failure) {
   return make("ul", { class: "checks" }, checks.map((check) => make(
     "li", { class: "check", "data-status": check.status },
-    make("div", { class: "heading" }, make("strong", {}, check.name), statusMark(check.status)),
+    check.id === MEMBER_CHECK_ID ? memberCheck(check, failure) : ordinaryCheck(check),
+  )));
+}
+
+const heading = (name, status) => make("div", { class: "heading" }, make("strong", {}, name), statusMark(status));
+
+function memberCheck(check, failure) {
+  if (!failure) return [heading("Member status", check.status), make("div", {}, check.output)];
+  return [heading("Member status", check.status), make("div", { class: "when" }, failure.when), make("div", { class: "hint why" }, failure.why)];
+}
+
+function ordinaryCheck(check) {
+  return [
+    heading(check.name, check.status),
     make("div", { class: "hint" }, [check.service_id ? `Service ${check.service_id}` : "Node check", check.kind.toUpperCase(), check.id].filter(Boolean).join(" · ")),
     check.notes ? make("div", {}, check.notes) : null,
     check.output ? make("pre", { tabindex: "0" }, check.output.trimEnd()) : make("pre", { class: "soft" }, "No output"),
-  )));
+  ];
 }
 
 /** Return an instance's address with its port. */

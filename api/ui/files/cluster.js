@@ -19,6 +19,8 @@ const EVENTS_MAX = 20000;
 const USER_EVENTS_MAX = 200;
 /** The event kinds to request, in order. Services and checks need `service:read`, and user events `event:read`. */
 const KIND_CHOICES = ["member,service,check,user", "member,service,check", "member,user", "member"];
+/** Members whose evidence is cached. A view must not request more than this at once. */
+export const EXPLANATIONS_MAX = 20;
 
 export class Cluster extends EventTarget {
   members = new Map();
@@ -33,6 +35,8 @@ export class Cluster extends EventTarget {
   #listTimer = 0;
   #refreshTimer = 0;
   #closing = new AbortController();
+  /** The latest requests for evidence, by member ID, oldest first. */
+  #explanations = new Map();
 
   /** The short form of the cluster ID: its last six characters. */
   get shortId() {
@@ -74,7 +78,10 @@ export class Cluster extends EventTarget {
   async list({ isPoll = false } = {}) {
     const { members, ...about } = await read("/v1/cluster/members");
     this.about = about;
-    for (const member of members) member.since = readTime(member.changed_at);
+    for (const member of members) {
+      member.since = readTime(member.changed_at);
+      dropStaleRoundTrip(member);
+    }
     this.members = new Map(members.map((member) => [member.id, member]));
     this.#events = this.#events.filter((event) => event.index > about.index);
     for (const event of this.#events) this.#apply(event);
@@ -87,6 +94,25 @@ export class Cluster extends EventTarget {
     const { size } = this.members;
     const pause = size > LARGE ? REFRESH_LARGE_MS : size <= SMALL || about.partial ? REFRESH_SMALL_MS : REFRESH_MS;
     this.#refreshTimer = setTimeout(() => this.#refresh(), pause);
+  }
+
+  /** Fetch the evidence about a member, unless its status is unchanged since the last time. A failure yields `{ error }`. */
+  explain(id) {
+    const member = this.members.get(id);
+    const version = JSON.stringify([member?.status, member?.incarnation, member?.since]);
+    const cache = this.#explanations;
+    let request = cache.get(id);
+    if (request?.version !== version) {
+      const response = read(`/v1/cluster/explain/${encodeURIComponent(id)}`).catch((error) => {
+        if (error.status !== 404) cache.delete(id);
+        return { error: error.message };
+      });
+      request = { version, response };
+    }
+    cache.delete(id);
+    cache.set(id, request);
+    if (cache.size > EXPLANATIONS_MAX) cache.delete(cache.keys().next().value);
+    return request.response;
   }
 
   #refresh() {
@@ -119,7 +145,10 @@ export class Cluster extends EventTarget {
   #apply(event) {
     const member = this.members.get(event.id);
     if (event.status === null) this.members.delete(event.id);
-    else if (member) Object.assign(member, { status: event.status, incarnation: event.incarnation, since: event.at });
+    else if (member) {
+      Object.assign(member, { status: event.status, incarnation: event.incarnation, since: event.at });
+      dropStaleRoundTrip(member);
+    }
     return member;
   }
 
@@ -140,4 +169,9 @@ export class Cluster extends EventTarget {
   #tell(kind, detail) {
     this.dispatchEvent(new CustomEvent(kind, { detail }));
   }
+}
+
+/** The API keeps the last round-trip time of a member that is gone, which would look like a sign of life. */
+function dropStaleRoundTrip(member) {
+  if (member.status === "failed" || member.status === "left") member.rtt_s = null;
 }

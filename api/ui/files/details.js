@@ -1,7 +1,7 @@
 // The member panel: a member's facts, services and checks, and the evidence for its status.
 
-import { change, read } from "./api.js";
-import { byHealth, checkCards, endpoint, healthOf, isMaintenance, maintenanceNotices } from "./checks.js";
+import { change } from "./api.js";
+import { byHealth, checkCards, endpoint, failureOf, healthOf, isMaintenance, maintenanceNotices } from "./checks.js";
 import { byName, chips, make, redraw, roundTrip, statusMark, terms } from "./dom.js";
 import { link } from "./location.js";
 import { ago, localizeTimes, readTime, timestamp } from "./time.js";
@@ -12,7 +12,6 @@ export class DetailsView {
   #catalog;
   #changes;
   #id = "";
-  #story = {};
   #title = make("h2");
   #close;
   #parts = Object.fromEntries(["notices", "facts", "health", "history", "actions"].map((name) => [name, make("div", { class: name })]));
@@ -41,7 +40,7 @@ export class DetailsView {
       this.#close.focus();
     }
     const [story, health] = await Promise.all([
-      this.#explain(id, member),
+      this.#cluster.explain(id),
       member && member.status !== "left" ? this.#catalog.node(id).catch((error) => ({ error: error.message })) : {},
     ]);
     if (id !== this.#id) return;
@@ -52,7 +51,8 @@ export class DetailsView {
     this.#title.textContent = member?.name ?? story.name ?? id;
     redraw(parts.notices, checks.filter(isMaintenance), () => maintenanceNotices(checks));
     redraw(parts.facts, [member, ago(member?.since)], () => [member && make("dl", { class: "fields" }, facts(member))]);
-    redraw(parts.health, { ...health, index: 0 }, () => servicesAndChecks(health, checks));
+    const failure = failureOf(member, story);
+    redraw(parts.health, { ...health, index: 0, failure }, () => servicesAndChecks(health, checks, failure));
     redraw(parts.history, story, () => [make("h3", {}, "History"), story.error ? hint(story.error) : evidence(story)]);
     redraw(parts.actions, [id, member?.status, maintenance], () => (
       member ? [make("h3", {}, "Actions"), make("div", { class: "tools" }, this.#offers(member, maintenance))] : []
@@ -60,19 +60,6 @@ export class DetailsView {
     // The evidence matters most for a member that is not alive.
     const [first, second] = member?.status === "alive" ? [parts.health, parts.history] : [parts.history, parts.health];
     if (first.nextSibling !== second) second.before(first);
-  }
-
-  /** Fetch the evidence about a member, unless its status is unchanged since the last time. */
-  #explain(id, member) {
-    const version = JSON.stringify([id, member?.status, member?.incarnation, member?.since]);
-    if (version !== this.#story.version) {
-      const response = read(`/v1/cluster/explain/${encodeURIComponent(id)}`).catch((error) => {
-        if (error.status !== 404) this.#story = {};
-        return { error: error.message };
-      });
-      this.#story = { version, response };
-    }
-    return this.#story.response;
   }
 
   #offers(member, maintenance) {
@@ -104,7 +91,7 @@ export class DetailsView {
 
 const hint = (text) => make("p", { class: "hint" }, text);
 
-function servicesAndChecks({ instances, error }, checks) {
+function servicesAndChecks({ instances, error }, checks, failure) {
   if (!instances) return error ? [make("h3", {}, "Services and checks"), hint(error)] : [];
   const rows = instances
     .toSorted((one, other) => byHealth(healthOf(one), healthOf(other)) || byName(one.id, other.id))
@@ -114,7 +101,7 @@ function servicesAndChecks({ instances, error }, checks) {
     ));
   return [
     make("h3", {}, "Services"), rows.length ? make("ul", { class: "offered" }, rows) : hint("No services are registered on this member."),
-    make("h3", {}, "Checks"), checkCards(checks, "member"),
+    make("h3", {}, "Checks"), checkCards(checks, "member", failure),
   ];
 }
 
@@ -125,7 +112,7 @@ function facts(member) {
     ...(member.restarting_until && member.status === "alive" ? [["restarting until", timestamp(readTime(member.restarting_until))]] : []),
     ["last change", member.since ? `${timestamp(member.since)} (${ago(member.since)} ago)` : ""],
     ["address", member.address],
-    ["RTT", member.is_local ? "" : roundTrip(member.rtt_s)],
+    ["RTT", member.is_local || member.rtt_s === null ? "" : roundTrip(member.rtt_s)],
     ["ID", member.id],
     ["incarnation", member.incarnation],
     ["version", `${member.version}, protocol ${member.protocol.current}`],

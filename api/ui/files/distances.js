@@ -71,7 +71,8 @@ export class DistancesView {
 
   #point(member, [cx, cy], fill, label) {
     const open = () => this.#choose(member.id);
-    const text = member.is_local ? `${member.name}, this node` : `${member.name}, ${member.status}, ${roundTrip(member.rtt_s)}`;
+    const measured = member.rtt_s === null ? "" : `, ${roundTrip(member.rtt_s)}`;
+    const text = member.is_local ? `${member.name}, this node` : `${member.name}, ${member.status}${measured}`;
     const style = member.is_local ? "is-local" : member.status === "alive" ? "" : "is-down";
     return draw(
       "g", { tabindex: "0", role: "button", "aria-label": text, "data-key": member.id, onclick: open, onkeydown: (event) => event.key === "Enter" && open() },

@@ -26,7 +26,7 @@ const choose = (id) => go(panelLink(id));
 const views = {
   overview: new OverviewView(place("overview"), clusterStatus, logIn),
   members: new MembersView(place("members"), cluster, catalog, choose),
-  services: new ServicesView(place("services"), catalog, (id) => (cluster.members.has(id) ? panelLink(id) : null)),
+  services: new ServicesView(place("services"), cluster, catalog, (id) => (cluster.members.has(id) ? panelLink(id) : null)),
   timeline: new TimelineView(place("timeline"), cluster, logIn),
   distances: new DistancesView(place("distances"), cluster, choose),
   access: new AccessView(place("access"), cluster, clusterStatus, changes, logIn),

@@ -1,6 +1,7 @@
 // The Services tab: a searchable list, or the instances of the service that the URL names. Failing ones come first.
 
-import { HEALTH, SERVICE_HEALTH, byHealth, checkCards, describeCounts, endpoint, healthOf, maintenanceNotices, serviceHealth } from "./checks.js";
+import { HEALTH, SERVICE_HEALTH, byHealth, checkCards, describeCounts, endpoint, failureOf, healthOf, maintenanceNotices, serviceHealth } from "./checks.js";
+import { EXPLANATIONS_MAX } from "./cluster.js";
 import { badge, byName, chips, counted, make, redraw, statusMark, table } from "./dom.js";
 import { current, go, link, param, setParams } from "./location.js";
 
@@ -10,6 +11,7 @@ const INSTANCES_MAX = 200;
 const TAGS_MAX = 4;
 
 export class ServicesView {
+  #cluster;
   #catalog;
   #memberLink;
   #name = "";
@@ -29,7 +31,8 @@ export class ServicesView {
   #summary = make("span", { class: "chips summary" });
 
   /** `memberLink` returns the href that opens a member's panel, or null for a node that is not a member. */
-  constructor(place, catalog, memberLink) {
+  constructor(place, cluster, catalog, memberLink) {
+    this.#cluster = cluster;
     this.#catalog = catalog;
     this.#memberLink = memberLink;
     place.append(this.#title, make("div", { class: "tools" }, this.#search, this.#health, this.#status, this.#count), this.#body);
@@ -42,6 +45,7 @@ export class ServicesView {
     this.#status.value = HEALTH.includes(param("status")) ? param("status") : "";
     this.#health.value = SERVICE_HEALTH.includes(param("health")) ? param("health") : "";
     const response = await (name ? this.#catalog.instances(name) : this.#catalog.services()).catch((error) => ({ error: error.message }));
+    const failures = await this.#failures(response.instances ?? []);
     if (href !== location.hash) return;
 
     const isNewPage = name !== this.#name;
@@ -53,16 +57,25 @@ export class ServicesView {
     this.#health.hidden = !!name;
     this.#body.classList.toggle("cards", !!name);
     redraw(this.#title, name, () => [make("a", { href: this.#list.href }, "Services"), make("span", { class: "soft" }, "/"), make("h2", { tabindex: "-1" }, name), this.#summary]);
-    redraw(this.#body, [href, { ...response, index: 0 }], () => {
+    redraw(this.#body, [href, { ...response, index: 0 }, failures], () => {
       this.#count.textContent = this.#summary.textContent = "";
       if (response.error) return [empty(response.error)];
       return [
         response.partial ? make("p", { class: "notice" }, "This node is not in sync with its cluster, so this list may be incomplete.") : null,
-        name ? this.#instances(response.instances) : this.#services(response.services),
+        name ? this.#instances(response.instances, failures) : this.#services(response.services),
       ].flat();
     });
     if (isNewPage) this.#body.scrollTop = name ? 0 : this.#list.top;
     if (isNewPage && name && !param("member")) this.#title.querySelector("h2").focus();
+  }
+
+  /** Describe the failed members of these instances, by ID. Each reason takes a request, so only the first few get one. */
+  async #failures(instances) {
+    const members = new Set(instances.map((one) => this.#cluster.members.get(one.node_id)));
+    const failed = [...members].filter((member) => member?.status === "failed").sort((one, other) => byName(one.name, other.name));
+    const explained = failed.slice(0, EXPLANATIONS_MAX - 1); // the member panel needs one too
+    const explanations = await Promise.all(explained.map((member) => this.#cluster.explain(member.id)));
+    return Object.fromEntries(failed.map((member, index) => [member.id, failureOf(member, explanations[index])]));
   }
 
   #services(services) {
@@ -81,7 +94,7 @@ export class ServicesView {
     return this.#results(found, rows.length, "service", SERVICES_MAX, (shown) => table(["Service", "Health", "Instances", "Tags"], shown.map(serviceRow)));
   }
 
-  #instances(instances) {
+  #instances(instances, failures) {
     if (!instances.length) return empty(`No instances of ${this.#name} are registered.`);
     const counts = Object.fromEntries(HEALTH.map((status) => [status, instances.filter((one) => healthOf(one) === status).length]));
     this.#summary.append(badge(serviceHealth(counts)), make("span", { class: "soft" }, describeCounts(counts)));
@@ -89,7 +102,7 @@ export class ServicesView {
     const found = instances
       .filter((one) => (!status || healthOf(one) === status) && matches([one.id, one.node, endpoint(one), ...one.tags, ...pairs(one.meta)]))
       .sort((one, other) => byHealth(healthOf(one), healthOf(other)) || byName(one.node, other.node) || byName(one.id, other.id));
-    return this.#results(found, instances.length, "instance", INSTANCES_MAX, (shown) => shown.map((one) => this.#instanceCard(one)));
+    return this.#results(found, instances.length, "instance", INSTANCES_MAX, (shown) => shown.map((one) => this.#instanceCard(one, failures[one.node_id])));
   }
 
   /** Show the number of matches, and return the elements for the first `limit` of them. */
@@ -100,7 +113,7 @@ export class ServicesView {
     return [show(found.slice(0, limit)), more > 0 ? empty(`${more.toLocaleString()} more are not shown. Narrow the search to find them.`) : null].flat();
   }
 
-  #instanceCard(instance) {
+  #instanceCard(instance, failure) {
     const href = this.#memberLink(instance.node_id);
     return make(
       "article", { class: "instance" },
@@ -111,7 +124,7 @@ export class ServicesView {
       ),
       make(
         "div", {}, chips([...instance.tags, ...pairs(instance.meta)]),
-        maintenanceNotices(instance.checks), checkCards(instance.checks, `${instance.node}/${instance.id}`),
+        maintenanceNotices(instance.checks), checkCards(instance.checks, `${instance.node}/${instance.id}`, failure),
       ),
     );
   }

@@ -1,5 +1,6 @@
 """The dashboard's services, member panel and URLs, in a real browser."""
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -56,7 +57,7 @@ def test_failing_services_instances_and_checks_come_first(page: Page, cluster: C
     expect(page, ".check strong", ["Readiness"])
     click(page, ".instance:first-child summary")
     enter(page, "service-search", "web")  # a redraw leaves the passing checks open
-    expect(page, ".check strong", ["Readiness", "Certificate", "Serf Health Status"])
+    expect(page, ".check strong", ["Readiness", "Certificate", "Member status"])
     expect(page, ".instance:first-child [data-status=critical] pre", [REFUSED])
     expect(page, ".instance:first-child .chip", ["http", "canary", "team=shop", "version=2.4.1"])
 
@@ -140,6 +141,34 @@ def test_service_in_a_long_list_opens_in_view_and_stays_current(page: Page, tmp_
         click(page, f'[data-service="{name}"]')
         reload(page)
         expect(page, INSTANCES, [name])
+
+
+def test_failed_member_is_explained_in_one_color_and_has_no_rtt(page: Page, tmp_path: Path) -> None:
+    """An instance says when and why its member failed. The last RTT of that member is no longer shown."""
+    with running_cluster(tmp_path, 2, "--consul-http", "127.0.0.1:0") as cluster:
+        register(cluster.agent("n2"), "web", 80)
+        page.open(f"{cluster.seed.url}/ui/#services/web?member=n2")
+        expect(page, INSTANCES, ["web-n2"])
+        page.wait("document.querySelector('#details .facts').innerText.includes(' ms')")
+        cluster.agent("n2").kill()
+        cluster.wait_seen("n2", "failed")
+
+        reason = cluster.seed.get("/v1/cluster/explain/n2")["entries"][-1]["text"]
+        for place in (".instance", "#details"):
+            expect(page, f"{place} .check strong", ["Member status"])
+            expect(page, f"{place} .check .why", [f"It {reason}."])
+            when = page.evaluate(f"document.querySelector('{place} .check .when').innerText")
+            assert re.fullmatch(r"n2 failed at \d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.", when)
+        assert "serf" not in page.evaluate("document.body.innerText").lower()
+        assert "RTT" not in page.evaluate("document.querySelector('#details .facts').innerText")
+        click(page, "#tab-members")
+        expect(page, "tr[data-id]:has(.failed) td:nth-child(4)", ["-"])
+
+        for is_dark in (False, True):
+            page.open(f"{cluster.seed.url}/ui/#timeline", is_dark=is_dark)
+            page.wait("!!document.querySelector('.lanes .span.failed')")
+            bar = page.evaluate("getComputedStyle(document.querySelector('.lanes .span.failed')).fill")
+            assert page.evaluate("getComputedStyle(document.querySelector('.status.failed')).color") == bar
 
 
 def test_deep_link_survives_signing_in(page: Page, tmp_path: Path) -> None:
