@@ -111,6 +111,7 @@ nav:
           - HTTP client: python-client.md
           - Testing: python-testing.md
       - Performance: performance.md
+      - Older releases and deprecated names: older-releases.md
       - Changelog: changelog.md
   - Internals:
       - Architecture: architecture.md

@@ -67,10 +67,9 @@ def test_generated_tables_match_the_code(page):
     assert drawings.redraw(page.read_text()) == page.read_text()
 
 
-def test_newest_release_in_the_upgrade_guide_has_the_current_formats():
-    table = (
-        (ROOT / "docs/upgrade.md").read_text().partition("| Release | Commit | Wire protocol | Database schema |")[2]
-    )
+def test_newest_release_in_the_release_table_has_the_current_formats():
+    page = (ROOT / "docs/older-releases.md").read_text()
+    table = page.partition("| Release | Commit | Wire protocol | Database schema |")[2]
     protocol, schema = table.splitlines()[2].split("|")[3:5]
     assert (int(protocol), int(schema)) == (PROTOCOL.highest, len(MIGRATIONS))
 
