@@ -61,6 +61,13 @@ def test_protocol_takes_randomness_as_an_argument(modules):
     assert [(name, node.lineno) for name, nodes in pure.items() for node in nodes if _creates_randomness(node)] == []
 
 
+def test_utc_time_reads_no_clock():
+    """The one protocol module that may import `datetime` uses only its calendar."""
+    tree = ast.parse((ROOT / "protocol/license/utc_time.py").read_text())
+    attributes = {node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)}
+    assert not attributes & {"now", "utcnow", "today", "fromtimestamp", "astimezone"}
+
+
 @pytest.mark.slow
 def test_packages_are_imported_through_shoal(modules):
     """Importing both `shoal.node` and `node` would define every class twice."""

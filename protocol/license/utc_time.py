@@ -5,6 +5,7 @@ seconds are rejected, because unix time has none.
 """
 
 import re
+from datetime import date, timedelta
 from typing import Final
 
 from shoal.protocol.error import InvalidRequest
@@ -19,10 +20,9 @@ _PATTERN = re.compile(
     r"T(?P<hour>[0-9]{2}):(?P<minute>[0-9]{2}):(?P<second>[0-9]{2})(?:\.(?P<fraction>[0-9]{1,9}))?Z\Z"
 )
 _SHOWN_MAX = 40
-_ERA_DAYS = 146_097
-"""Days in the 400-year Gregorian cycle."""
-_EPOCH_DAYS = 719_468
-"""Days from 0000-03-01 to 1970-01-01: years that begin in March have their leap day at the end."""
+_EPOCH = date(1970, 1, 1)
+_LEAP_YEAR_BEFORE_EPOCH = 4
+"""Stands in for the year 0000, which is a leap year too, and which `date` cannot represent."""
 
 
 def parse_utc(text: str) -> int:
@@ -37,9 +37,10 @@ def parse_utc(text: str) -> int:
     year, month, day, hour, minute, second = (int(part) for part in found.groups()[:6])
     if not (1 <= month <= 12 and 1 <= day <= 31 and hour < 24 and minute < 60 and second < 60):
         raise ValueError(f"{text!r} is not a valid time")
-    days = _days_from_civil(year, month, day)
-    if _civil_from_days(days) != (year, month, day):
-        raise ValueError(f"{text!r} is not a valid date")
+    try:
+        days = (date(year or _LEAP_YEAR_BEFORE_EPOCH, month, day) - _EPOCH).days
+    except ValueError:
+        raise ValueError(f"{text!r} is not a valid date") from None
     if days < 0:
         raise ValueError(f"{text!r} is before 1970")
     milliseconds = int((found["fraction"] or "0").ljust(3, "0")[:3])
@@ -56,26 +57,7 @@ def format_utc(at_ms: int) -> str:
         raise InvalidRequest(f"timestamp {at_ms} ms is outside the years 1970 to 9999")
     seconds, milliseconds = divmod(at_ms, SECOND_MS)
     days, of_day = divmod(seconds, DAY_S)
-    year, month, day = _civil_from_days(days)
+    day = _EPOCH + timedelta(days=days)
     fraction = f".{milliseconds:03d}" if milliseconds else ""
     clock = f"{of_day // 3_600:02d}:{of_day // 60 % 60:02d}:{of_day % 60:02d}"
-    return f"{year:04d}-{month:02d}-{day:02d}T{clock}{fraction}Z"
-
-
-def _days_from_civil(year: int, month: int, day: int) -> int:
-    """Count the days since 1970-01-01 (Howard Hinnant, "chrono-Compatible Low-Level Date Algorithms")."""
-    year -= month <= 2
-    of_era = year % 400
-    of_year = (153 * ((month + 9) % 12) + 2) // 5 + day - 1
-    return year // 400 * _ERA_DAYS + of_era * 365 + of_era // 4 - of_era // 100 + of_year - _EPOCH_DAYS
-
-
-def _civil_from_days(days: int) -> tuple[int, int, int]:
-    """Return year, month and day of a count of days since 1970-01-01; the inverse of `_days_from_civil`."""
-    era, of_era = divmod(days + _EPOCH_DAYS, _ERA_DAYS)
-    year = (of_era - of_era // 1_460 + of_era // 36_524 - of_era // 146_096) // 365
-    of_year = of_era - (365 * year + year // 4 - year // 100)
-    march = (5 * of_year + 2) // 153
-    day = of_year - (153 * march + 2) // 5 + 1
-    month = march + 3 if march < 10 else march - 9
-    return year + era * 400 + (month <= 2), month, day
+    return f"{day.isoformat()}T{clock}{fraction}Z"
