@@ -87,11 +87,22 @@ async def enroll(config: Config, store: Store, identity: Identity, given: Keyrin
     Raises:
         InvalidRequest: the node needs the token, and it is invalid, was rejected, or its issuer is unreachable.
     """
-    if config.join_token is None and config.join_token_file is None and (given is not None or config.key_file is None):
+    has_token_setting = config.join_token is not None or config.join_token_file is not None
+    lacks_key_file = config.key_file is not None and given is None
+    if not has_token_setting and not lacks_key_file:
         return None
-    cluster_id, inherited = find_cluster(store), store.load_inheritance()
+
+    cluster_id = find_cluster(store)
+    inherited = store.load_inheritance()
     lacks_settings = store.load_keyring() is None and inherited is None and given is None
-    is_settled = cluster_id is not None and (inherited is not None or not (lacks_settings or may_switch_cluster(store)))
+    # A settled node starts without a token. One that has always been alone may be meant to join another cluster.
+    if cluster_id is None:
+        is_settled = False
+    elif inherited is not None:
+        is_settled = True
+    else:
+        is_settled = not lacks_settings and not may_switch_cluster(store)
+
     try:
         token = read_join_token(config)
     except InvalidRequest as error:
@@ -105,26 +116,12 @@ async def enroll(config: Config, store: Store, identity: Identity, given: Keyrin
         return None
     if given is not None and given.cluster_id != token.cluster_id:
         raise InvalidRequest(f"{config.key_file} and the join token belong to different clusters: remove one of them")
+
     if cluster_id == token.cluster_id:
-        is_spent = inherited is not None and inherited.token_id == token.id
-        if is_spent or token.issuer == identity.id:
-            return None
-        has_left = store.load_own().left
-        is_member = store.load_contacts() and (inherited or (given is not None and not has_left))
-        stays_out = config.stay_out and has_left
-        if config.stay_out and is_member and not has_left:
-            _record_spare_token(store, token)
-        is_needless = _is_spare_token(store, token) if stays_out and not lacks_settings else is_member
-        if is_needless:
+        if _is_needless(config, token, store, identity, inherited, given, lacks_settings=lacks_settings):
             return None
         if not lacks_settings:  # it never reached a member, has left, or has never inherited any settings
-            try:
-                with trio.fail_after(OPTIONAL_ATTEMPT_S):
-                    return await _redeem(config, token, store, identity, 0.0)
-            except (InvalidRequest, trio.TooSlowError) as error:
-                reason = str(error) or "its issuer did not respond"
-                _log.warning("ignoring the join token, because this node already has the cluster's keys: %s", reason)
-                return None
+            return await _redeem_if_possible(config, token, store, identity)
         _log.warning("this node lost its security settings with %s, and needs a valid join token", store.path)
     elif cluster_id is not None and not may_switch_cluster(store):
         raise InvalidRequest(
@@ -132,6 +129,49 @@ async def enroll(config: Config, store: Store, identity: Identity, given: Keyrin
             f"{format_ulid(token.cluster_id)}: remove the token, or use a different --data-dir"
         )
     return await _redeem(config, token, store, identity, RETRY_FOR_S)
+
+
+def _is_needless(
+    config: Config,
+    token: JoinToken,
+    store: Store,
+    identity: Identity,
+    inherited: Inheritance | None,
+    given: Keyring | None,
+    *,
+    lacks_settings: bool,
+) -> bool:
+    """Return whether a node has no use for a token of its own cluster. If necessary, record the token as spare."""
+    is_spent = inherited is not None and inherited.token_id == token.id
+    is_own = token.issuer == identity.id
+    if is_spent or is_own:
+        return True
+
+    has_left = store.load_own().left
+    has_met_members = bool(store.load_contacts())
+    joined_by_token = inherited is not None
+    joined_by_key_file = given is not None and not has_left
+    is_member = has_met_members and (joined_by_token or joined_by_key_file)
+    if not config.stay_out:
+        return is_member
+
+    # Only a new token brings back a node that stays out, so remember the one that it had as a member.
+    if is_member and not has_left:
+        _record_spare_token(store, token)
+    if has_left and not lacks_settings:
+        return _is_spare_token(store, token)
+    return is_member
+
+
+async def _redeem_if_possible(config: Config, token: JoinToken, store: Store, identity: Identity) -> Enrollment | None:
+    """Make one brief attempt, for a node that can start without the issuer."""
+    try:
+        with trio.fail_after(OPTIONAL_ATTEMPT_S):
+            return await _redeem(config, token, store, identity, 0.0)
+    except (InvalidRequest, trio.TooSlowError) as error:
+        reason = str(error) or "its issuer did not respond"
+        _log.warning("ignoring the join token, because this node already has the cluster's keys: %s", reason)
+        return None
 
 
 def _is_spare_token(store: Store, token: JoinToken) -> bool:

@@ -17,7 +17,7 @@ from shoal.protocol.wire.statement import Record, decode_statement
 MISSING: Final = "missing"
 """The evidence for a member that was live when this node stopped, and that it has not heard of since."""
 REPORTED: Final = "reported"
-"""The evidence for a failure that this node did not witness. It has the time of the cluster's first accusation."""
+"""The evidence for a failure that this node did not observe. It has the time of the cluster's first accusation."""
 
 
 @dataclass(slots=True)
@@ -115,36 +115,86 @@ def combine(member: Member, past: ListEntry | None, reported: Evidence | None = 
 
     `reported` is the `REPORTED` evidence in an earlier result.
     """
-    status = member.serf_status if member.listed_accused else member.status  # this node has never seen it alive
-    since, evidence = member.since, list(member.evidence)
-    verdict_incarnation = past.member.incarnation if past is not None and past.has_verdict else None
-    arrived_accused = member.listed_accused_incarnation == member.incarnation and status is not Status.ALIVE
-    is_unchanged = member.since <= member.first_seen
+    # A member that this node has never seen alive is shown as failed, although the engine is still checking it.
+    status = member.serf_status if member.listed_accused else member.status
+    since = member.since
+    evidence = _without_known_verdict(member, past)
 
-    if past is not None and verdict_incarnation == member.listed_accused_incarnation:
-        news = ChangeKind.LEAVE.value if past.status is Status.FAILED else None
-        evidence = [one for one in evidence if one.incarnation != verdict_incarnation or one.event == news]
-    if past is not None and verdict_incarnation == member.incarnation and (arrived_accused or member.record.has_left):
-        since = past.since if status is past.status else since
-    elif arrived_accused and member.gone_at < member.first_seen:
+    arrived_accused = member.listed_accused_incarnation == member.incarnation and status is not Status.ALIVE
+    is_reported_gone = arrived_accused or member.record.has_left
+    failed_before_listed = arrived_accused and member.gone_at < member.first_seen
+    arrived_left = member.record.has_left and _is_unchanged(member)
+
+    if past is not None and is_reported_gone and _has_verdict_on(past, member.incarnation):
+        # The cluster repeats what an earlier run saw, so the original time stands.
+        if status is past.status:
+            since = past.since
+    elif failed_before_listed:
+        # Date the failure from the cluster's first accusation. A later eviction keeps its own time.
         was_evicted_later = status is Status.LEFT and any(one.status is Status.FAILED for one in evidence)
-        since = since if was_evicted_later else member.gone_at
+        if not was_evicted_later:
+            since = member.gone_at
         reported = Evidence(member.gone_at, REPORTED, member.incarnation, Status.SUSPECT)
-    elif member.record.has_left and is_unchanged and not evidence:
+    elif arrived_left and not evidence:
+        # The engine logs no leave for a member that it never listed as live.
         evidence.append(Evidence(since, ChangeKind.LEAVE.value, member.incarnation, status, by=member.id))
-    if reported is not None and (past is None or reported not in past.evidence):
+
+    is_report_stored = past is not None and reported in past.evidence
+    if reported is not None and not is_report_stored:
         evidence.insert(0, reported)
 
-    if past is None:
-        return ListEntry(member, status, since, member.record_at, tuple(evidence), member.evidence.dropped)
+    entry = ListEntry(member, status, since, member.record_at, tuple(evidence), member.evidence.dropped)
+    return entry if past is None else _continue_history(past, entry)
+
+
+def _is_unchanged(member: Member) -> bool:
+    """Return whether a member still has the status with which this run first listed it."""
+    return member.since <= member.first_seen
+
+
+def _has_verdict_on(past: ListEntry, incarnation: int) -> bool:
+    """Return whether an earlier run saw this incarnation of the member fail or leave."""
+    return past.has_verdict and past.member.incarnation == incarnation
+
+
+def _without_known_verdict(member: Member, past: ListEntry | None) -> list[Evidence]:
+    """Return this run's evidence, except for entries that only repeat the verdict in `past`."""
+    incarnation = member.listed_accused_incarnation
+    if past is None or not _has_verdict_on(past, incarnation):
+        return list(member.evidence)
+
+    def is_news(one: Evidence) -> bool:
+        left_after_failing = past.status is Status.FAILED and one.event == ChangeKind.LEAVE.value
+        return one.incarnation != incarnation or left_after_failing
+
+    return [one for one in member.evidence if is_news(one)]
+
+
+def _continue_history(past: ListEntry, current: ListEntry) -> ListEntry:
+    """Return this run's entry, with the history of earlier runs in front of its own."""
+    member = current.member
+    since = current.since
+    evidence = list(current.evidence)
+
     is_same_process = past.member.record.start == member.record.start
-    if (is_same_process or past.is_resumed) and past.status is Status.ALIVE:
-        evidence = [one for one in evidence if (one.event, one.at) != (ChangeKind.JOIN.value, member.first_seen)]
-        since = past.since if is_unchanged and status is Status.ALIVE else since
+    outlived_restart = past.status is Status.ALIVE and (is_same_process or past.is_resumed)
+    if outlived_restart:
+        # The engine logged a join, but it was this node that had been away.
+        rediscovery = (ChangeKind.JOIN.value, member.first_seen)
+        evidence = [one for one in evidence if (one.event, one.at) != rediscovery]
+        if _is_unchanged(member) and current.status is Status.ALIVE:
+            since = past.since
+
     evidence = sorted((*past.evidence, *evidence), key=lambda one: one.at)
-    dropped = past.dropped + member.evidence.dropped + max(0, len(evidence) - EVIDENCE_MAX)
-    seen_at = past.process_seen_at if is_same_process else member.record_at
-    return ListEntry(member, status, since, seen_at, tuple(evidence[-EVIDENCE_MAX:]), dropped)
+    excess = max(0, len(evidence) - EVIDENCE_MAX)
+    return ListEntry(
+        member=member,
+        status=current.status,
+        since=since,
+        process_seen_at=past.process_seen_at if is_same_process else current.process_seen_at,
+        evidence=tuple(evidence[-EVIDENCE_MAX:]),
+        dropped=past.dropped + current.dropped + excess,
+    )
 
 
 def _shift(evidence: Iterable[Evidence], by_s: float) -> tuple[Evidence, ...]:
