@@ -175,23 +175,35 @@ class Discovery:
 
     async def _round(self, peers: Mapping[Address, bool]) -> float:
         """Try the peers that are due, and return the time of the next round."""
-        members, now = self._live_addresses(), trio.current_time()
-        wanted = [
-            address
-            for address, is_alone in peers.items()
-            if address not in members and (self._is_alone or not is_alone) and self._can_reach(address)
-        ]
+        members = self._live_addresses()
+        now = trio.current_time()
+        wanted = []
+        for address, is_peer_alone in peers.items():
+            peer_should_dial = is_peer_alone and not self._is_alone  # so that this side checks its name and seat
+            if address not in members and not peer_should_dial and self._can_reach(address):
+                wanted.append(address)
+
+        def due_at(address: Address) -> float:
+            retry = self._retries.get(address)
+            return now if retry is None else retry.due_at
+
         self._retries = {address: self._retries[address] for address in wanted if address in self._retries}
         before = dict(self._retries)
-        due = [address for address in wanted if address not in before or before[address].due_at <= now]
+        due = [address for address in wanted if due_at(address) <= now]
         if due:
             await self._dialer.try_name(self._name, due)
             self._report(before)
-        refused = (retry.attempt for retry in self._retries.values() if retry.attempt.refusal is not None)
-        reasons = (attempt.reason for attempt in refused if attempt.refusal not in (*_FOREIGN, Refusal.LEFT))
-        self._seeds.discovery_refusal = next(reasons, "") if self._is_alone else ""
-        times = (self._retries[address].due_at if address in self._retries else now for address in wanted)
-        return min((now + CHECK_INTERVAL_S, *times))
+        self._seeds.discovery_refusal = self._find_refusal() if self._is_alone else ""
+        return min((now + CHECK_INTERVAL_S, *map(due_at, wanted)))
+
+    def _find_refusal(self) -> str:
+        """Return the reason of the first rejection by a member of this cluster, or "" if there is none."""
+        for retry in self._retries.values():
+            refusal = retry.attempt.refusal
+            is_from_outsider = refusal in _FOREIGN or refusal is Refusal.LEFT
+            if refusal is not None and not is_from_outsider:
+                return retry.attempt.reason
+        return ""
 
     def _can_reach(self, address: Address) -> bool:
         """Return False for the wrong IP version, and for a loopback address that comes from another host."""

@@ -130,24 +130,31 @@ class Inventory:
         Raises:
             InvalidRequest: the quota would be exceeded.
         """
-        wanted, defined = {service.id: service for service in services}, {check.id for check in checks}
-        configured = (id for id in self.services if self._token_id("services", id) == CONFIGURED)
-        gone = dict.fromkeys(id for id in configured if id not in wanted)
-        removal = self.plan_check_removal(
-            id
-            for id, local in self.checks.items()
-            if id not in defined and (local.check.service_id in gone or self._token_id("checks", id) == CONFIGURED)
-        )
+        wanted = {service.id: service for service in services}
+        wanted_check_ids = {check.id for check in checks}
+
+        def is_configured(service_id: str) -> bool:
+            return self._token_id("services", service_id) == CONFIGURED
+
+        gone = dict.fromkeys(id for id in self.services if is_configured(id) and id not in wanted)
+
+        def is_obsolete(check_id: str, local: LocalCheck) -> bool:
+            if check_id in wanted_check_ids:
+                return False
+            loses_service = local.check.service_id in gone
+            return loses_service or self._token_id("checks", check_id) == CONFIGURED
+
+        removal = self.plan_check_removal(id for id, local in self.checks.items() if is_obsolete(id, local))
         usages = {service_key(id): _service_usage(service) for id, service in wanted.items()}
-        edit = self._plan_checks(
-            checks, list(removal.checks), CONFIGURED, usages | {service_key(id): NOTHING for id in gone}
-        )
+        freed = {service_key(id): NOTHING for id in gone}
+        edit = self._plan_checks(checks, list(removal.checks), CONFIGURED, usages | freed)
         edit.maintenance = removal.maintenance
-        edit.services = gone | {
-            id: service
-            for id, service in wanted.items()
-            if self.services.get(id) != service or self._token_id("services", id) != CONFIGURED
+
+        # An identical service from the API is written too, because the configuration takes it over.
+        changed = {
+            id: service for id, service in wanted.items() if self.services.get(id) != service or not is_configured(id)
         }
+        edit.services = gone | changed
         return edit
 
     def affected_services(self, edit: Edit) -> set[str]:

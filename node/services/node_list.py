@@ -125,28 +125,44 @@ class NodeList:
             facts.status_index = index if has_new_status else facts.status_index
 
     def _store_member(self, id: MemberId, before: ListedMember | None, now: ListedMember | None) -> None:
+        """Replace a member's listing. `before` is None for a new member, and `now` for one that is removed."""
         if before is not None and self._name_holders.get(before.name) == id:
             del self._name_holders[before.name]
         if now is None:
             del self.members[id]
             self._listings.addresses.remove(id, "")
         else:
-            self.members[id] = now
-            if before is None or (before.name, before.address) != (now.name, now.address):
-                self._listings.addresses.put(id, "", now.name, now.address.host, {})
-            if now.name == now.own_name:
-                self._name_holders[now.name] = id
-            if before is None or before.is_failed != now.is_failed:
-                self._listings.set_failed(id, is_failed=now.is_failed)
-        if before is None or now is None or before.name != now.name:
-            self._listings.set_name(id, None if now is None else now.name)
-            if before is not None:
-                discard_from(self._by_name, before.name.lower(), id)
-            if now is not None:
-                self._by_name.setdefault(now.name.lower(), {})[id] = None
-            for one in filter(None, (now, before)):  # either name may hide or reveal an external node
-                if self.external and (namesake := external_id(one.name.lower())) in self.external:
-                    self._list_external(namesake)
+            self._put_member(id, before, now)
+        keeps_name = before is not None and now is not None and before.name == now.name
+        if not keeps_name:
+            self._rename_member(id, before, now)
+
+    def _put_member(self, id: MemberId, before: ListedMember | None, now: ListedMember) -> None:
+        """Store a member, and update the listings that its changes affect."""
+        self.members[id] = now
+        has_moved = before is None or (before.name, before.address) != (now.name, now.address)
+        if has_moved:
+            self._listings.addresses.put(id, "", now.name, now.address.host, {})
+        holds_own_name = now.name == now.own_name
+        if holds_own_name:
+            self._name_holders[now.name] = id
+        health_changed = before is None or before.is_failed != now.is_failed
+        if health_changed:
+            self._listings.set_failed(id, is_failed=now.is_failed)
+
+    def _rename_member(self, id: MemberId, before: ListedMember | None, now: ListedMember | None) -> None:
+        """Update the indexes by name for a member that was added, removed or renamed."""
+        self._listings.set_name(id, None if now is None else now.name)
+        if before is not None:
+            discard_from(self._by_name, before.name.lower(), id)
+        if now is not None:
+            self._by_name.setdefault(now.name.lower(), {})[id] = None
+        if not self.external:
+            return
+        for one in filter(None, (now, before)):  # either name may hide or reveal an external node
+            namesake = external_id(one.name.lower())
+            if namesake in self.external:
+                self._list_external(namesake)
 
     def put_external(self, id: MemberId, node: ExternalNode | None) -> None:
         """Add or replace an external node, or remove it with None."""

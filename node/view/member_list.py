@@ -126,33 +126,48 @@ class MemberList:
 
     def restore(self) -> None:
         """Remember the stored members, and start the `PeerTable` with their states. Damaged rows are discarded."""
-        now, (clock, rows), settings = self._driver.now, self._state.pop_members(), self._context.settings
-        stopped_at, down_s = (0.0, 0.0) if clock is None else (clock.at, clock.age_s())
+        now = self._driver.now
+        clock, rows = self._state.pop_members()
+        settings = self._context.settings
+        stopped_at = 0.0 if clock is None else clock.at
+        down_s = 0.0 if clock is None else clock.age_s()
         self._offset_s = stopped_at + down_s - now
+
+        # A member that was live gets the time to be probed, and then a whole suspicion timeout.
         probing_s = (1 + ALONE_PACE * len(self._context.book)) * settings.probe_interval_s
         self._respond_by = now + probing_s + configured_timeout_s(settings, len(rows) + 1, is_host_silent=False)
         self._expire_at = now
-        is_member, states = not (self._state.left or self._context.silent), {}
+
+        is_member = not (self._state.left or self._context.silent)
+        states: dict[MemberId, PeerState] = {}
         for id, row in rows.items():
             entry = None if row is None else ListEntry.from_stored(row, self._offset_s, stopped_at, now)
-            if entry and clock and not clock.is_from_this_boot():
-                entry.member.gone_at += down_s  # the wall clock may be wrong, so this downtime must not reap anyone
             if row is None or entry is None or entry.member.id != id:
                 _log.warning("the stored history of member %s is damaged and was discarded", format_ulid(id))
-            elif is_member and self._is_current(entry, row.state or GONE):
-                self._past[id], states[id] = entry, row.state or GONE
-                self._remembered.add(id)
-                if entry.has_verdict:
-                    self._context.stored_verdicts.add((id, entry.member.incarnation))
-                self._names.add(entry.member.name, id, live=False)
-                self._membership.record_change(id)
-            self._saved[id] = (Status.LEFT, GONE)
+            else:
+                if clock is not None and not clock.is_from_this_boot():
+                    entry.member.gone_at += down_s  # the wall clock may be wrong, so this downtime must not reap anyone
+                state = row.state or GONE
+                if is_member and self._is_current(entry, state):
+                    states[id] = state
+                    self._restore_entry(id, entry)
+            self._saved[id] = (Status.LEFT, GONE)  # a placeholder, so that `flush` knows that a row exists
+
         self.is_restored = is_member and clock is not None
         if self.is_restored:
             self._peers.start(now, states, FirstSync.RESTARTED)
         self._unsaved.update(rows)
         self.flush()
         self._driver.perform([])
+
+    def _restore_entry(self, id: MemberId, entry: ListEntry) -> None:
+        """Remember one stored member."""
+        self._past[id] = entry
+        self._remembered.add(id)
+        if entry.has_verdict:
+            self._context.stored_verdicts.add((id, entry.member.incarnation))
+        self._names.add(entry.member.name, id, live=False)
+        self._membership.record_change(id)
 
     def _is_current(self, entry: ListEntry, state: PeerState) -> bool:
         """Return whether a stored member still belongs on the list. An older release may have pruned its contact."""
@@ -255,13 +270,14 @@ class MemberList:
     def drop_removed(self, peers: Iterable[MemberId]) -> None:
         """Drop the remembered members that these peers would list, had they not been pruned or reaped.
 
-        Only a process that was running while this node listed a member is a witness. A later one may never have heard
-        of it, for example after a power cut.
+        Only a process that was running while this node listed a member must have known it. A later one may never have
+        heard of it, for example after a power cut.
         """
         if self._remembered:
-            witnessed_from = min((one.process_seen_at for one in filter(None, map(self.get, peers))), default=inf)
+            running_since = min((one.process_seen_at for one in filter(None, map(self.get, peers))), default=inf)
             for id in sorted(self._remembered):
-                if (entry := self._past[id]).listed_until is not None and entry.listed_until >= witnessed_from:
+                entry = self._past[id]
+                if entry.listed_until is not None and entry.listed_until >= running_since:
                     self._reap(id, entry.status, "the cluster removed it while this node was not running")
 
     # --- timeouts -------------------------------------------------------------------------------

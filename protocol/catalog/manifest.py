@@ -196,27 +196,35 @@ class Completeness:
 
     def put_check(self, id: str, check: Check | None, token: int, *, is_lost: bool) -> list[str]:
         """Add, replace or (with None) remove a check; `is_lost` means that no tombstone removed it."""
-        failing = self._digests.failing
+        failing_before = self._digests.failing
         before = self._digests.put(id, check, token)
-        is_watched = failing != self._digests.failing and any(
-            one.failing for one in self._manifests.get(NODE_SCOPE, ())
-        )
-        node_risk = {NODE_SCOPE: CheckStatus.PASSING} if is_watched else {}
-        risks = {} if check is None else {check.service_id: CheckStatus.PASSING}
+
+        # A scope's risk is the status that it gets if it turns out to be incomplete. Passing only compares it again.
+        node_risk = {}
+        failing_changed = failing_before != self._digests.failing
+        if failing_changed and any(one.failing for one in self._manifests.get(NODE_SCOPE, ())):
+            node_risk[NODE_SCOPE] = CheckStatus.PASSING  # the node's manifest covers the failing service checks
+        risks = {}
+        if check is not None:
+            risks[check.service_id] = CheckStatus.PASSING
+
         if before is not None:
-            stays = check is not None and check.service_id == before.scope
-            if stays and token == before.token:
+            keeps_scope = check is not None and check.service_id == before.scope
+            if keeps_scope and token == before.token:  # the same registration, so its scope's digest is unchanged
                 return self._evaluate(node_risk)
+            # The token of an external check changes with each new status.
+            is_external_update = keeps_scope and self._is_external
             if check is None and is_lost:
                 risks[before.scope] = CheckStatus.CRITICAL
-            elif not (stays and self._is_external):  # there the token changes with each new status
+            elif not is_external_update:  # it was removed or registered again
                 risks[before.scope] = before.status
             elif before.scope == NODE_SCOPE:  # the failure of a service's own check may be missing
                 risks |= {scope: before.status for scope in self._manifests if self._digests.digest(scope)}
+
+        # The digest of an external service covers its node's checks, so every service shares the node's risk.
         if self._is_external and NODE_SCOPE in risks:
-            risks = {
-                scope: worst((risks[NODE_SCOPE], risks.get(scope, CheckStatus.PASSING))) for scope in self._manifests
-            }
+            shared = risks[NODE_SCOPE]
+            risks = {scope: worst((shared, risks.get(scope, CheckStatus.PASSING))) for scope in self._manifests}
         return self._evaluate(node_risk | risks)
 
     def put_manifests(self, scope: str, manifests: tuple[Manifest, ...], *, is_unknown: bool) -> list[str]:

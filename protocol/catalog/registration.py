@@ -272,35 +272,48 @@ def _with_kind(check: CheckDefinition, fields: Fields) -> CheckDefinition:
             raise InvalidRequest(f"Invalid check: {kind} checks are not supported: use TTL, HTTP, TCP, GRPC or Args")
     ttl_s = fields.duration_s("ttl")
     interval_s = fields.duration_s("interval")
-    http, tcp, grpc = fields.text("http"), fields.text("tcp"), fields.text("grpc")
-    args, docker = _read_args(fields), fields.text("dockercontainerid")
-    is_run = bool(http or tcp or grpc or args)
+    # Read every field first, so that a malformed one is rejected even if its check type does not win.
+    http = fields.text("http")
+    tcp = fields.text("tcp")
+    grpc = fields.text("grpc")
+    args = _read_args(fields)
+    docker = fields.text("dockercontainerid")
     headers = tuple(fields.texts_map("header").items())
     method = fields.text("method") or "GET"
-    body, no_redirects, tcp_tls = fields.text("body"), fields.flag("disableredirects"), fields.flag("tcpusetls")
+    body = fields.text("body")
+    no_redirects = fields.flag("disableredirects")
+    tcp_tls = fields.flag("tcpusetls")
     grpc_tls = fields.flag("grpcusetls")
-    skips_verify, server_name = fields.flag("tlsskipverify"), fields.text("tlsservername")
-    node, service = fields.text("aliasnode"), fields.text("aliasservice")
-    if node or service:
-        if is_run:
-            raise InvalidRequest(ALIAS_WITH_INTERVAL if interval_s > 0 else INTERVAL_MISSING)
+    skips_verify = fields.flag("tlsskipverify")
+    server_name = fields.text("tlsservername")
+    alias_node = fields.text("aliasnode")
+    alias_service = fields.text("aliasservice")
+
+    has_interval = interval_s > 0
+    needs_interval = any((http, tcp, grpc, args))
+    is_alias = bool(alias_node or alias_service)
+    if is_alias:  # it excludes all other types
+        if needs_interval:
+            raise InvalidRequest(ALIAS_WITH_INTERVAL if has_interval else INTERVAL_MISSING)
         if ttl_s > 0:
             raise InvalidRequest(ALIAS_WITH_TTL)
-        return replace(check, alias_node=node, alias_service=service)
+        return replace(check, alias_node=alias_node, alias_service=alias_service)
     if ttl_s > 0:
         return replace(check, ttl_s=ttl_s)
-    if interval_s > 0:
-        with_tls = replace(check, tls_skip_verify=skips_verify, tls_server_name=server_name)
-        if http:
-            check = replace(with_tls, interval_s=interval_s, http=http, method=method, headers=headers, body=body)
-            return replace(check, disable_redirects=no_redirects)
-        if tcp:
-            return replace(with_tls if tcp_tls else check, interval_s=interval_s, tcp=tcp, tcp_use_tls=tcp_tls)
-        if grpc:
-            return replace(with_tls, interval_s=interval_s, grpc=grpc, grpc_use_tls=grpc_tls)
-        if args:
-            return replace(check, interval_s=interval_s, args=args, docker_container=docker)
-    raise InvalidRequest(INTERVAL_MISSING if is_run else TTL_MISSING)
+    if not needs_interval:
+        raise InvalidRequest(TTL_MISSING)
+    if not has_interval:
+        raise InvalidRequest(INTERVAL_MISSING)
+
+    with_tls = replace(check, tls_skip_verify=skips_verify, tls_server_name=server_name)
+    if http:
+        check = replace(with_tls, interval_s=interval_s, http=http, method=method, headers=headers, body=body)
+        return replace(check, disable_redirects=no_redirects)
+    if tcp:
+        return replace(with_tls if tcp_tls else check, interval_s=interval_s, tcp=tcp, tcp_use_tls=tcp_tls)
+    if grpc:
+        return replace(with_tls, interval_s=interval_s, grpc=grpc, grpc_use_tls=grpc_tls)
+    return replace(check, interval_s=interval_s, args=args, docker_container=docker)
 
 
 def _read_args(fields: Fields) -> tuple[str, ...]:

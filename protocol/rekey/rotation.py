@@ -88,7 +88,10 @@ def rotate(updater: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Si
     began = clock()
     engine.keys.begin_rotation(began)
     try:
+        # Step 1: let the revocations spread, so that nobody passes the new key to a revoked member.
         yield from _ask(clock, began + AGREE_LONGEST_S, lambda: engine.context.disagreeing_since(began))
+
+        # Step 2: add and distribute the new key.
         sponsors = keyring.sponsors()
         if len(keyring.key_ids) >= KEY_COUNT_MAX:  # make room by keeping only the primary
             yield from _retire(sign, *keyring.key_ids[1:])
@@ -98,13 +101,20 @@ def rotate(updater: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Si
         refused = yield added
         if refused is not None:
             raise refused
-        missing = yield from _ask(
-            clock, began + CLOSED_S, lambda: engine.keys.lacking(key_id) if key_id in keyring.key_ids else []
-        )
-        if missing and not _is_shown(engine, key_id):
+
+        def lacking() -> list[MemberId]:
+            is_installed = key_id in keyring.key_ids  # a concurrent change may have removed it
+            return engine.keys.lacking(key_id) if is_installed else []
+
+        missing = yield from _ask(clock, began + CLOSED_S, lacking)
+        nobody_accepted = bool(missing) and not _is_shown(engine, key_id)
+        if nobody_accepted:  # using the key would cut this node off
             yield sign(KeyStep.RETIRE, key_id)
             raise _refused(engine, sponsors | keyring.sponsors())
-        rivals = {one.key_id for one in keyring.changes if one.step is KeyStep.ADD and one.rotates} - set(before)
+
+        # Step 3: use the new key, and retire the others. Those of concurrent rotations are left to `succession`.
+        rotation_keys = {one.key_id for one in keyring.changes if one.step is KeyStep.ADD and one.rotates}
+        rivals = rotation_keys - set(before)
         others = tuple(other for other in keyring.key_ids if other != key_id and other not in rivals)
         try:
             yield from _put_in_use(keyring, sign, key_id)

@@ -55,10 +55,11 @@ def handle(node: Components, now: float, sender: MemberId, message: Message) -> 
         case Ping():
             _answer_ping(node, now, sender, message)
         case Ack():
-            if sender in node.gossip.proofs.asked:
+            if sender in node.gossip.proofs.asked:  # the ack may verify the sender's address
                 node.gossip.proofs.record_response(sender, message.number)
             node.datagram_check.handle_ack(now, sender)
             was_awaited = node.pinger.handle_response(now, sender, message.number, PathResult.ACK)
+            # The view hash in a late or unsolicited ack may be stale, and must not trigger a sync.
             if was_awaited and message.view_hash is not None:
                 node.streams.consider_hash(now, sender, message.view_hash)
         case PingReq():

@@ -345,20 +345,25 @@ class PeerTable:
         has_nobody_to_sync_with = self.first_sync is FirstSync.RESTARTED or now >= self._join_until
         if has_nobody_to_sync_with and not is_awaiting:
             self.first_sync = FirstSync.DONE
-        if self.first_sync is FirstSync.DONE and not is_awaiting:
+
+        is_synced = self.first_sync is FirstSync.DONE and not is_awaiting
+        has_seed_responded = self.first_sync is FirstSync.JOINING and is_awaiting
+        if is_synced:
             self._wait_until = -inf
-        elif self.first_sync is FirstSync.JOINING and is_awaiting and now < self._wait_until:
-            # A seed has responded, and a large catalog takes a while.
+        elif has_seed_responded and now < self._wait_until:  # a large catalog takes a while, so extend the wait
             self._wait_until = max(self._wait_until, self._started_at + GIVE_UP_S)
 
-        if self._loss.cut_off_at is not None and not self._may_be_isolated:  # its peers were forced to leave
+        was_cut_off = self._loss.cut_off_at is not None
+        if was_cut_off and not self._may_be_isolated:  # its peers were forced to leave
             self._end_isolation(now)
         believed = []
         if self._is_loss_over(now):
             believed = self.ids(SILENT)
             self.apply(now, Input.ENDED, believed)
             self._loss = _Loss()
-        if not (self._suspects or self.count(AWAITED, SILENT)):
+
+        has_undecided_peers = self._suspects or self.count(AWAITED, SILENT)
+        if not has_undecided_peers:
             self._newcomers.clear()
         self.needs_sync = self.first_sync is not FirstSync.DONE or bool(self.count(ARRIVING) or self.doubted_count)
         return believed

@@ -399,11 +399,17 @@ class UpdateHandler:
 
     def _handle_record(self, now: float, member: Member, applied: MergeResult, claim: Claim) -> None:
         context, record, before = self._context, member.record, applied.record_before
+        is_new_member = before is None
+
         # An old failure is no news. If its record arrived without the accusation, the member would seem alive again.
-        if before is not None or not self._accused.get((member.id, record.incarnation)):
+        is_old_failure = is_new_member and self._accused.get((member.id, record.incarnation))
+        if not is_old_failure:
             self._gossip.broadcast(now, claim)
-        if before is not None and before.incarnation == record.incarnation and not record.has_left:
-            if member.is_live:  # equivocation: two records with one incarnation, and the larger digest won
+
+        # Equivocation: the member signed two records with one incarnation, and the larger digest won.
+        is_same_incarnation = before is not None and before.incarnation == record.incarnation
+        if is_same_incarnation and not record.has_left:
+            if member.is_live:
                 context.change(now, ChangeKind.UPDATE, member, by=member.id)
             return
         if self._is_routine_update(member, applied):
@@ -413,20 +419,24 @@ class UpdateHandler:
         if record.has_left:
             context.publish(now, MemberEvent.LEFT, member.id)
             self._reaper.schedule(now, member)
-            if before is not None and applied.status_before is not Status.LEFT:
+            is_departure = not is_new_member and applied.status_before is not Status.LEFT
+            if is_departure:
                 context.change(now, ChangeKind.LEAVE, member, by=member.id)
             self._reaper.retire_predecessors(now, member)
             self._reaper.reap_surplus(now)
             return
+
         context.timers.disarm(Timer.REAP, member.id)
         context.publish(now, MemberEvent.ALIVE, member.id)
-        if before is not None and not before.has_left and applied.status_before in (Status.FAILED, Status.LEFT):
+        is_joining = before is None or before.has_left
+        # A member that was declared gone without having left was probably on the far side of a partition.
+        if not is_joining and applied.status_before in (Status.FAILED, Status.LEFT):
             context.membership.admission.record_heal(now)
         self._announce(now, member, applied)
-        if before is None or before.has_left:
+        if is_joining:
             self._has_newcomers = True
-            if not self._is_merging:
-                self._context.publish(now, MemberEvent.SEATS_CHANGED, self._context.own_id)
+            if not self._is_merging:  # a batch publishes this once, at its end
+                context.publish(now, MemberEvent.SEATS_CHANGED, context.own_id)
 
     def _track_restart(self, now: float, member: Member, before: Record | None, age_s: int) -> None:
         """Start or end a stop grace period after a new record."""

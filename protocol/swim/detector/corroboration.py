@@ -80,7 +80,7 @@ class Corroboration(ProbeAttempt):
     """Number of relay sets tried so far."""
 
     @property
-    def has_no_witness(self) -> bool:
+    def lacks_nack(self) -> bool:
         """Whether the evidence lacks only a relay's nack. The relays may have failed too."""
         if self.stream_result is PathResult.REFUSED:
             return self.reason is Reason.ACCUSED and not is_gone(self.paths())
@@ -229,7 +229,7 @@ class Corroborator:
         self._ping(now, attempt, wait_s, self._end_round)
 
     def _end_round(self, now: float, attempt: Corroboration) -> None:
-        if attempt.has_no_witness and attempt.round_count < ROUNDS_MAX:
+        if attempt.lacks_nack and attempt.round_count < ROUNDS_MAX:
             self._probe_indirectly(now, attempt)
         else:
             self._report(now, attempt)

@@ -110,12 +110,12 @@ class Pinger:
         if self.is_busy or address is None:
             done(now, False)
             return
-        left = times
+        sends_left = times
 
         def respond(at_s: float, sender: MemberId, result: PathResult) -> bool:
-            if sender != target or result is PathResult.NACK:
+            if sender != target or result is PathResult.NACK:  # only the target's own ack, or the timeout, counts
                 return False
-            if result is PathResult.SILENCE and left:
+            if result is PathResult.SILENCE and sends_left:
                 send(at_s)
             else:
                 self.forget(number)
@@ -123,18 +123,24 @@ class Pinger:
             return True
 
         def send(at_s: float) -> None:
-            nonlocal left
-            left -= 1
+            nonlocal sends_left
+            is_first = sends_left == times
+            sends_left -= 1
+            is_last_chance = times > 1 and not sends_left
             context.timers.arm(at_s + wait_s / times, Timer.PING, number)
-            is_last_chance = times > 1 and not left
-            is_proven = at is None and self._gossip.proofs.is_proven(target, address)
-            if not is_proven:
+
+            is_listed_address = at is None
+            is_proven = is_listed_address and self._gossip.proofs.is_proven(target, address)
+            if not is_proven:  # the ack will verify the address
                 self._gossip.proofs.record_challenge(target, number, address)
+
+            prefers_bare = is_plain or (is_brief and not is_proven)
+            is_bare = not is_listed_address or (prefers_bare and not is_last_chance)
             if padding is not None:
                 packet = Packet((message(number), Padding(padding)))
                 context.emit(Send(target, address, packet, introduce, is_plain=not introduce))
-            elif at is not None or (not is_last_chance and (is_plain or (is_brief and not is_proven))):
-                attached = tuple(claims[:1]) if is_proven and left == times - 1 else ()
+            elif is_bare:
+                attached = tuple(claims[:1]) if is_proven and is_first else ()
                 context.emit(Send(target, address, Packet((message(number),), attached), is_plain=True))
             else:
                 self._gossip.send(at_s, target, (message(number),), claims, introduce=introduce)

@@ -227,33 +227,47 @@ class SuspicionTable:
         opened = suspicion is None or suspicion.incarnation != accusation.incarnation
         arrives_suspect = member.first_seen == now and self._has_time_left(member, accusation, claim.age_s)
         if suspicion is None or opened:
-            live, is_overdue = context.membership.live_count, member.record.stop_grace_s > 0
+            live_count = context.membership.live_count
+            is_overdue = member.record.stop_grace_s > 0  # it announced a restart, and has not returned
             began = now - claim.age_s if arrives_suspect else now  # it has had that long to refute
-            suspicion = Suspicion.begin(began, accusation.incarnation, live, context.settings, is_overdue=is_overdue)
+            suspicion = Suspicion.begin(
+                began, accusation.incarnation, live_count, context.settings, is_overdue=is_overdue
+            )
             suspicion.is_evicted = member.entry.eviction is not None
             self._suspicions[member.id] = suspicion
+
+        # One sign of life from the host rules out the short host timeout.
         if not accusation.host_silent or self._may_be_up(now, member.id):
             self.raise_finding(now, member.id, Finding.MAY_BE_UP)
-        if not suspicion.confirm(accusation.accuser):
+
+        is_counted = suspicion.confirm(accusation.accuser)
+        if not is_counted:
             return
+        # The host timeout needs no confirmations: they do not move its timer, and in a mass failure are not gossiped.
         if suspicion.finding is not Finding.SILENT:
             self._arm(now, member.id, suspicion)
         if opened or not self.is_in_mass_failure(member.id):
             self._gossip.broadcast(now, claim)
-        if opened or status_before is Status.ALIVE:
-            context.counters.suspicions += 1
-            cause = Cause.LISTED_ACCUSED if member.listed_accused else None
-            context.change(now, ChangeKind.SUSPECT, member, by=accusation.accuser, paths=paths, cause=cause)
-            is_new = now - member.first_seen < context.settings.probe_interval_s
-            had_time = is_new and not arrives_suspect and claim.age_s >= suspicion.longest_s
-            if had_time or member.listed_accused:
-                self._late.check(now, member.id, partial(self._shorten_if_old, member.id))
-            if not had_time and accusation.accuser != context.own_id:
-                context.publish(now, MemberEvent.SUSPECTED, member.id)
-        else:
+
+        is_confirmation = not opened and status_before is not Status.ALIVE
+        if is_confirmation:
             context.record_evidence(
                 now, member, "confirmed", by=accusation.accuser, confirmations=suspicion.confirmations
             )
+            return
+
+        context.counters.suspicions += 1
+        cause = Cause.LISTED_ACCUSED if member.listed_accused else None
+        context.change(now, ChangeKind.SUSPECT, member, by=accusation.accuser, paths=paths, cause=cause)
+
+        # An old accusation against a newly listed member probably describes a failure that others have declared.
+        is_newly_listed = now - member.first_seen < context.settings.probe_interval_s
+        had_time_to_refute = is_newly_listed and not arrives_suspect and claim.age_s >= suspicion.longest_s
+        if had_time_to_refute or member.listed_accused:
+            self._late.check(now, member.id, partial(self._shorten_if_old, member.id))
+        is_own_accusation = accusation.accuser == context.own_id  # `accuse` decides whether to publish those
+        if not had_time_to_refute and not is_own_accusation:
+            context.publish(now, MemberEvent.SUSPECTED, member.id)
 
     def handle_evicted(self, now: float, id: MemberId) -> None:
         """Stop allowing for a proxy in front of a suspect that has been replaced or forced to leave."""

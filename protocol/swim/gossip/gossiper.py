@@ -153,22 +153,26 @@ class Gossiper:
         """Send a request, or a size-limited response, to an unverified address. A ping in it verifies the address."""
         context, proofs = self._context, self.proofs
         # A ping-req is no challenge: later pings would reuse its number, and their acks would pass for relayed ones.
-        asked = next((message for message in messages if isinstance(message, Ping | TwinPing)), None)
-        if asked is not None or any(type(message) in (PingReq, ShowKeys, RecordReq) for message in messages):
+        challenge = next((message for message in messages if isinstance(message, Ping | TwinPing)), None)
+        is_request = challenge is not None or any(type(one) in (PingReq, ShowKeys, RecordReq) for one in messages)
+        if is_request:  # this node initiates it, so it amplifies nothing
             packed = self._pack(now, to, len(messages), claims, introduce=introduce, piggyback=False) if claims else ()
-            if asked is not None:
-                proofs.record_challenge(to, asked.number, address)
+            if challenge is not None:
+                proofs.record_challenge(to, challenge.number, address)
             context.emit(Send(to, address, Packet(messages, packed), introduce))
             return
-        room = 0 if proofs.credit is None else proofs.credit(to)
+
+        # A response must not exceed what the address has sent. Send the first of these that fits: the response with a
+        # ping that verifies the address, the response alone, or the response without view hashes.
+        credit = 0 if proofs.credit is None else proofs.credit(to)
         ping = Ping(proofs.pending_challenge(to, address) or context.number())
         shortest = tuple(Ack(one.number, None) if isinstance(one, Ack) else one for one in messages)
         for chosen in ((*messages, ping), messages, shortest):
-            left = room - len(encode_packet(Packet(chosen)))
-            if left >= 0 and chosen:
+            spare = credit - len(encode_packet(Packet(chosen)))
+            if spare >= 0 and chosen:
                 if chosen[-1] is ping:
                     proofs.record_challenge(to, ping.number, address)
-                context.emit(Send(to, address, Packet(chosen, _fitting(claims, left)), is_answer=True))
+                context.emit(Send(to, address, Packet(chosen, _fitting(claims, spare)), is_answer=True))
                 return
 
     def _pack(
@@ -198,21 +202,29 @@ class Gossiper:
         """Return queued claims that fit in `capacity` bytes. Only transmissions to alive members are counted."""
         membership = self._context.membership
         member = membership.get(to)
-        counts = member is not None and member.status is Status.ALIVE
-        reserve = RETRANSMITS_MIN if counts and not is_round and not self._piggybacks.take(now) else 0
+        is_counted = member is not None and member.status is Status.ALIVE
+
+        # Once piggybacking is over its rate limit, each claim's last transmissions are kept for the gossip rounds.
+        is_rate_limited = is_counted and not is_round and not self._piggybacks.take(now)
+        reserve = RETRANSMITS_MIN if is_rate_limited else 0
         limit = retransmit_limit(self._context.settings.retransmit_mult, membership.live_count)
-        had = len(self.queue)
-        chosen = self.queue.take(capacity, limit if counts else None, reserve=reserve)
-        if not counts and self._is_unresponsive(to):
+
+        had_claims = len(self.queue) > 0
+        chosen = self.queue.take(capacity, limit if is_counted else None, reserve=reserve)
+        if not is_counted and self._is_unresponsive(to):  # it is probably dead, and needs no accusations
             chosen = [claim for claim in chosen if type(claim.statement) is not Accusation]
-        if had and not len(self.queue):
+        if had_claims and not len(self.queue):
             self.quiet_since = now
+
+        # Membership claims come first. The other queues share the space that remains.
         if len(self.fact_queue):
-            room = capacity - sum(map(encoded_claim_size, chosen))
-            chosen += self.fact_queue.take(room, min(limit, FACT_RETRANSMITS) if counts else None, reserve=reserve)
+            space = capacity - sum(map(encoded_claim_size, chosen))
+            fact_limit = min(limit, FACT_RETRANSMITS) if is_counted else None
+            chosen += self.fact_queue.take(space, fact_limit, reserve=reserve)
         if len(self.piggyback_queue) and not is_round:
-            room = capacity - sum(map(encoded_claim_size, chosen))
-            chosen += self.piggyback_queue.take(room, PIGGYBACK_RETRANSMITS if counts else None, reserve=reserve)
+            space = capacity - sum(map(encoded_claim_size, chosen))
+            piggyback_limit = PIGGYBACK_RETRANSMITS if is_counted else None
+            chosen += self.piggyback_queue.take(space, piggyback_limit, reserve=reserve)
         return chosen
 
     def send_to_former(self, id: MemberId, public_key: bytes, address: Address, claim: Claim) -> None:

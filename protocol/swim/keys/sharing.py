@@ -127,22 +127,37 @@ class KeySharing:
         self._just_revoked.clear()
         self._changes, self.key_ids, self.digest, self._operator = changes, key_ids, digest, operator
         self._earlier = keyring.earlier
+
         rotations = {one.key_id: one for one in changes if one.step is KeyStep.ADD and one.rotates}
         for change in rotations.values():
             if change.key_id not in self._members:
-                self._came_at[change.key_id] = -inf if is_start else now
-                if is_start and keyring.former_members:
-                    self._members[change.key_id] = keyring.former_members
-                else:
-                    self._members[change.key_id] = self._known_before(now, change.issuer)
-                self._kept[change.key_id] = (change.issuer, now + CLOSED_S)
-                if len(key_ids) > 1:  # otherwise the rotation is already complete
-                    self._close(now)
-        self._members = {id: members for id, members in self._members.items() if id in rotations}
-        self._came_at = {id: at for id, at in self._came_at.items() if id in rotations}
-        used = {(change.key_id, change.issuer) for change in changes if change.step is KeyStep.USE}
-        self._kept = {id: kept for id, kept in self._kept.items() if id in key_ids and (id, kept[0]) not in used}
-        if len(key_ids) == 1:
+                self._track_rotation(now, change, keyring, is_start=is_start)
+        self._forget_ended_rotations(frozenset(rotations))
+
+    def _track_rotation(self, now: float, change: KeyChange, keyring: Keyring, *, is_start: bool) -> None:
+        """Record when a rotation's key arrived, who may receive it, and who may retire it."""
+        self._came_at[change.key_id] = -inf if is_start else now
+        if is_start and keyring.former_members:  # a restarted node has no member list to go by yet
+            self._members[change.key_id] = keyring.former_members
+        else:
+            self._members[change.key_id] = self._known_before(now, change.issuer)
+        self._kept[change.key_id] = (change.issuer, now + CLOSED_S)
+        if len(self.key_ids) > 1:  # otherwise the rotation is already complete
+            self._close(now)
+
+    def _forget_ended_rotations(self, rotation_key_ids: frozenset[bytes]) -> None:
+        """Drop the state of rotations that the keyring no longer lists, and lift restrictions that have ended."""
+        self._members = {id: members for id, members in self._members.items() if id in rotation_key_ids}
+        self._came_at = {id: at for id, at in self._came_at.items() if id in rotation_key_ids}
+
+        # A key is protected from retirement only while it is installed, and its issuer has not started to use it.
+        used = {(change.key_id, change.issuer) for change in self._changes if change.step is KeyStep.USE}
+        self._kept = {
+            id: (issuer, until)
+            for id, (issuer, until) in self._kept.items()
+            if id in self.key_ids and (id, issuer) not in used
+        }
+        if len(self.key_ids) == 1:  # no old key remains with which a revoked member could join
             self._closed_until = -inf
 
     def restore(self, contacts: Sequence[Contact]) -> None:

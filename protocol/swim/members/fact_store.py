@@ -135,16 +135,9 @@ class Facts:
         if self.beats(fact) is not None:
             return FactOutcome.STALE
         if fact.key == WATERMARK_KEY:
-            self._owned[fact.owner] = owned
-            self._put(owned, fact)
-            old = [old for old in owned.facts.values() if old.version <= fact.version and old is not fact]
-            self._remove_all(owned, old)
-            self._dropped += old
-            self._dropped += self.overflow.end(fact.owner, fact.version)
-            self._update_heap(fact.owner)
-            self._enforce_total_limit(known_s)
+            self._merge_watermark(owned, fact, known_s)
             return FactOutcome.NEWS
-        if _rank(fact) <= owned.floor:
+        if _rank(fact) <= owned.floor:  # the owner's quota has already evicted a fact that ranks at least as high
             return FactOutcome.REFUSED
         previous = self.get(fact.owner, fact.key)
         is_known = previous is not None and previous.raw == fact.raw  # in the overflow store; it may fit here now
@@ -154,12 +147,26 @@ class Facts:
             owned.floor = max(owned.floor, self._drop_smallest(owned))
         self._update_heap(fact.owner)
         self._enforce_total_limit(known_s)
-        if self.get(fact.owner, fact.key) is fact:
+        survived_limits = self.get(fact.owner, fact.key) is fact
+        if survived_limits:
             return FactOutcome.KNOWN if is_known else FactOutcome.NEWS
-        self._dropped = [old for old in self._dropped if old is not fact]  # it was not published
+
+        # Subscribers never saw the new fact, so report the loss of the one that it replaced instead.
+        self._dropped = [old for old in self._dropped if old is not fact]
         if previous is not None:
             self._dropped.append(previous)
         return FactOutcome.REFUSED
+
+    def _merge_watermark(self, owned: _Owned, watermark: Fact, known_s: KnownS) -> None:
+        """Store a watermark, and drop its owner's other facts up to its version."""
+        self._owned[watermark.owner] = owned
+        self._put(owned, watermark)
+        covered = [old for old in owned.facts.values() if old.version <= watermark.version and old is not watermark]
+        self._remove_all(owned, covered)
+        self._dropped += covered
+        self._dropped += self.overflow.end(watermark.owner, watermark.version)
+        self._update_heap(watermark.owner)
+        self._enforce_total_limit(known_s)
 
     def _drop_smallest(self, owned: _Owned) -> _Rank:
         """Evict an owner's lowest-ranked fact other than the watermark, and return its rank."""

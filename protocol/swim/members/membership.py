@@ -275,29 +275,39 @@ class Membership:
     def _merge(self, now: float, member: Member, entry: MemberState, age_s: int) -> MergeResult:
         status, record = member.status, member.record
         if entry is member.entry:
+            # The claim is known, but its age may show that the member went away earlier than this node thought.
             if age_s and status is not Status.ALIVE:
                 self.set_gone_at(member, now - age_s)
             return MergeResult(MergeOutcome.KNOWN, member, status, record)
+
         member = self.writable(member.id)
-        was_accused = bool(member.entry.accusations) or record.has_left
-        if entry.record is not record and member.id != self.own_id and (tags := self.facts.get(member.id, TAGS_KEY)):
+        was_accused_or_left = bool(member.entry.accusations) or record.has_left
+        # Tags may be published as a fact, which also applies to a peer's next record.
+        is_new_peer_record = entry.record is not record and member.id != self.own_id
+        if is_new_peer_record and (tags := self.facts.get(member.id, TAGS_KEY)):
             entry = replace(entry, record=with_tags(entry.record, tags))
         member.entry = entry
-        if entry.record.incarnation != record.incarnation:
+
+        is_new_incarnation = entry.record.incarnation != record.incarnation
+        if is_new_incarnation:
             member.record_at = now
         if entry.record.name != record.name:
             self._discard_name(record.name, member.id, live=member.claims_name)
             self._add_name(entry.record.name, member.id, live=member.claims_name)
-        accused = bool(entry.accusations) or entry.record.has_left
-        if accused:
+
+        is_accused_or_left = bool(entry.accusations) or entry.record.has_left
+        if is_accused_or_left:
+            # An absence dates from the earliest claim about its incarnation.
             began = now - age_s
-            again = not was_accused or entry.record.incarnation != record.incarnation
-            member.gone_at = began if again else min(member.gone_at, began)
+            is_new_absence = is_new_incarnation or not was_accused_or_left
+            member.gone_at = began if is_new_absence else min(member.gone_at, began)
+
         claimed_name = member.claims_name
         self._refresh(member)
         if member.status is not status:
             member.since = now
-        return MergeResult(MergeOutcome.NEWS, member, status, record, member.claims_name and not claimed_name)
+        starts_claiming_name = member.claims_name and not claimed_name
+        return MergeResult(MergeOutcome.NEWS, member, status, record, starts_claiming_name)
 
     def refresh_tags(self, id: MemberId) -> Member | None:
         """Apply a change to the fact with another member's tags. Return the member if its tags have changed."""

@@ -71,24 +71,31 @@ class JoinCheck:
         Only the admitting side checks names. The newcomer, which dialed to join or was invited, never rejects for one.
         """
         context = self._context
-        lets_in = candidate.purpose is (Purpose.INVITE if dialled else Purpose.JOIN)
+        admitting_purpose = Purpose.INVITE if dialled else Purpose.JOIN
+        lets_in = candidate.purpose is admitting_purpose
+        has_left = context.silent
         refusal = context.membership.check_peer(now, candidate.id, candidate.license_id, lets_in=lets_in)
-        if refusal is Refusal.NODE_LIMIT and candidate.purpose is Purpose.INVITE and context.silent:
-            refusal = None  # this node left: its seat count may be stale
-        needs_seat = refusal is Refusal.NODE_LIMIT and lets_in and self._may_inherit_seat(candidate)
-        if needs_seat:
-            refusal = None  # the name check either frees the seat or rejects the candidate
-        if context.silent and candidate.purpose is Purpose.JOIN and not dialled and refusal is not Refusal.REVOKED:
+
+        needs_seat = False
+        if refusal is Refusal.NODE_LIMIT:
+            if has_left and candidate.purpose is Purpose.INVITE:
+                refusal = None  # this node's seat count may be stale
+            elif lets_in and self._may_inherit_seat(candidate):
+                needs_seat = True
+                refusal = None  # the name check either frees the seat or rejects the candidate
+
+        # A node that has left is no way into the cluster. A revoked peer must still learn of its revocation.
+        asks_to_join = candidate.purpose is Purpose.JOIN and not dialled
+        if has_left and asks_to_join and refusal is not Refusal.REVOKED:
             refusal = Refusal.LEFT
+
+        # During a key rotation, an unknown identity may be a revoked member that still has the old key.
         is_new = lets_in and context.membership.get(candidate.id) is None and context.book.get(candidate.id) is None
         if refusal is None and is_new and self._keys.is_closed(now):
             refusal = Refusal.BUSY
+
         if refusal is not None:
-            context.emit(StreamVerdict(stream, refusal))
-            held = context.membership.revocations.get(candidate.id)
-            if refusal is Refusal.REVOKED and held is not None and candidate.id != context.own_id:
-                # The peer may have been down when its revocation was sent.
-                self._gossip.send_to_former(candidate.id, candidate.public_key, candidate.address, Claim(held))
+            self._reject(stream, candidate, refusal)
             return
         if candidate.purpose in (Purpose.JOIN, Purpose.INVITE) and not needs_seat:
             context.membership.admission.promise(now, candidate.id)
@@ -101,6 +108,14 @@ class JoinCheck:
         """Return the other member that owns a candidate's name, whatever its status."""
         holder = self._context.membership.name_holder(candidate.name)
         return None if holder is None or holder.id == candidate.id else holder
+
+    def _reject(self, stream: int, candidate: Candidate, refusal: Refusal) -> None:
+        """Reject a peer. A revoked one also gets its revocation, because it may have been down when that was sent."""
+        context = self._context
+        context.emit(StreamVerdict(stream, refusal))
+        revocation = context.membership.revocations.get(candidate.id)
+        if refusal is Refusal.REVOKED and revocation is not None and candidate.id != context.own_id:
+            self._gossip.send_to_former(candidate.id, candidate.public_key, candidate.address, Claim(revocation))
 
     def _may_inherit_seat(self, candidate: Candidate) -> bool:
         """Return whether evicting the owner of a candidate's name would free a license seat for it."""
