@@ -105,7 +105,8 @@ class Components:
         self._changes = 1
         self._has_started = False
         self._resolver = Resolver()
-        first_index, membership = int(self.started_at * 1000), driver.engine.membership
+        first_index = int(self.started_at * 1000)
+        membership = driver.engine.membership
         self.event_log = events = EventBus(first_index, driver.clock)
 
         self.catalog = Catalog(membership, first_index, on_change=events.publish)
@@ -146,9 +147,12 @@ class Components:
         events.subscribe(warn, ChangeKind.JOIN, ChangeKind.RESTART)
 
         self.messaging = messaging = Messaging(driver, state, events, services)
-        self.fire, self.subscribe = messaging.fire, messaging.subscribe
-        self.query, self.respond = messaging.query, messaging.respond
-        self.send, self.messages = messaging.send, messaging.messages
+        self.fire = messaging.fire
+        self.subscribe = messaging.subscribe
+        self.query = messaging.query
+        self.respond = messaging.respond
+        self.send = messaging.send
+        self.messages = messaging.messages
         self._create_cluster_operations(config, state, driver, events)
         self._signer = self._create_signer()
 
@@ -201,7 +205,10 @@ class Components:
 
     async def start_engine(self, incarnation: int, *, has_redeemed_token: bool = False) -> None:
         """Restore the stored state, and start the engine once its incarnation is reserved. `open_node` calls this."""
-        config, state, driver, engine = self.config, self._state, self.driver, self.driver.engine
+        config = self.config
+        state = self._state
+        driver = self.driver
+        engine = self.driver.engine
         await restore_services(self.services, config)
         revocations = self.revoker.load_stored()
         await state.commit_start(incarnation)  # the last step that may fail: a refused start leaves no trace
@@ -272,7 +279,8 @@ class Components:
             self._split_facts.publish(key, value, metadata)
 
     def _connect(self) -> None:
-        on_effect, on_event = self.driver.subscribe, self.event_log.subscribe
+        on_effect = self.driver.subscribe
+        on_event = self.event_log.subscribe
         on_effect(self._on_changed, Changed)
         on_effect(self.event_log.notify_members_changed, MembersChanged)
         on_event(lambda change: log.log_change(change, self.driver.names.find))

@@ -171,7 +171,8 @@ async def _make_node(
     def change_terms(license: License) -> None:
         engine.change_terms(Terms(license.identity, license.max_nodes, expired=licensing.has_expired(wall_time())))
 
-    identity, keyring = state.identity, state.keyring
+    identity = state.identity
+    keyring = state.keyring
     licensing = open_licensing(config, state.store, change_terms)
     license_id = licensing.current.identity if licensing.current is not None else ""
     incarnation = first_incarnation(state.reserve, unix_ms())

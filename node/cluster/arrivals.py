@@ -49,7 +49,8 @@ class Arrivals:
         if self._watcher_count:
             self._sequence += 1
             peer = self._touch(record.id)
-            peer.record, peer.arrived = record, self._sequence
+            peer.record = record
+            peer.arrived = self._sequence
 
     def record_return(self) -> None:
         """Record that this node is a member again."""

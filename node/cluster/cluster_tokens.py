@@ -97,7 +97,8 @@ class ClusterTokens:
         """Return a token and record its use, or return None if it is invalid, expired or revoked."""
         if not self._is_enabled:
             return None
-        secret_hash, now = hash_secret(secret), wall_time()
+        secret_hash = hash_secret(secret)
+        now = wall_time()
         token = self._presented.get(secret_hash) or self._admit(secret, secret_hash)
         if token is None or token.is_revoked or token.has_expired(now):
             return None
@@ -230,7 +231,8 @@ class ClusterTokens:
         if entry is not None:
             if entry.record.is_revoked or not record.is_revoked:
                 return
-            entry.record, entry.token.is_revoked = record, True
+            entry.record = record
+            entry.token.is_revoked = True
         elif (evictions := self._find_evictions(record)) is None:
             return
         else:

@@ -261,7 +261,8 @@ async def _redeem(config: Config, token: JoinToken, store: Store, identity: Iden
     except TokenRejected as rejected:
         store.keep_identity(rejected.may_be_spent)
         raise
-    keyring, settings = _read_keys(token, handover), read_shared_settings(handover.settings)
+    keyring = _read_keys(token, handover)
+    settings = read_shared_settings(handover.settings)
     _log.info("received the cluster keys from %s, and these settings: %s", token.address, ", ".join(settings) or "none")
     return Enrollment(keyring, token.address, Inheritance(token.id, handover.settings, handover.license))
 
@@ -273,7 +274,8 @@ def _read_keys(token: JoinToken, handover: Handover) -> Keyring:
 
 
 async def _fetch_patiently(name: str, token: JoinToken, identity: Identity, retry_s: float) -> Handover:
-    deadline, reported = trio.current_time() + retry_s, ""
+    deadline = trio.current_time() + retry_s
+    reported = ""
     while True:
         reason = ""
         try:

@@ -48,7 +48,8 @@ async def _fetch(address: Address) -> bytes:
 
 
 async def _get(stream: trio.abc.Stream, address: Address) -> bytes:
-    client, body = HttpClient(stream), bytearray()
+    client = HttpClient(stream)
+    body = bytearray()
     headers = [("Host", str(address)), ("User-Agent", f"shoal/{VERSION}"), ("Connection", "close")]
     head = await client.request(encode_request("GET", PATH, headers), HEAD_SIZE_MAX)
     if head.status != 200:

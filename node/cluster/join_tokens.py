@@ -142,17 +142,20 @@ class JoinTokens:
             raise InvalidRequest("a join token's lifetime must be more than 0 and at most 366 days")
         if self._is_away:
             raise InvalidRequest("this node has left its cluster or was revoked: create the join token on a member")
-        engine, keyring = self._driver.engine, self._driver.keyring
+        engine = self._driver.engine
+        keyring = self._driver.keyring
         address = _check_address(address) if address else str(engine.local.profile.address)
         async with self._lock:
             await self._evict_spent()
-            secret, now = random_bytes(KEY_SIZE), wall_time()
+            secret = random_bytes(KEY_SIZE)
+            now = wall_time()
             while derive_key_id(secret) in self.secrets() | keyring.all_keys():
                 secret = random_bytes(KEY_SIZE)
             token = JoinToken(keyring.cluster_id, engine.membership.own_id, address, secret)
             stored = self._with_history(StoredJoinToken(token.id, secret, address, now, now + expires_in_s, uses))
             await self._save(stored)
-            self._tokens[token.id], self._deadlines[token.id] = stored, self._driver.now + expires_in_s
+            self._tokens[token.id] = stored
+            self._deadlines[token.id] = self._driver.now + expires_in_s
             self._changed.set()
         _log.info("join token %s was created: uses=%d", token.id, uses)
         await self._history.commit_action("join-token-create", token.id, f"was created as a join token (uses: {uses})")
@@ -176,7 +179,8 @@ class JoinTokens:
 
     async def redeem(self, peer: PeerHello) -> bytes:
         """Count the use by a peer that has authenticated with a token, and return the handover or a rejection."""
-        id, member = peer.key_id.hex(), format_ulid(peer.id)
+        id = peer.key_id.hex()
+        member = format_ulid(peer.id)
         async with self._lock:
             rejection = self._check_use(peer)
             if rejection is None and member not in self._tokens[id].used_by:

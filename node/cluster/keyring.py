@@ -53,7 +53,8 @@ class ClusterKeys:
         Every datagram names its sender's newest key. Keys are added in order, so the sender is assumed to have the
         older ones too.
         """
-        keys, cipher = self._driver.engine.keys, self._driver.cipher
+        keys = self._driver.engine.keys
+        cipher = self._driver.cipher
         stamp = {key.key_id: key.stamp for key in self.keyring.listing()}
         wanted = stamp.get(key_id, 0)
         return [
@@ -198,7 +199,8 @@ class ClusterKeys:
     async def confirm(self, timeout_s: float) -> int:
         """Wait until all live members report this node's key changes. Return how many have not when time is up."""
         engine = self._driver.engine
-        deadline, turns = trio.current_time() + timeout_s, count()
+        deadline = trio.current_time() + timeout_s
+        turns = count()
         behind = [id for id in engine.membership.live_ids() if id != engine.membership.own_id]
         while behind and trio.current_time() < deadline:
             self.send_keys(choose_batch(behind, next(turns)))

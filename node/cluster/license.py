@@ -127,7 +127,8 @@ class ClusterLicense:
         renews(self.current, fresh)
 
     def _activate(self, fresh: License) -> None:
-        self.current, self._reported_expired = fresh, False
+        self.current = fresh
+        self._reported_expired = False
         _log.info("license %s was renewed: %d nodes, %s", fresh.license_id, fresh.max_nodes, fresh.describe_expiry())
         self._renewed.set()
         self.on_change(fresh)
@@ -193,7 +194,8 @@ def _load_renewal(store: Store) -> License | None:
 
 
 def _warnings(license: License, now: float, seats_taken: int) -> Iterator[str]:
-    name, left_s = license.license_id, _seconds_left(license, now)
+    name = license.license_id
+    left_s = _seconds_left(license, now)
     if license.expires_at_ms is not None:
         day = format_utc(license.expires_at_ms)[:10]
         if left_s <= 0:

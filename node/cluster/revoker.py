@@ -68,7 +68,8 @@ class Revoker:
 
     def _on_revocation(self, effect: RevocationMerged) -> None:
         """Drop the session with a revoked member, and retire the cluster keys that it issued."""
-        driver, revocation = self._driver, effect.revocation
+        driver = self._driver
+        revocation = effect.revocation
         if revocation.revoked:
             driver.cipher.forget_peer(revocation.subject)
             if driver.keys.drop_keys_of(driver.now, revocation.subject):

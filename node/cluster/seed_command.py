@@ -27,7 +27,9 @@ async def run_seed_command(command: SeedCommand, size_max: int) -> bytes:
     Raises:
         InvalidRequest: it cannot start, fails, times out, or writes more than `size_max` bytes to either stream.
     """
-    args, stdout, stderr = ["/bin/sh", "-c", command.script], bytearray(), bytearray()
+    args = ["/bin/sh", "-c", command.script]
+    stdout = bytearray()
+    stderr = bytearray()
 
     async def read(into: bytearray, pipe: trio.abc.ReceiveStream) -> None:
         async for data in pipe:

@@ -33,14 +33,16 @@ async def resolve_source(source: SeedSource, resolve: Callable[[str], Awaitable[
         InvalidRequest: it cannot be read, or its entries cannot be resolved.
     """
     if isinstance(source, Path):
-        label, entries = str(source), await trio.to_thread.run_sync(_read_file, source, abandon_on_cancel=True)
+        label = str(source)
+        entries = await trio.to_thread.run_sync(_read_file, source, abandon_on_cancel=True)
     elif isinstance(source, SeedCommand):
         label = f"the output of {source}"
         entries = _split_entries(await run_seed_command(source, FILE_BYTES_MAX), label)
     else:
         from shoal.node.transport.srv import lookup_srv  # dnspython takes 60 ms and 4 MiB to import
 
-        label, entries = source.name, await lookup_srv(source.name, source.server)
+        label = source.name
+        entries = await lookup_srv(source.name, source.server)
     found: dict[str, list[Address]] = {entry: [] for entry in entries[:RESOLVED_MAX]}
     errors: list[InvalidRequest] = []
 

@@ -56,7 +56,8 @@ class TokenReplicas:
     async def reconcile(self, records: Iterable[TokenRecord]) -> float:
         """Publish and withdraw records as needed. Return the seconds until a record is due, or infinity."""
         self.owners = {id for id in self.owners if self._membership.get(id) is not None}
-        live_ids, due_at = sorted(self._membership.live_ids()), inf
+        live_ids = sorted(self._membership.live_ids())
+        due_at = inf
         for record in records:
             due_at = min(due_at, self._reconcile(record, live_ids))
             await yield_if_busy()
@@ -64,8 +65,10 @@ class TokenReplicas:
 
     def _reconcile(self, record: TokenRecord, live_ids: list[MemberId]) -> float:
         """Reconcile one record, and return when to check it again."""
-        membership, now = self._membership, trio.current_time()
-        own_id, interval_s = membership.own_id, self._driver.engine.context.settings.probe_interval_s
+        membership = self._membership
+        now = trio.current_time()
+        own_id = membership.own_id
+        interval_s = self._driver.engine.context.settings.probe_interval_s
         if self._driver.engine.local.has_left:
             return inf
         if not record.is_revoked and record.grant.expires_ms <= wall_time() * 1000:
@@ -95,6 +98,7 @@ class TokenReplicas:
 
     def _find_carriers(self, record: TokenRecord) -> list[MemberId]:
         """Return the live members that publish exactly this record."""
-        value, is_live = record.encode(), self._membership.is_live
+        value = record.encode()
+        is_live = self._membership.is_live
         facts = (self._membership.facts.get(id, record.key) for id in self.owners if is_live(id))
         return [fact.owner for fact in facts if fact is not None and fact.value == value]

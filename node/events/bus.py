@@ -96,7 +96,8 @@ class EventBus:
             if ring.size:
                 ring.size -= _size(evicted.change)
             ring.evicted_count += 1
-            ring.floor, ring.whole_since = evicted.index, evicted.at
+            ring.floor = evicted.index
+            ring.whole_since = evicted.at
         self._newest += 1
         ring.events.append(event := Event(self._newest, at, change))
         self.wake(kind)

@@ -23,8 +23,10 @@ class MemberTimes:
 
     def record(self, change: Change) -> None:
         """Record a change of a member's status."""
-        id, at = change.id, change.at
-        suspected, failed = self._suspected.pop(id, None), self._failed.pop(id, None)
+        id = change.id
+        at = change.at
+        suspected = self._suspected.pop(id, None)
+        failed = self._failed.pop(id, None)
         if change.kind is ChangeKind.SUSPECT:
             self._suspected[id] = at
         elif change.kind is ChangeKind.FAILED:

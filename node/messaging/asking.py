@@ -110,8 +110,11 @@ class Asker:
 
     def _select(self, filter: EventFilter) -> tuple[dict[MemberId, tuple[str, str]], QuerySummary]:
         """Return the live members to ask, and a summary of those that were selected but cannot be asked."""
-        membership, matcher = self._driver.engine.membership, Matcher(filter)
-        members, unsupported, absent = {}, [], set(filter.nodes)
+        membership = self._driver.engine.membership
+        matcher = Matcher(filter)
+        members = {}
+        unsupported = []
+        absent = set(filter.nodes)
         for member in membership:
             if not member.is_live:
                 continue

@@ -31,7 +31,8 @@ def build_filter(
     names = (nodes,) if isinstance(nodes, str) else tuple(nodes or ())
     if not isinstance(tags, Mapping | None):
         raise InvalidRequest("tags must map each key to a regular expression")
-    pairs, patterns = tuple((tags or {}).items()), (node or "", service or "", service_tag or "")
+    pairs = tuple((tags or {}).items())
+    patterns = (node or "", service or "", service_tag or "")
     if not all(isinstance(text, str) for text in (*names, *patterns, *(text for pair in pairs for text in pair))):
         raise InvalidRequest("the names and patterns of a filter must be strings")
     if service_tag and not service:

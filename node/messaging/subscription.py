@@ -61,6 +61,7 @@ class Subscription(AsyncIterator[UserEvent | EventsLost]):
         entries = self._bus.since(self._index, BATCH_MAX, USER).entries
         self._position += lost_count + len(entries)
         for entry in entries:
-            self._index, item = entry.index, entry.change
+            self._index = entry.index
+            item = entry.change
             if isinstance(item, EventsLost) or (isinstance(item, UserEvent) and self._name in (None, item.name)):
                 self._ready.append(item)

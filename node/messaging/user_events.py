@@ -234,7 +234,8 @@ class UserEvents:
 
         `taken` holds the last number that earlier calls returned of each run, and is updated.
         """
-        membership, verdicts = self._driver.engine.membership, {NO_FILTER: True}
+        membership = self._driver.engine.membership
+        verdicts = {NO_FILTER: True}
         events = []
         for event in self._driver.engine.replay_events(self._driver.now):
             run = (event.sender, event.run)
@@ -249,7 +250,8 @@ class UserEvents:
 
     def _evaluate(self, filter: EventFilter) -> bool | str:
         """Return whether a filter selects this node, or the reason why it cannot be evaluated."""
-        member, membership = self._driver.engine.own_member, self._driver.engine.membership
+        member = self._driver.engine.own_member
+        membership = self._driver.engine.membership
         try:
             matcher = Matcher(filter)
             is_selected = matcher.matches_member(member, membership.shown_name(member))

@@ -90,7 +90,8 @@ class QueryClosed(Exception):
 
 def identify(membership: Membership, id: MemberId) -> tuple[str, str]:
     """Return a member's name and formatted ID. The ID stands in for the name of a member that is no longer listed."""
-    member, text = membership.get(id), format_ulid(id)
+    member = membership.get(id)
+    text = format_ulid(id)
     return text if member is None else membership.shown_name(member), text
 
 

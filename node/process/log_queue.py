@@ -148,7 +148,8 @@ class _Queue:
         budget_s = min(WAIT_MAX_S, self._wait_budget_s + (now - self._refilled_at) * WAIT_SHARE)
         if budget_s > 0:
             self.wait_idle(budget_s)
-        self._wait_budget_s, self._refilled_at = budget_s - (time.monotonic() - now), now
+        self._wait_budget_s = budget_s - (time.monotonic() - now)
+        self._refilled_at = now
 
     def _count_dropped(self, count: int) -> None:
         self._unreported_count += count
@@ -163,7 +164,8 @@ class _Queue:
     def _write_batch(self) -> bool:
         """Write the waiting records, then report those dropped after them; return False if none were waiting."""
         with self._changed:
-            handler, batch = self.busy_handler, self._waiting
+            handler = self.busy_handler
+            batch = self._waiting
             if handler is None or not batch:
                 self.busy_handler = None
                 self._changed.notify_all()

@@ -59,7 +59,8 @@ class RepeatLimit(logging.Filter):
         if record.levelno < logging.WARNING or hasattr(record, FIELDS) or hasattr(record, _COUNTED):
             return True
         try:
-            text, now = record.getMessage(), self._clock()
+            text = record.getMessage()
+            now = self._clock()
         except (TypeError, ValueError):  # the arguments do not match the format; the handler reports that
             return True
         with self._lock:
@@ -74,7 +75,8 @@ class RepeatLimit(logging.Filter):
             if message.count:
                 message.count += 1
                 record.msg, record.args = _count_repeats(message, now), ()
-            message.since, message.count = now, 0
+            message.since = now
+            message.count = 0
             return True
 
     def _admit(self, template: Template, key: str, text: str, now: float) -> bool:
@@ -109,7 +111,8 @@ class RepeatLimit(logging.Filter):
                         continue
                     if message.count:
                         lines.append((template, _count_repeats(message, now)))
-                        message.since, message.count = now, 0
+                        message.since = now
+                        message.count = 0
                     else:
                         del messages[key]
                 if template in self._others and (is_last or now >= self._others[template].since + PERIOD_S):

@@ -78,7 +78,8 @@ class Notifier:
 
 
 def _watchdog_interval_s(environ: Mapping[str, str]) -> float | None:
-    period, pid = environ.get("WATCHDOG_USEC", ""), environ.get("WATCHDOG_PID", "")
+    period = environ.get("WATCHDOG_USEC", "")
+    pid = environ.get("WATCHDOG_PID", "")
     if not (period.isascii() and period.isdecimal()) or int(period[:18]) == 0:
         return None
     if pid and pid != str(os.getpid()):  # meant for another process of the unit

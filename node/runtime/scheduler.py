@@ -80,7 +80,9 @@ class _QueuedJob:
     done: trio.Event = field(default_factory=trio.Event)
 
     def suspend(self, steps: Steps[Any]) -> None:
-        self.start, self.argument, self.has_started = iter, steps, True
+        self.start = iter
+        self.argument = steps
+        self.has_started = True
 
 
 class _Scheduler(trio.abc.Instrument):

@@ -161,7 +161,9 @@ class Catalog:
         if entry is not None and entry.written_at > self._unix_ms() + AHEAD_MAX_MS:
             entry = None
         is_changed = self.external.put(owner, key, entry, _decode(metadata, Manifest.decode))
-        id, body, listings = external_id(key.node), self.external.body(key), self.listings
+        id = external_id(key.node)
+        body = self.external.body(key)
+        listings = self.listings
         if not is_changed and not (key.part is Part.SERVICE and body):  # a service may have new manifests
             return
         listings.node(id, is_external=True)

@@ -76,7 +76,8 @@ class ExternalRegistry:
         self._live_ids = live_ids
         self._own_id = own_id
         self._unix_ms = unix_ms
-        self._started_ms, self._started_uptime_s = unix_ms(), current_host().uptime_s()
+        self._started_ms = unix_ms()
+        self._started_uptime_s = current_host().uptime_s()
         self._own = store.load()
         self._manifests: dict[ExternalKey, Manifest] = {}
         """The last published manifest of each service that this node holds."""
@@ -164,7 +165,8 @@ class ExternalRegistry:
         """Reconcile after each change of an entry or of a member's status, until canceled."""
         while True:
             await self._entries.changed.wait()
-            self._entries.changed, self._entries.holder_lost = trio.Event(), trio.Event()
+            self._entries.changed = trio.Event()
+            self._entries.holder_lost = trio.Event()
             if self._entries:
                 await self.reconcile()
                 with trio.move_on_after(RECONCILE_INTERVAL_S):

@@ -248,7 +248,8 @@ class Inventory:
 
     def put_check(self, local: LocalCheck) -> None:
         """Add a check, or replace it."""
-        id, service_id = local.check.id, local.check.service_id
+        id = local.check.id
+        service_id = local.check.service_id
         before = self.checks.get(id)
         if before is not None and before.check.service_id != service_id:
             discard_from(self._check_ids, before.check.service_id, id)

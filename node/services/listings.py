@@ -178,9 +178,11 @@ class Listings:
 
     def _update_pending(self, owner: MemberId, scopes: list[str]) -> None:
         """Add, change or remove the placeholder checks of some scopes."""
-        checks, completeness = self.nodes[owner].checks, self._completeness(owner)
+        checks = self.nodes[owner].checks
+        completeness = self._completeness(owner)
         for scope in scopes:
-            id, status = pending_id(scope), completeness.pending_status(scope)
+            id = pending_id(scope)
+            status = completeness.pending_status(scope)
             if status is not (checks[id].value.status if id in checks else CheckStatus.PASSING):
                 self._store_check(owner, id, None if status is CheckStatus.PASSING else pending_check(scope, status))
 

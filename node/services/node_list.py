@@ -69,9 +69,12 @@ class NodeList:
 
     def update_member(self, subject: MemberId) -> None:
         """Compare a member with its listing."""
-        ids, seen = [subject], {subject}
+        ids = [subject]
+        seen = {subject}
         for id in ids:  # grows: one message can rename several members, whose own events come later
-            before, now, member = self.members.get(id), self._read_member(id), self._membership.get(id)
+            before = self.members.get(id)
+            now = self._read_member(id)
+            member = self._membership.get(id)
             if before == now and id != subject:
                 continue
             names = {one.own_name for one in (before, now) if one} | ({member.record.name} if member else set())
@@ -90,7 +93,8 @@ class NodeList:
 
     def _compare_all(self) -> None:
         for id in dict.fromkeys((*self.members, *(member.id for member in self._membership))):
-            before, now = self.members.get(id), self._read_member(id)
+            before = self.members.get(id)
+            now = self._read_member(id)
             if before != now:
                 self._store_member(id, before, now)
 
@@ -98,7 +102,8 @@ class NodeList:
         member = self._membership.get(id)
         if member is None or member.serf_status is Status.LEFT:
             return None
-        name, record = self._membership.shown_name(member), member.record
+        name = self._membership.shown_name(member)
+        record = member.record
         is_failed = member.serf_status is Status.FAILED
         return ListedMember(name, record.name, datacenter_of(member), record.address, record.tags, is_failed)
 
@@ -179,7 +184,8 @@ class NodeList:
 
     def _list_external(self, id: MemberId) -> int:
         """List an external node unless a member hides it; return the index of this change."""
-        node, old_topic = self.external.get(id), self._listings.node_topic(id)
+        node = self.external.get(id)
+        old_topic = self._listings.node_topic(id)
         self._listings.set_name(id, None if node is None or fold_name(node.name) in self._by_name else node.name)
         topics = (NODES, SERVICES, ALL_CHECKS, COORDINATES, old_topic, self._listings.node_topic(id))
         return self._listings.topics.touch(topics, (("service", id), ("checks", id)))

@@ -82,7 +82,8 @@ class ServicePublisher:
 
     def put_service(self, service: Service) -> None:
         """Queue a service for the next `flush` if it changed."""
-        before, value = self._services.get(service.id), service.encode()
+        before = self._services.get(service.id)
+        value = service.encode()
         if before == value:
             return
         self._services[service.id] = value
@@ -164,7 +165,8 @@ class ServicePublisher:
         self._renew_tokens(NODE_SCOPE)
         if NODE_SCOPE in self._outdated or self._has_failing_changed():
             self._outdated.pop(NODE_SCOPE, None)
-            digest, status = self._digests.digest(NODE_SCOPE), self._digests.status(NODE_SCOPE)
+            digest = self._digests.digest(NODE_SCOPE)
+            status = self._digests.status(NODE_SCOPE)
             self._node_manifest = Manifest(digest, status, self._next_stamp(), self._digests.failing)
             try_publish(self.publish, NODE_MANIFEST_KEY, self._node_manifest.encode())
 
@@ -186,7 +188,8 @@ class ServicePublisher:
 
     def _publish_check(self, check: Check, new_token: int | None = None) -> None:
         self._forget_waiting(check.id)
-        value, token = check.encode(), self._checks[check.id].token if new_token is None else new_token
+        value = check.encode()
+        token = self._checks[check.id].token if new_token is None else new_token
         self._checks[check.id] = _Published(check, value, token, trio.current_time())
         self._digests.put(check.id, check, token)
         try_publish(self.publish, check_key(check.id), value, encode_token(token))

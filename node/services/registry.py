@@ -320,7 +320,8 @@ class ServiceRegistry:
         for definition in definitions:
             if definition.kind is CheckKind.TTL:
                 local = self._inventory.checks[definition.id]
-                local.last_output, local.critical_since = "", None
+                local.last_output = ""
+                local.critical_since = None
                 self._ttls.arm(definition.id, trio.current_time() + definition.ttl_s)
             else:
                 self._restart_deregistration(definition)
@@ -434,7 +435,8 @@ class ServiceRegistry:
         local = self._inventory.checks.get(check_id)
         if local is None or not _is_overdue(local):
             return
-        name, duration = ascii(local.check.service_id), format_duration(round(local.critical_s) * SECOND)
+        name = ascii(local.check.service_id)
+        duration = format_duration(round(local.critical_s) * SECOND)
         try:
             if await self._apply(self._inventory.plan_removal(local.check.service_id)):
                 _log.info("deregistered service %s: check %s critical for %s", name, ascii(check_id), duration)

@@ -47,7 +47,8 @@ async def restore_services(
     """
     services = registry.store
     found = services.load()
-    now, heartbeat = unix_time(), services.load_heartbeat()
+    now = unix_time()
+    heartbeat = services.load_heartbeat()
     changed = _changed_checks(found, config.definitions)
     states = {
         id: state

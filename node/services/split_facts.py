@@ -28,7 +28,8 @@ class SplitFacts:
             InvalidRequest: this node's quota of facts is exceeded.
         """
         head, parts = (None, []) if value is None else split(key, value)
-        own_id, before = self._membership.own_id, self._part_counts.get(key, 0)
+        own_id = self._membership.own_id
+        before = self._part_counts.get(key, 0)
         for index, part in enumerate(parts):
             self._publish(part_key(own_id, key, index), part)
             self._part_counts[key] = max(before, index + 1)
@@ -42,7 +43,8 @@ class SplitFacts:
 
     def handle_fact(self, effect: FactMerged | FactDropped) -> None:
         """Pass on an effect of the engine. A split value is held back until it is whole, so the previous one stays."""
-        fact, facts = effect.fact, self._membership.facts
+        fact = effect.fact
+        facts = self._membership.facts
         if fact is None or isinstance(effect, FactDropped):
             self._deliver(effect)
             return

@@ -71,7 +71,8 @@ def write_backup(data_dir: Path, file: Path) -> Identity:
     with store_errors(file):
         _check_replaceable(file)
         with TemporaryDirectory(dir=target.parent, prefix=".shoal-") as scratch:
-            snapshot, draft = Path(scratch, "snapshot"), Path(scratch, "draft")
+            snapshot = Path(scratch, "snapshot")
+            draft = Path(scratch, "draft")
             _copy_database(database, snapshot, file)
             found = {
                 KEY_FILE_NAME: key_file,
@@ -122,7 +123,8 @@ def _pack(secrets: Secrets, database: Path, file: Path) -> None:
 
         def add(name: str, size: int, content: BinaryIO) -> None:
             entry = tarfile.TarInfo(name)
-            entry.size, entry.mode = size, 0o600
+            entry.size = size
+            entry.mode = 0o600
             archive.addfile(entry, content)
 
         for name, data in secrets.items():
@@ -184,7 +186,8 @@ class _Decompressor:
 
 def _unpack(packed: BinaryIO, file: Path, draft: Path) -> Secrets:
     """Write the database of a backup to `draft`, and return its other files."""
-    stream, expected = _Decompressor(packed, file), set(PARTS)
+    stream = _Decompressor(packed, file)
+    expected = set(PARTS)
     secrets: dict[str, bytes] = {}
     try:
         with tarfile.open(fileobj=cast(IO[bytes], stream), mode="r|") as archive:

@@ -89,7 +89,8 @@ class DataFiles:
 
     def _restore(self, keyring: Keyring) -> str:
         """Rewrite lost files. Return a description of what could not be repaired."""
-        identity_file, admin_token = self._directory / IDENTITY_FILE_NAME, self._directory / ADMIN_TOKEN_FILE_NAME
+        identity_file = self._directory / IDENTITY_FILE_NAME
+        admin_token = self._directory / ADMIN_TOKEN_FILE_NAME
         try:
             if file_number(identity_file) is None:
                 write_secret(identity_file, self._identity.to_bytes())
@@ -136,7 +137,8 @@ class DataFiles:
         A file with additional keys is left alone: an operator put it there, and may expect the node to use it.
         """
         path = self._directory / KEY_FILE_NAME
-        wanted, found = encode_key_file(keyring), "" if force else _read_text(path)
+        wanted = encode_key_file(keyring)
+        found = "" if force else _read_text(path)
         if found is None:
             return False
         had_other_keys, self._has_other_keys = self._has_other_keys, found != wanted and _has_more(found, keyring)
@@ -151,7 +153,8 @@ class DataFiles:
 
 def renew_inheritance_file(directory: Path, cluster_id: ClusterId, inheritance: Inheritance | None) -> None:
     """Write `inherited.json`, unless it is up to date or the node has inherited nothing."""
-    path, wanted = directory / INHERITANCE_FILE_NAME, msgspec.json.encode((cluster_id, inheritance))
+    path = directory / INHERITANCE_FILE_NAME
+    wanted = msgspec.json.encode((cluster_id, inheritance))
     if inheritance is not None and _read_text(path) != wanted.decode():
         write_secret(path, wanted)
 

@@ -245,11 +245,13 @@ class Database:
 
         Saves that wait for the same commit share a transaction, and fail together.
         """
-        batch, queued = self._waiting, self._queued
+        batch = self._waiting
+        queued = self._queued
         batch.retried.update(queued)
         batch.is_synced = True
         batch.is_checkpointed |= self._is_checkpoint_due
-        self._queued, self._is_checkpoint_due = {}, False
+        self._queued = {}
+        self._is_checkpoint_due = False
         await self._save_unsynced(*queued.values(), *statements)
 
     async def flush(self) -> None:

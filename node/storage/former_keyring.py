@@ -23,7 +23,8 @@ def read_keyring(blob: bytes) -> tuple[Keyring, bool]:
     _, cluster_id, in_use, rows = expect_tuple(fields, "keyring", 4)
     used, key_in_use = expect_tuple(in_use, "key in use", 2)
     expect_bytes(key_in_use, "key in use", CLUSTER_KEY_SIZE)
-    added, retired = {key_in_use: 0}, []
+    added = {key_in_use: 0}
+    retired = []
     for row in rows if type(rows) is tuple else ():
         stamp, key = expect_tuple(row, "keyring entry", 2)
         expect_int(stamp, "stamp", KEY_VERSION_MAX)

@@ -71,7 +71,8 @@ def check_volume(given: Path, status: os.stat_result) -> None:
     """
     if status.st_mode & 0o1002 != 0o002:  # not writable by all, or sticky
         return
-    problem, shown = f"any user can replace files in {given}", quote_path(given)
+    problem = f"any user can replace files in {given}"
+    shown = quote_path(given)
     if _has_own_state(given):  # moving to the inner directory would start a new member
         raise StoreError(f"{problem}: run chmod {'700' if status.st_uid == os.geteuid() else 'o-w'} {shown}")
     if status.st_uid != ROOT:

@@ -53,7 +53,8 @@ def read_private_key(path: Path) -> str:
 def _read(path: Path, size_max: int) -> tuple[str, os.stat_result]:
     try:
         with open_file(path) as file:
-            pem, status = file.read(size_max + 1), os.fstat(file.fileno())
+            pem = file.read(size_max + 1)
+            status = os.fstat(file.fileno())
     except OSError as error:
         raise BadPem(describe_os_error(error, path, "read")) from None
     if len(pem) > size_max:

@@ -194,7 +194,8 @@ class State:
 
     async def write(self) -> bool:
         """Write what is queued now; return whether it is on the disk."""
-        self._work, self._is_urgent = trio.Event(), trio.Event()
+        self._work = trio.Event()
+        self._is_urgent = trio.Event()
         until = self._queued
         try:
             await self._write_all()

@@ -108,7 +108,8 @@ class Store(Database):
 
     def load_own(self) -> OwnState:
         """Read the node's state from its previous run."""
-        reserve, left = self._load_meta("reserve", int) or 0, self._load_meta("left", int) or 0
+        reserve = self._load_meta("reserve", int) or 0
+        left = self._load_meta("left", int) or 0
         tags = self._load_json("tags", dict[str, str | None]) or {}
         if reserve < 0 or left not in (0, 1):
             raise self._damaged_meta()
@@ -355,7 +356,8 @@ class Store(Database):
 
     async def save_join_token(self, token: StoredJoinToken) -> None:
         """Store a join token, replacing any with the same ID. A failed write of a revoked or expired one is retried."""
-        key, value = f"join_token:{token.id}", msgspec.json.encode(token)
+        key = f"join_token:{token.id}"
+        value = msgspec.json.encode(token)
         if token.is_revoked or token.is_expired:
             self.put_meta(key, value)
         self.checkpoint_next_save()

@@ -92,7 +92,8 @@ class TokenStore:
 
         The secret is compared with every token, each in constant time, so that the duration reveals nothing.
         """
-        wanted, found = hash_secret(secret), None
+        wanted = hash_secret(secret)
+        found = None
         for token in self._tokens.values():
             if hmac.compare_digest(token.stored.hash, wanted):
                 found = token
@@ -123,7 +124,8 @@ class TokenStore:
             raise InvalidRequest("a token's lifetime, if set, must be more than 0 and at most 87600h (ten years)")
         async with self._lock:
             await self._evict_expired()
-            secret, now = SECRET_PREFIX + secrets.token_urlsafe(TOKEN_SIZE), self._now()
+            secret = SECRET_PREFIX + secrets.token_urlsafe(TOKEN_SIZE)
+            now = self._now()
             expires_at = None if expires_in_s is None else now + expires_in_s
             stored = StoredToken(hash_secret(secret), name, tuple(dict.fromkeys(scopes)), now, expires_at)
             token = HeldToken.of(stored)

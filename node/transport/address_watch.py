@@ -90,7 +90,8 @@ class AddressWatch:
 
     def _find_address(self, advertised: Address) -> Address:
         """Return the address on the route to most contacts, or else on the default route, or else `advertised`."""
-        book, versions = self._driver.engine.context.book, ip_versions(self._bound)
+        book = self._driver.engine.context.book
+        versions = ip_versions(self._bound)
         contacts = filter(None, map(book.get, book.ids()[-ROUTES_MAX:]))
         sources = Counter(filter(None, (source_host(contact.address.host) for contact in contacts)))
         for host, _ in sources.most_common():

@@ -183,7 +183,8 @@ class StreamConnection:
         Raises:
             ConnectionEnded: the stream broke or timed out, or the peer ended it prematurely.
         """
-        channel, peer = self._machine.channel, self._machine.peer
+        channel = self._machine.channel
+        peer = self._machine.peer
         if self.is_watch:
             await self._wait_for_close()
         elif channel is not None and peer is not None:
@@ -198,7 +199,8 @@ class StreamConnection:
         raise ConnectionEnded("the peer sent unexpected data" if data else "the peer closed the connection")
 
     async def _handshake(self, *, dialled: bool) -> PeerHello:
-        machine, data = self._machine, b""
+        machine = self._machine
+        data = b""
         try:
             if isinstance(machine, Initiator):
                 await self._stream.send_all(machine.start())
@@ -223,7 +225,8 @@ class StreamConnection:
 
     async def _propose(self, *, dialled: bool) -> None:
         """Propose a peer that has proved its identity to the engine, and send the engine's decision."""
-        machine, driver = self._machine, self._driver
+        machine = self._machine
+        driver = self._driver
         peer = machine.peer
         if peer is None:
             raise ConnectionEnded("the peer did not identify itself")

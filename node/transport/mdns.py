@@ -54,7 +54,9 @@ QUERY_INTERVAL_S = 20.0
 SILENCE_MAX_S = 2.5 * QUERY_INTERVAL_S
 """A node responds to its own queries, so a longer silence means that its sockets no longer work."""
 
-_QUERY_FLAGS, _TYPE_PTR, _CLASS_IN = 0, 12, 1
+_QUERY_FLAGS = 0
+_TYPE_PTR = 12
+_CLASS_IN = 1
 _INSTANCE = re.compile(rf"[\w-]{{1,63}}\.{re.escape(SERVICE)}", re.ASCII)
 
 

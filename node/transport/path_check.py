@@ -93,8 +93,11 @@ class PathCheck:
         return (times is not None and times.is_relayed) or id in self._driver.engine.streams.limiter.backoffs
 
     async def _test(self, id: MemberId, timeout_s: float, results: dict[MemberId, Reach]) -> None:
-        driver, context, acked = self._driver, self._context, trio.Event()
-        address, rtt_s = context.address(id), context.times.rtt_s(id) or 0.0
+        driver = self._driver
+        context = self._context
+        acked = trio.Event()
+        address = context.address(id)
+        rtt_s = context.times.rtt_s(id) or 0.0
         if address is None or driver.engine.pinger.is_busy or ROUND_TRIPS_MIN * rtt_s >= timeout_s:
             return
 

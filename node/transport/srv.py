@@ -95,7 +95,8 @@ async def _query_servers(resolver: dns.asyncresolver.Resolver, name: str, *, sea
 
     async with trio.open_nursery() as nursery:
         for server in resolver.nameservers:
-            single, failed = copy(resolver), trio.Event()
+            single = copy(resolver)
+            failed = trio.Event()
             single.nameservers = [server]
             nursery.start_soon(query, single, failed)
             with trio.move_on_after(NEXT_SERVER_DELAY_S):

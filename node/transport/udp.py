@@ -122,7 +122,8 @@ class DatagramSocket:
 
     def drain(self, handle: Callable[[bytes], None], batch_max: int = BATCH_MAX) -> int:
         """Handle up to one batch of waiting datagrams, and return their number."""
-        receive, traffic = self._socket.recv, self.traffic
+        receive = self._socket.recv
+        traffic = self.traffic
         for count in range(batch_max):
             try:
                 datagram = receive(READ_SIZE)
@@ -168,7 +169,8 @@ class DatagramSocket:
 
 def _grow_receive_buffer(datagrams: socket.socket) -> None:
     """Request the largest buffer that the kernel allows. Linux caps an excessive size, but macOS rejects it."""
-    size, default = BUFFER_SIZE, datagrams.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF)
+    size = BUFFER_SIZE
+    default = datagrams.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF)
     while size > default:
         try:
             datagrams.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, size)

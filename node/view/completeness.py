@@ -212,7 +212,8 @@ class Completeness:
 
     def _on_changed(self, effect: Changed) -> None:
         """Record a verdict before the event's subscribers ask whether it is in doubt."""
-        change, now = effect.change, self._driver.now
+        change = effect.change
+        now = self._driver.now
         if change.status is Status.LEFT:
             self._peers.apply(now, Input.ENDED, [change.id])
         if change.kind is not ChangeKind.FAILED or (member := self._membership.get(change.id)) is None:
@@ -348,7 +349,8 @@ class Completeness:
         self._update()
 
     def _update(self) -> None:
-        now, before = self._driver.now, self.view
+        now = self._driver.now
+        before = self.view
         self._peers.handle_contact(self._context.answered_at)
         self._members.store(self._peers.advance(now))
         self.view = self._peers.view(now)

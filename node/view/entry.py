@@ -72,7 +72,8 @@ class ListEntry:
 
     def after(self, evidence: Evidence) -> Self:
         """Return the entry after a failure."""
-        member, log = replace(self.member, gone_at=evidence.at), (*self.evidence, evidence)
+        member = replace(self.member, gone_at=evidence.at)
+        log = (*self.evidence, evidence)
         return replace(self, member=member, status=evidence.status, since=evidence.at, evidence=log)
 
     def to_stored(self, offset_s: float, state: PeerState) -> StoredMember:
@@ -98,7 +99,8 @@ class ListEntry:
                 return None
         except MalformedMessage:
             return None
-        state, since = MemberState(replace(record, tags=stored.tags)), stored.since - offset_s
+        state = MemberState(replace(record, tags=stored.tags))
+        since = stored.since - offset_s
         return cls(
             member=Member(state, since, gone_at=stored.gone_at - offset_s, first_seen=now),
             status=stored.status,

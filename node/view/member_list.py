@@ -65,7 +65,8 @@ class MemberList:
 
     def get(self, id: MemberId) -> ListEntry | None:
         """Return a member by ID."""
-        member, past = self._membership.get(id), self._past.get(id)
+        member = self._membership.get(id)
+        past = self._past.get(id)
         if member is not None:
             return combine(member, past, self._reported.get(id))
         return past if past is not None and id in self._remembered and past.is_gone else None
@@ -109,7 +110,8 @@ class MemberList:
 
     def is_news(self, change: Change) -> bool:
         """Return False if the engine is only verifying a failure that users knew of, or of a member they never saw."""
-        member, past = self._membership.get(change.id), self._past.get(change.id)
+        member = self._membership.get(change.id)
+        past = self._past.get(change.id)
         is_verifying = change.cause is Cause.LISTED_ACCUSED or (
             change.cause is Cause.EXITED
             and member is not None
@@ -193,7 +195,8 @@ class MemberList:
         A failure can wait, because a node that loses it in a crash merely awaits the member again. A member that is
         stored as GONE, or not at all, would have its services denied.
         """
-        saved, current = self._saved.get(id), self._summarize(id)
+        saved = self._saved.get(id)
+        current = self._summarize(id)
         if saved is None or current is None or current[0] is not Status.FAILED:
             return current != saved
         return saved[1] is GONE and current[1] is not GONE
@@ -212,12 +215,14 @@ class MemberList:
         """Queue a write of the members that have changed."""
         rows = {}
         for id in sorted(self._unsaved):
-            entry, summary = self.get(id) or self._past.get(id), self._summarize(id)
+            entry = self.get(id) or self._past.get(id)
+            summary = self._summarize(id)
             if self._saved.pop(id, None) or entry:
                 rows[id] = entry.to_stored(self._offset_s, summary[1]) if entry and summary else None
             if summary:
                 self._saved[id] = summary
-        self._unsaved, self._save_at = set(), inf
+        self._unsaved = set()
+        self._save_at = inf
         if rows or self._saved:
             is_member = self._saved or not self._driver.engine.local.has_left  # a stored clock marks a former member
             self._state.put_members(ClockReading.take(self._driver.now + self._offset_s) if is_member else None, rows)
@@ -336,7 +341,9 @@ class MemberList:
     def _reap(self, id: MemberId, status: Status, note: str = "") -> None:
         """Remove a member if it is remembered, with an event if it was shown."""
         if id in self._remembered:
-            now, entry, member = self._driver.now, self._past[id], self._past[id].member
+            now = self._driver.now
+            entry = self._past[id]
+            member = self._past[id].member
             evidence = Evidence(now, ChangeKind.REAP.value, member.incarnation, status, note=note)
             name = self.shown_name(member)
             change = Change(ChangeKind.REAP, id, name, member.address, member.incarnation, status, now, evidence)

@@ -107,8 +107,10 @@ class Check:
 
     def encode(self) -> bytes:
         """Return the value of its fact, with output and notes truncated."""
-        output, notes = clip_output(self.output), _clip_notes(self.notes)
-        status, kind = _STATUSES.index(self.status), _KINDS.index(self.kind)
+        output = clip_output(self.output)
+        notes = _clip_notes(self.notes)
+        status = _STATUSES.index(self.status)
+        kind = _KINDS.index(self.kind)
         added = () if self.external is None else (self.external.to_wire(),)
         return pack((self.name, status, notes, output, self.service_id, kind, *added))
 

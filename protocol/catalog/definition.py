@@ -113,7 +113,8 @@ class CheckDefinition:
         Raises:
             InvalidRequest: a field is missing or out of range.
         """
-        program, mirrored = self.docker_container or self.args, self.alias_node or self.alias_service
+        program = self.docker_container or self.args
+        mirrored = self.alias_node or self.alias_service
         ways = (self.ttl_s != 0, self.http, self.tcp, self.grpc, program, mirrored)
         if list(map(bool, ways)).count(True) != 1:
             raise InvalidRequest(

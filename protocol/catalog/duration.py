@@ -47,7 +47,8 @@ def parse_duration(text: str) -> int:
 
 
 def _sum_parts(text: str, units: dict[str, int], digits: re.RegexFlag, total_max: int) -> int:
-    rest, total = text[1:] if text[:1] in ("+", "-") else text, 0
+    rest = text[1:] if text[:1] in ("+", "-") else text
+    total = 0
     if not rest or len(text) > TEXT_LENGTH_MAX:
         raise ValueError(f"time: invalid duration {quote(text)}")
     for whole, fraction, unit in re.findall(_PART, rest, digits):
@@ -62,7 +63,8 @@ def _sum_parts(text: str, units: dict[str, int], digits: re.RegexFlag, total_max
 
 def format_duration(nanoseconds: int) -> str:
     """Return a duration as Go prints it: "500ms", "1.5s", "1m30s", "1h0m0s"."""
-    sign, rest = "-" * (nanoseconds < 0), abs(nanoseconds)
+    sign = "-" * (nanoseconds < 0)
+    rest = abs(nanoseconds)
     if 0 < rest < SECOND:
         unit = next(unit for unit in ("ms", "\u00b5s", "ns") if rest >= _UNITS[unit])
         return sign + _in_unit(rest, unit)

@@ -181,7 +181,8 @@ def read_service(fields: Fields, *, single_first: bool = False) -> tuple[Service
     if single is not None and not single.is_empty(_CHECK_DURATIONS):
         parts.insert(0 if single_first else len(parts), single)
     service = read_common_fields(fields, fields.name("id"), name)
-    weights, checks = _read_weights(fields.part("weights")), [_read_service_check(part) for part in parts]
+    weights = _read_weights(fields.part("weights"))
+    checks = [_read_service_check(part) for part in parts]
     check_meta(fields.text_map("meta"))
     if (service.id or name) == OWN_SERVICE:
         raise InvalidRequest(f"The service ID {quote(OWN_SERVICE)} is reserved for this node")

@@ -148,7 +148,8 @@ def _read_payload(text: str, raw: bytes, issuer: bytes) -> License:
     missing = sorted(_PAYLOAD_FIELDS - payload.keys())
     if missing:
         raise InvalidRequest(f"the license's payload is missing {', '.join(missing)}")
-    license_id, max_nodes = payload["license_id"], payload["max_nodes"]
+    license_id = payload["license_id"]
+    max_nodes = payload["max_nodes"]
     if not (isinstance(license_id, str) and LICENSE_ID_PATTERN.match(license_id)):
         raise InvalidRequest(
             f"invalid license_id {_quote(license_id)}: must be 1 to 40 letters, digits, '.', '_' or '-', beginning "

@@ -84,7 +84,8 @@ def rotate(updater: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Si
         RotationIncomplete: no other member accepted the new key, or keys were changed elsewhere meanwhile.
         InvalidRequest: the new key is refused; no key was changed.
     """
-    engine, keyring = updater.engine, updater.keyring
+    engine = updater.engine
+    keyring = updater.keyring
     began = clock()
     engine.keys.begin_rotation(began)
     try:

@@ -46,7 +46,8 @@ class KeyUpdater:
 
     def known_s(self, now: float) -> Callable[[MemberId], float]:
         """Return a function that gives how long an ID has been known: forever for this node and the operator."""
-        context, always = self.engine.context, (self.engine.context.own_id, self._operator)
+        context = self.engine.context
+        always = (self.engine.context.own_id, self._operator)
         return lambda id: inf if id in always else context.member_s(now, id) or 0.0
 
     def receive(self, now: float, effect: KeyChangeReceived) -> list[Effect] | None:

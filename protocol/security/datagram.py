@@ -173,7 +173,8 @@ class DatagramCipher:
         session = self._session(peer_id, peer_public_key)
         capacity, introduces = (PAYLOAD_MAX, False) if is_plain else self._capacity(session, len(own_record_raw))
         if len(payload) > capacity and not session.introduction_size:
-            capacity, introduces = PAYLOAD_MAX, False
+            capacity = PAYLOAD_MAX
+            introduces = False
         if len(payload) > capacity:
             raise InvalidRequest(f"payload is too large: {len(payload)} bytes (the limit is {capacity})")
         key_id, key = session.send_key()

@@ -133,7 +133,8 @@ class Context:
 
     def disagreeing_since(self, at: float) -> list[MemberId]:
         """Return the live members that have not reported this node's view hash since `at`."""
-        find, own_id = self.times.find, self.own_id
+        find = self.times.find
+        own_id = self.own_id
         others = [(id, find(id)) for id in self.membership.live_ids() if id != own_id]
         return [id for id, times in others if times is None or times.agreed_at < at]
 
@@ -188,7 +189,8 @@ class Context:
 
     def member_s(self, now: float, id: MemberId) -> float | None:
         """Return how many seconds a peer has been on this node's list, or None if it never was."""
-        member, contact = self.membership.get(id), self.book.get(id)
+        member = self.membership.get(id)
+        contact = self.book.get(id)
         known_s = None if contact is None else contact.member_s
         return known_s if member is None else max(known_s or 0.0, now - member.first_seen)
 

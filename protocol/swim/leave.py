@@ -73,7 +73,9 @@ class LeaveSequence:
         without = frozenset((context.own_id,))
         self._unanswered = set(context.membership.sample_live(context.rng, LEAVE_FANOUT, without))
         self._unanswered.update(filter(context.membership.is_live, self._watches.watchers))  # or they would accuse it
-        self._answer_count, self._rounds, self._wanted = 0, 0, min(LEAVE_ANSWERS_MIN, len(self._unanswered))
+        self._answer_count = 0
+        self._rounds = 0
+        self._wanted = min(LEAVE_ANSWERS_MIN, len(self._unanswered))
         if is_reconnecting and not self._unanswered:
             self._unanswered.update(self._unlisted_contacts())  # no ack is required, because all may be gone
         self._ends_at = now + LEAVE_LONGEST_S

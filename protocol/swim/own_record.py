@@ -183,7 +183,9 @@ class OwnRecord:
 
     def announce(self, now: float) -> None:
         """Send this node's record directly to a sample of members. Gossip delivers it to the rest."""
-        context, claims, pings_left = self._context, (Claim(self.record),), PROOFS_WANTED
+        context = self._context
+        claims = (Claim(self.record),)
+        pings_left = PROOFS_WANTED
         for id in context.membership.sample_live(context.rng, ANNOUNCE_FANOUT, frozenset((context.own_id,))):
             address = context.address(id)
             if address is None or self._gossip.proofs.is_proven(id, address):
@@ -199,7 +201,8 @@ class OwnRecord:
 
         Their final probes go to the old address, and gossip may bring a new one too late.
         """
-        context, ids = self._context, list(self._context.book.ids())
+        context = self._context
+        ids = list(self._context.book.ids())
         for id in ids if len(ids) <= ANNOUNCE_FANOUT else context.rng.sample(ids, ANNOUNCE_FANOUT):
             if id != context.own_id and (address := context.address(id)) is not None:
                 context.emit(Send(id, address, Packet((), ()), introduce=True))
@@ -213,7 +216,10 @@ class OwnRecord:
         if large_tags or self.large_tags:
             self.publish_tags(now, encode_tags(profile.tags) if large_tags else None)
         self.large_tags = large_tags
-        self.profile, self.incarnation, self.has_left, self.record = profile, incarnation, has_left, record
+        self.profile = profile
+        self.incarnation = incarnation
+        self.has_left = has_left
+        self.record = record
         if incarnation + RESERVE_STEP // 2 > self._reserve:
             self._reserve = incarnation + RESERVE_STEP
             self._context.persist_first(PersistReserve(self._reserve))

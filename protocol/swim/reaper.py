@@ -118,7 +118,8 @@ class Reaper:
 
     def remove_revoked(self, now: float, member: Member, issuer: MemberId) -> None:
         """Remove a revoked member. It needs no tombstone, because the revocation keeps it out."""
-        context, subject = self._context, member.id
+        context = self._context
+        subject = member.id
         if not member.record.has_left:
             context.change(now, ChangeKind.LEAVE, member, status=Status.LEFT, by=issuer, note="revoked")
         self._suspicions.clear(subject)

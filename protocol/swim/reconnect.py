@@ -83,7 +83,8 @@ class Reconnector:
 
     def handle_long_lived(self, now: float, id: MemberId) -> None:
         """Store how long a long-lived peer has been known, each time that duration doubles."""
-        member, held = self._context.membership.get(id), self._book.get(id)
+        member = self._context.membership.get(id)
+        held = self._book.get(id)
         known_s = self._context.member_s(now, id) or 0.0
         if member is not None and (held is None or _doublings(held.member_s) < _doublings(known_s)):
             self._store(member.record, known_s)

@@ -40,7 +40,8 @@ class RevocationHandler:
 
     def merge(self, now: float, revocation: Revocation, *, relay: bool) -> Claim | None:
         """Merge a revocation, and gossip it if `relay` is set. If it is stale, return the one that supersedes it."""
-        context, subject = self._context, revocation.subject
+        context = self._context
+        subject = revocation.subject
         stored = context.membership.revocations.get(subject)
         is_new = context.membership.revocations.merge(revocation, context.member_s(now, subject))
         for dropped in context.membership.revocations.pop_dropped():
@@ -61,8 +62,10 @@ class RevocationHandler:
 
     def _remove_revoked(self, now: float, revocation: Revocation) -> None:
         """Notify a revoked peer of its revocation, and remove it from all state."""
-        context, subject = self._context, revocation.subject
-        key, address = context.public_key(subject), context.address(subject)
+        context = self._context
+        subject = revocation.subject
+        key = context.public_key(subject)
+        address = context.address(subject)
         notifies = (
             revocation.issuer == context.own_id or context.rng.random() * context.membership.live_count < SENDERS_MAX
         )

@@ -80,7 +80,8 @@ class SeatConflict:
             self._step_down_if_confirmed(now, *deferred)
 
     def _step_down_if_confirmed(self, now: float, sender: MemberId, winner: MemberId) -> None:
-        context, admission = self._context, self._context.membership.admission
+        context = self._context
+        admission = self._context.membership.admission
         if self._local.has_left or not admission.on_probation(now) or not admission.excess:
             return
         if admission.obeys(sender) and winner < context.own_id and context.membership.is_live(winner):

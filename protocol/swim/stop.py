@@ -44,7 +44,8 @@ class StopSequence:
 
     def begin(self, now: float, grace_s: float) -> None:
         """See `Engine.announce_restart`."""
-        context, membership = self._context, self._context.membership
+        context = self._context
+        membership = self._context.membership
         if not 0 <= grace_s <= STOP_GRACE_MAX_S:
             raise InvalidRequest(f"the stop grace period must be 0 to {STOP_GRACE_MAX_S} seconds, not {grace_s:g}")
         targets: set[MemberId] = set()

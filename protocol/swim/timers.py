@@ -107,7 +107,8 @@ class TimerQueue:
         """Set a deadline, replacing an earlier one for the same key."""
         self._serial += 1
         key = (timer, about)
-        armed, heap = self._armed, self._heap
+        armed = self._armed
+        heap = self._heap
         count = len(armed)
         entry = armed[key] = (at, self._serial, key)
         heappush(heap, entry)
@@ -164,7 +165,8 @@ class TimerQueue:
         self._sweep()
 
     def _skip_stale(self) -> None:
-        heap, armed = self._heap, self._armed
+        heap = self._heap
+        armed = self._armed
         while heap and armed.get(heap[0][2]) is not heap[0]:
             heappop(heap)
 

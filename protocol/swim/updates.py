@@ -159,7 +159,8 @@ class UpdateHandler:
             statements = (claim.statement for claim in claims)
             self._evicted = {(one.subject, one.incarnation) for one in statements if type(one) is Eviction}
         self._presumed_failed = self._find_presumed_failed(claims) if self._accused else set()
-        self._is_merging, self._has_newcomers = True, False
+        self._is_merging = True
+        self._has_newcomers = False
 
     def _find_presumed_failed(self, claims: Sequence[Claim]) -> set[tuple[MemberId, int]]:
         """Return the accused that were evicted, that this node has declared failed, or whose time is up."""
@@ -180,7 +181,8 @@ class UpdateHandler:
         return presumed
 
     def _end(self, now: float) -> None:
-        self._is_merging, self._accused = False, {}
+        self._is_merging = False
+        self._accused = {}
         self._evicted.clear()
         self._presumed_failed.clear()
         self._arrived.clear()
@@ -225,7 +227,8 @@ class UpdateHandler:
                 self._merge(now, self._context.own_id, claim)
 
     def _merge(self, now: float, sender: MemberId, claim: Claim) -> bool:
-        context, statement = self._context, claim.statement
+        context = self._context
+        statement = claim.statement
         applied = context.membership.apply(now, claim)
         member = applied.member
         match applied.outcome:
@@ -398,7 +401,9 @@ class UpdateHandler:
             self._reaper.prune_if_requested(now, member)
 
     def _handle_record(self, now: float, member: Member, applied: MergeResult, claim: Claim) -> None:
-        context, record, before = self._context, member.record, applied.record_before
+        context = self._context
+        record = member.record
+        before = applied.record_before
         is_new_member = before is None
 
         # An old failure is no news. If its record arrived without the accusation, the member would seem alive again.
@@ -449,7 +454,8 @@ class UpdateHandler:
 
     def _is_routine_update(self, member: Member, applied: MergeResult) -> bool:
         """Return whether a record only updates a member that stays alive, so that no component needs to react."""
-        before, record = applied.record_before, member.record
+        before = applied.record_before
+        record = member.record
         if before is None or applied.status_before is not Status.ALIVE or record.has_left:
             return False
         is_unmoved = (before.start, before.name, before.address) == (record.start, record.name, record.address)
@@ -461,7 +467,8 @@ class UpdateHandler:
         They are deferred for a new member that is presumed failed. They are also deferred if its name is in use,
         because the rest of the message may evict its predecessor.
         """
-        before, record = applied.record_before, member.record
+        before = applied.record_before
+        record = member.record
         was_announced = before is not None and before.incarnation != member.listed_accused_incarnation
         kinds = _record_changes(before, record, applied.status_before) if was_announced else [ChangeKind.JOIN]
         if self._is_merging and kinds == [ChangeKind.JOIN]:

@@ -58,7 +58,8 @@ def unpack(data: bytes, array_max: int = ARRAY_MAX) -> Any:
     Raises:
         MalformedMessage: the data is invalid, exceeds a bound, or contains a map or an extension type.
     """
-    size, scanner = len(data), None
+    size = len(data)
+    scanner = None
     try:
         if size >= SCAN_SIZE_MIN:
             scanner = _take_scanner() if size <= REUSED_SCANNER_SIZE else msgpack.Unpacker(max_buffer_size=size)

@@ -31,7 +31,9 @@ class Aliases:
 
     async def follow(self, definition: CheckDefinition, report: Callable[[CheckResult], None]) -> None:
         """Report the result of an alias now and after every change of its target, until canceled."""
-        node, service_id, topics = definition.alias_node, definition.alias_service, self._catalog.topics
+        node = definition.alias_node
+        service_id = definition.alias_service
+        topics = self._catalog.topics
         while True:
             if self._sync is not None and self._find(node) != self._membership.own_id:
                 await self._sync.wait_readable()
@@ -45,7 +47,8 @@ class Aliases:
         id = self._find(node)
         if id is None or (service_id and service_id not in self._catalog.of(id).services):
             return None
-        stored, member = self._catalog.of(id).checks, self._membership.get(id)
+        stored = self._catalog.of(id).checks
+        member = self._membership.get(id)
         checks = [stored[key].value for key in sorted(stored) if stored[key].value.service_id in ("", service_id)]
         return [serf_health(member.status is Status.FAILED), *checks] if node and member is not None else checks
 

@@ -151,7 +151,9 @@ class _Call:
         Raises:
             CallFailed: the server rejects the call, does not speak gRPC, or hangs up.
         """
-        received, throttle, is_complete = 0, ReadThrottle(), False
+        received = 0
+        throttle = ReadThrottle()
+        is_complete = False
         try:
             while not is_complete:
                 with suppress(trio.BrokenResourceError):  # the server may have responded and closed already
@@ -222,7 +224,8 @@ class _Call:
         return False
 
     def _read_response(self) -> int:
-        status, kind = self._headers.get(":status", ""), self._headers.get("content-type", "")
+        status = self._headers.get(":status", "")
+        kind = self._headers.get("content-type", "")
         if status != "200" or not kind.startswith(CONTENT_TYPE):
             raise CallFailed("Unknown", f"{status} with the content type {kind!r} is not a gRPC response")
         code = self._headers.get("grpc-status", "")

@@ -19,7 +19,8 @@ TIMED_OUT = "context deadline exceeded (Client.Timeout exceeded while awaiting h
 
 async def check_http(definition: CheckDefinition) -> CheckResult:
     """Run an HTTP check once. The output starts with the method and the URL, with any password masked."""
-    method, shown = definition.method or "GET", hide_password(definition.http)
+    method = definition.method or "GET"
+    shown = hide_password(definition.http)
     try:
         url = Url.parse(definition.http)
     except BadUrl as error:

@@ -87,7 +87,9 @@ class CheckRunner:
         self._rng = rng
         self._perform = perform
         self._jobs: dict[str, _Job] = {}
-        self._network_queue, self._program_queue, self._alias_queue = Timers(), Timers(), Timers()
+        self._network_queue = Timers()
+        self._program_queue = Timers()
+        self._alias_queue = Timers()
 
     def start(self, definition: CheckDefinition) -> None:
         """Schedule a check, replacing any with the same ID."""
@@ -114,7 +116,8 @@ class CheckRunner:
 
         If this is canceled, the unfinished checks report nothing, and are due again after their interval.
         """
-        network, programs = trio.Semaphore(NETWORK_RUNS_MAX), trio.Semaphore(PROGRAM_RUNS_MAX)
+        network = trio.Semaphore(NETWORK_RUNS_MAX)
+        programs = trio.Semaphore(PROGRAM_RUNS_MAX)
 
         async def run_one(job: _Job, slots: trio.Semaphore) -> None:
             try:

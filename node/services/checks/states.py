@@ -120,7 +120,8 @@ class CheckStates:
 
     async def _write_batch(self) -> bool:
         """Write the waiting states, and return whether that succeeded."""
-        self._work, self._urgent = trio.Event(), trio.Event()
+        self._work = trio.Event()
+        self._urgent = trio.Event()
         write, self._next_write = self._next_write, _Write()
         self._busy_since = trio.current_time()
         try:

@@ -78,7 +78,8 @@ class HttpClient:
         """Pass the body to `on_data` until it ends, breaks off or exceeds `size_max` bytes. Return whether it ended."""
         if self._framing is None:
             return True
-        parser, size = h11.Connection(h11.CLIENT), len(self._buffer)
+        parser = h11.Connection(h11.CLIENT)
+        size = len(self._buffer)
         parser.send(h11.Request(method="GET", target="/", headers=[("Host", "-")]))
         parser.receive_data(b"HTTP/1.1 200 OK\r\n%b\r\n%b" % (self._framing, self._buffer))
         with suppress(h11.RemoteProtocolError, trio.BrokenResourceError):

@@ -81,10 +81,12 @@ class Fetch:
 
     async def _connect(self) -> tuple[trio.abc.Stream, bytes]:
         """Return a connection for the current URL, and the request to send over it."""
-        url, skip_verify = self.url, self.tls_skip_verify
+        url = self.url
+        skip_verify = self.tls_skip_verify
         if url.scheme not in ("http", "https"):
             raise HttpError(f"unsupported protocol scheme {quote(url.scheme)}")
-        proxy, headers = find_proxy(url.scheme, url.address, skip_verify=skip_verify), self._headers()
+        proxy = find_proxy(url.scheme, url.address, skip_verify=skip_verify)
+        headers = self._headers()
         if proxy is not None and proxy.speaks_http and url.scheme == "http":  # forwarded without a tunnel
             target = f"http://{dict(headers)['Host']}{url.target}"
             request = encode_request(self.method, target, headers + proxy.headers, self.body)

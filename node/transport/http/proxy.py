@@ -167,7 +167,8 @@ def _matches(entry: str, host: str, port: str) -> bool:
     try:
         name, only_port = split_address(entry)
     except ValueError:
-        name, only_port = entry, ""
+        name = entry
+        only_port = ""
     if not name or only_port not in ("", port):
         return False
     if (listed := _parse_ip(name)) is not None:

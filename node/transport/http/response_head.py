@@ -123,7 +123,8 @@ class ResponseHead:
         if match is None:
             raise HttpError(f"malformed HTTP response {_quote(line)}")
         self._version = int(match[1]), int(match[2])
-        self.status, self.status_text = int(match[4]), match[3].decode(errors="replace")
+        self.status = int(match[4])
+        self.status_text = match[3].decode(errors="replace")
 
 
 def _quote(text: bytes) -> str:

@@ -56,7 +56,8 @@ class Url:
         if base is not None and not url.scheme:
             url = replace(url, scheme=base.scheme)
             if not parts.netloc:
-                path, query = _merge_paths(base.path, url.path), url.query or ("" if url.path else base.query)
+                path = _merge_paths(base.path, url.path)
+                query = url.query or ("" if url.path else base.query)
                 url = cls(base.scheme, base.userinfo, base.host, path, query)
         if not url.scheme or not url.host:
             raise BadUrl("it needs a scheme and a host, as in http://localhost:8080/health")

@@ -113,10 +113,12 @@ class Corroborator:
 
     def begin(self, now: float, id: MemberId) -> None:
         """Corroborate an accusation, immediately or after a random delay."""
-        context, settings = self._context, self._context.settings
+        context = self._context
+        settings = self._context.settings
         live_count = context.membership.live_count
         if settings.corroborate and live_count > CORROBORATORS and context.rng.random() * live_count >= CORROBORATORS:
-            latest_s, suspicion = gone_timeout_s(settings), self._suspicions.suspicion(id)
+            latest_s = gone_timeout_s(settings)
+            suspicion = self._suspicions.suspicion(id)
             if suspicion is not None and suspicion.finding is Finding.UNKNOWN:
                 latest_s = min(latest_s, host_timeout_s(settings) - 2 * settings.probe_interval_s)
             first = min(LATE_MAX, max(LATE_MIN, latest_s / settings.probe_interval_s)) / 2
@@ -128,7 +130,8 @@ class Corroborator:
 
     def handle_timer(self, now: float, id: MemberId) -> None:
         """Corroborate an accusation that nobody has refuted yet."""
-        context, suspicion = self._context, self._suspicions.suspicion(id)
+        context = self._context
+        suspicion = self._suspicions.suspicion(id)
         if not context.settings.corroborate or context.silent or suspicion is None or id in self:
             return
         if suspicion.finding in (Finding.SILENT, Finding.GONE):
@@ -158,14 +161,16 @@ class Corroborator:
             self._probe_directly(now, attempt)
 
     def _register(self, id: MemberId, reason: Reason) -> Corroboration | None:
-        context, member = self._context, self._context.membership.get(id)
+        context = self._context
+        member = self._context.membership.get(id)
         limit = CORROBORATIONS_MAX - (CHECKS_RESERVED if reason is Reason.ACCUSED else 0)
         if member is None or context.silent or self._pinger.is_busy or len(self._in_flight) >= limit:
             return None
         if id in self._in_flight:
             self._end(self._in_flight[id])
         attempt = Corroboration(context, self._gossip, self._pinger, self._handle_response, id, member.incarnation)
-        attempt.reason, attempt.short_s = reason, self._pinger.shortest_wait_s(id)
+        attempt.reason = reason
+        attempt.short_s = self._pinger.shortest_wait_s(id)
         self._in_flight[id] = attempt
         return attempt
 
@@ -203,7 +208,8 @@ class Corroborator:
     def _is_wanted(self, attempt: Corroboration) -> bool:
         if self._in_flight.get(attempt.subject) is not attempt or self._context.silent:
             return False
-        member, probe = self._context.membership.get(attempt.subject), self._prober.current
+        member = self._context.membership.get(attempt.subject)
+        probe = self._prober.current
         if attempt.reason is Reason.RING and probe is not None and probe.subject == attempt.subject:
             return False  # the probe cycle is already trying it
         return member is not None and member.is_live and member.incarnation == attempt.incarnation
@@ -219,9 +225,11 @@ class Corroborator:
         self._ping(now, attempt, self._context.settings.probe_timeout_s, self._probe_indirectly)
 
     def _probe_indirectly(self, now: float, attempt: Corroboration, wait_s: float | None = None) -> None:
-        context, settings = self._context, self._context.settings
+        context = self._context
+        settings = self._context.settings
         wait_s = wait_s or settings.probe_interval_s - settings.probe_timeout_s
-        count, preferred = settings.indirect_probes, None
+        count = settings.indirect_probes
+        preferred = None
         if attempt.expects_silence and not attempt.round_count:  # a member that has just responded has survived
             count, preferred = 1 if attempt.reason is Reason.ACCUSED else count, context.answered_by
         attempt.round_count += 1
@@ -250,8 +258,10 @@ class Corroborator:
 
     def _report(self, now: float, attempt: Corroboration) -> None:
         self._end(attempt)
-        id, paths = attempt.subject, attempt.paths()
-        member, suspicion = self._context.membership.writable(id), self._suspicions.suspicion(id)
+        id = attempt.subject
+        paths = attempt.paths()
+        member = self._context.membership.writable(id)
+        suspicion = self._suspicions.suspicion(id)
         if suspicion is not None and attempt.reason is not Reason.WATCH:
             self._suspicions.handle_corroborated(now, id, paths)
             suspicion.corroboration_count += attempt.dial_count

@@ -135,7 +135,8 @@ class DatagramCheck:
 
     def doubt(self, now: float, id: MemberId) -> None:
         """Start a size test because datagrams to or from a member seem to get lost. Callers may repeat this freely."""
-        context, check = self._context, self._underway.get(id)
+        context = self._context
+        check = self._underway.get(id)
         address = context.address(id)
         if address is None or not self._may_check(id):
             return

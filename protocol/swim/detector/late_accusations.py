@@ -52,7 +52,8 @@ class LateAccusations:
 
     def is_late(self, now: float, accusation: Accusation, age_s: int) -> bool:
         """Return whether an accusation is outdated, and would make a suspect of a member that is known to be alive."""
-        settings, membership = self._context.settings, self._context.membership
+        settings = self._context.settings
+        membership = self._context.membership
         member = membership.get(accusation.subject)
         if member is None or not settings.corroborate or not self._is_unrefuted(accusation):
             return False
@@ -75,7 +76,8 @@ class LateAccusations:
 
     def defer(self, now: float, accusation: Accusation, age_s: int) -> None:
         """Store an accusation. The first one for an incarnation starts the wait and pings the subject."""
-        context, id = self._context, accusation.subject
+        context = self._context
+        id = accusation.subject
         deferred = self._deferred.get(id)
         if deferred is not None and next(iter(deferred)).incarnation == accusation.incarnation:
             deferred[accusation] = age_s
@@ -103,7 +105,8 @@ class LateAccusations:
 
     def _ping(self, now: float, id: MemberId) -> bool:
         """Ping a member with the accusation against it. Return False if there is nothing left to refute."""
-        context, on_silence = self._context, self._checks.pop(id)
+        context = self._context
+        on_silence = self._checks.pop(id)
         late = next(filter(self._is_unrefuted, self._deferred.get(id, ())), None)
         claims = (Claim(late, self._deferred[id][late]),) if late else self._gossip.accusations_against(now, id)
         if not claims or context.silent or not context.membership.is_live(id):

@@ -42,7 +42,8 @@ class PlannedRestarts:
 
     def handle_announced(self, now: float, member: Member, age_s: int) -> None:
         """Handle a newly merged record that announced a restart `age_s` seconds ago."""
-        context, id = self._context, member.id
+        context = self._context
+        id = member.id
         context.membership.writable(id).record_at = now - age_s
         left_s = self._grace_s(member) - age_s
         if left_s > 0 and restart_grace_s(context.settings):
@@ -65,7 +66,8 @@ class PlannedRestarts:
 
     def expire(self, now: float, id: MemberId) -> None:
         """Stop waiting for a member, and probe it. In a large cluster, only a sample of the observers do."""
-        context, member = self._context, self._context.membership.get(id)
+        context = self._context
+        member = self._context.membership.get(id)
         if member is None or not member.record.stop_grace_s or context.silent:
             return
         if id in context.membership.restarting and member.entry.eviction is None:

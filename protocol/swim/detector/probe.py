@@ -170,7 +170,9 @@ class Prober:
         incarnation = member.record.incarnation if member else 0
         probe = self._probe = Probe(context, self._gossip, self._pinger, self._handle_fallback, target, incarnation)
         number = probe.number = self._pinger.expect(target, self._handle_direct, number)
-        probe.began_at, probe.early_s, probe.is_retry = now, early_s, is_retry
+        probe.began_at = now
+        probe.early_s = early_s
+        probe.is_retry = is_retry
         scale = context.awareness.scale
         context.timers.arm(now + scale(context.settings.probe_timeout_s), Timer.PING, number)
         context.timers.arm(now + scale(context.settings.probe_interval_s), Timer.PROBE)
@@ -179,7 +181,8 @@ class Prober:
 
     def handle_timeout(self, now: float) -> None:
         """Fall back to relays and a stream, and repeat the ping with an introduction."""
-        context, probe = self._context, self._probe
+        context = self._context
+        probe = self._probe
         if probe is None:
             return
         probe.timed_out = True
@@ -231,7 +234,8 @@ class Prober:
     def handle_suspected(self, now: float, id: MemberId) -> None:
         """Undo a silent relay's effect on the awareness score if another member found its host silent too."""
         del now
-        context, member = self._context, self._context.membership.get(id)
+        context = self._context
+        member = self._context.membership.get(id)
         if id not in self._missed_relays or member is None:
             return
         if any(one.host_silent and one.accuser != context.own_id for one in member.entry.accusations):
@@ -239,7 +243,9 @@ class Prober:
             context.awareness.apply_delta(-1)
 
     def _record_rtt(self, now: float, probe: Probe) -> None:
-        context, subject, began_at = self._context, probe.subject, probe.began_at
+        context = self._context
+        subject = probe.subject
+        began_at = probe.began_at
         if not probe.timed_out and context.stalled_at < began_at:
             rtt_s = now - began_at
             context.times.of(subject).add(rtt_s)
@@ -281,7 +287,8 @@ class Prober:
         if it has answered a probe or has outlasted the longest suspicion, and never if it ignored its last probe while
         others responded.
         """
-        member, times = self._context.membership.get(relay), self._context.times.find(relay)
+        member = self._context.membership.get(relay)
+        times = self._context.times.find(relay)
         settings = self._context.settings
         others_answer = now - self._context.answered_at < ANSWERED_INTERVALS * settings.probe_interval_s
         if member is None or member.record.stop_grace_s or (times is not None and times.is_silent and others_answer):
@@ -292,7 +299,8 @@ class Prober:
         return now - member.first_seen > longest_s or (times is not None and times.rtt_s is not None)
 
     def _fail(self, now: float, probe: Probe) -> None:
-        context, member = self._context, self._context.membership.get(probe.subject)
+        context = self._context
+        member = self._context.membership.get(probe.subject)
         if member is None or probe.subject in context.membership.restarting:  # either happened during the probe
             return
         context.counters.probe_failures += 1

@@ -54,7 +54,8 @@ class ProbeAttempt:
             member = context.membership.get(id)
             return member is None or member.status is not Status.ALIVE or id in context.membership.restarting
 
-        context, without = self.context, frozenset((self.context.own_id, self.subject))
+        context = self.context
+        without = frozenset((self.context.own_id, self.subject))
         if self.relay_number is None:
             self.relay_number = self.pinger.expect(self.subject, self._handle_relayed)
         relays = context.membership.sample_live(context.rng, count, without)

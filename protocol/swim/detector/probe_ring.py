@@ -104,5 +104,7 @@ class ProbeRing:
         if len(self._off) > self._shared / 2:
             self._own += [id for id in self._base.ids if id not in self._off]
             self._own_ids.update(id for id in self._own if id is not None)
-            self._base, self._off, self._shared = EMPTY_VIEW, set(), 0
+            self._base = EMPTY_VIEW
+            self._off = set()
+            self._shared = 0
         self._slots = self._shared + len(self._own)

@@ -43,7 +43,8 @@ class RelayedAckCheck:
 
     def begin(self, now: float, probe: ProbeAttempt, relay: MemberId) -> None:
         """Start a check, unless one is running or the member's last record is recent."""
-        settings, member = self._context.settings, self._context.membership.get(probe.subject)
+        settings = self._context.settings
+        member = self._context.membership.get(probe.subject)
         if member is None or not settings.corroborate or probe.subject in self._in_flight:
             return
         if now - member.record_at > TRUSTED_INTERVALS * settings.probe_interval_s:
@@ -55,7 +56,8 @@ class RelayedAckCheck:
         self._in_flight.pop(id, None)
 
     def _run_round(self, now: float, probe: ProbeAttempt, relay: MemberId, index: int) -> None:
-        context, id = self._context, probe.subject
+        context = self._context
+        id = probe.subject
 
         def done(at: float, answered: bool) -> None:
             member = context.membership.get(id)

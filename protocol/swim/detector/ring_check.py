@@ -52,7 +52,8 @@ class RingCheck:
 
     def handle_suspected(self, now: float, id: MemberId) -> None:
         """Schedule a walk if a new suspect is one of several silent hosts, or has exited together with its relays."""
-        context, suspicion = self._context, self._suspicions.suspicion(id)
+        context = self._context
+        suspicion = self._suspicions.suspicion(id)
         self._unsent.append(id)
         if self._suspicions.is_in_mass_failure(id) or (suspicion is not None and suspicion.finding is Finding.REFUSED):
             context.timers.arm(max(now, self._began_at + context.settings.probe_interval_s), Timer.RING)
@@ -71,7 +72,8 @@ class RingCheck:
             self._gossip.send(now, successor, (), claims[start : start + REPAIRS_PER_PACKET], piggyback=False)
 
     def _step(self, now: float, successors: Iterator[MemberId]) -> None:
-        context, id = self._context, next(successors, None)
+        context = self._context
+        id = next(successors, None)
         if id is None or context.silent or self._pinger.is_busy:
             return
 

@@ -62,14 +62,17 @@ class StallDetector:
             context.awareness.apply_delta(1)
         grace_s = 0.0
         if now - self._last_grace_at > GRACE_PAUSE * settings.probe_interval_s:
-            self._last_grace_at, grace_s = now, settings.probe_timeout_s
+            self._last_grace_at = now
+            grace_s = settings.probe_timeout_s
         context.timers.postpone(context.stall_s, now + grace_s)
         self._postpone(context.stall_s)
         return is_long
 
     def _track_load(self, now: float, points: float) -> None:
         """Move the awareness floor toward the average lateness. A single late timer never raises it."""
-        awareness, settings, before = self._context.awareness, self._context.settings, self._load
+        awareness = self._context.awareness
+        settings = self._context.settings
+        before = self._load
         self._load += LATE_WEIGHT * (min(points, settings.awareness_max) - before)
         if self._load < awareness.floor:
             awareness.set_floor(int(self._load))

@@ -136,7 +136,8 @@ class SuspicionTable:
 
     def _may_be_up(self, now: float, id: MemberId, paths: tuple[PathTried, ...] = ()) -> bool:
         """Return whether this node has its own reason not to take a member's host for dead."""
-        settings, times = self._context.settings, self._context.times.find(id)
+        settings = self._context.settings
+        times = self._context.times.find(id)
         return (
             not settings.corroborate
             or (times is not None and now - times.resumed_at < RESUMED_INTERVALS * settings.probe_interval_s)
@@ -145,7 +146,8 @@ class SuspicionTable:
 
     def _finding(self, now: float, id: MemberId, paths: tuple[PathTried, ...]) -> Finding:
         """Return what a failed probe by this node shows. One that is conclusive by itself becomes the witness."""
-        context, result = self._context, dial_result(paths)
+        context = self._context
+        result = dial_result(paths)
         if result is PathResult.REFUSED:
             return Finding.GONE if is_gone(paths) else Finding.REFUSED
         if self._may_be_up(now, id, paths):
@@ -171,7 +173,8 @@ class SuspicionTable:
 
     def _limit_confirmations(self, now: float) -> None:
         """Stop waiting for confirmations if too few members are left to send them. A closed port sends none."""
-        context, alpha = self._context, self._context.settings.suspicion_alpha
+        context = self._context
+        alpha = self._context.settings.suspicion_alpha
         if context.membership.live_count - len(self._suspicions) >= alpha:
             return
         closed = {id for id, one in self._suspicions.items() if one.finding >= Finding.REFUSED}
@@ -205,7 +208,8 @@ class SuspicionTable:
         member = get(id)
         if member is None or member.serf_status is Status.ALIVE or member.record.has_left:
             return []
-        accusations, eviction = member.entry.accusations, member.entry.eviction
+        accusations = member.entry.accusations
+        eviction = member.entry.eviction
         age_s = member.age_s(min(now, member.gone_at + self._context.settings.reap_after_s - 1))  # as `claims_about`
         claims = []
         if all(get(one.accuser) is None for one in accusations):
@@ -279,7 +283,8 @@ class SuspicionTable:
 
     def _has_time_left(self, member: Member, accusation: Accusation, age_s: int) -> bool:
         """Return whether a new member is an ordinary suspect, rather than one whose failure is being verified."""
-        settings, live_count = self._context.settings, self._context.membership.live_count
+        settings = self._context.settings
+        live_count = self._context.membership.live_count
         timeout_s = configured_timeout_s(settings, live_count, is_host_silent=accusation.host_silent)
         return age_s < timeout_s and not member.listed_accused
 
@@ -288,7 +293,8 @@ class SuspicionTable:
 
         It does not fail at once, because the sender could have lied about the age and the ping could have been lost.
         """
-        suspicion, member = self._suspicions.get(id), self._context.membership.get(id)
+        suspicion = self._suspicions.get(id)
+        member = self._context.membership.get(id)
         if suspicion is not None and member is not None and member.age_s(now) >= suspicion.longest_s:
             suspicion.longest_s = suspicion.shortest_s
             self._arm(now, id, suspicion)
@@ -313,7 +319,8 @@ class SuspicionTable:
 
     def handle_timer(self, now: float, id: MemberId) -> None:
         """Start a suspect's final probe, or declare it failed if final probes are disabled."""
-        context, suspicion = self._context, self._suspicions.get(id)
+        context = self._context
+        suspicion = self._suspicions.get(id)
         if suspicion is None:
             return
         suspicion.awareness = context.awareness.lifeguard_score
@@ -356,7 +363,8 @@ class SuspicionTable:
         This bypasses the broadcast queues. A responsive member is therefore never declared failed, even if a flood of
         accusations or fake identities delays its refutation.
         """
-        context, timeout_s = self._context, suspicion.timeout_s
+        context = self._context
+        timeout_s = suspicion.timeout_s
 
         def done(at: float, answered: bool) -> None:
             self._final_probe_count -= 1
@@ -374,7 +382,8 @@ class SuspicionTable:
             else:
                 self.declare_failed(at, id)
 
-        wait_s, is_plain = self._final_probe_s(id, suspicion), suspicion.finding is Finding.SILENT
+        wait_s = self._final_probe_s(id, suspicion)
+        is_plain = suspicion.finding is Finding.SILENT
         if self._pinger.is_busy or self._final_probe_count >= FINAL_PROBES_MAX:
             context.timers.arm(now + wait_s, Timer.SUSPICION, id)
         else:
@@ -390,14 +399,16 @@ class SuspicionTable:
 
     def declare_failed(self, now: float, id: MemberId) -> None:
         """End a suspicion with a verdict."""
-        suspicion, member = self._suspicions.get(id), self._context.membership.get(id)
+        suspicion = self._suspicions.get(id)
+        member = self._context.membership.get(id)
         self.clear(id)
         if suspicion is None or member is None or member.status is not Status.SUSPECT:
             return
         if suspicion.incarnation != member.record.incarnation:
             return
         context = self._context
-        paths, cause = suspicion.paths, Cause.LISTED_ACCUSED if member.listed_accused else None
+        paths = suspicion.paths
+        cause = Cause.LISTED_ACCUSED if member.listed_accused else None
         context.membership.mark_failed(now, member)
         context.counters.failures += 1
         if suspicion.finding is Finding.GONE:
@@ -406,7 +417,8 @@ class SuspicionTable:
             cause = cause or Cause.HOST_SILENT
         kind = ChangeKind.LEAVE if member.entry.eviction else ChangeKind.FAILED
         by = member.entry.eviction.issuer if member.entry.eviction else None
-        status, confirmations = None, suspicion.confirmations
+        status = None
+        confirmations = suspicion.confirmations
         if (successor := context.membership.successor(member)) is not None:
             kind, status, by, cause = ChangeKind.LEAVE, Status.LEFT, by or successor.id, Cause.REPLACED
         context.change(now, kind, member, status=status, by=by, paths=paths, confirmations=confirmations, cause=cause)

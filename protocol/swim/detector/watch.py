@@ -84,7 +84,8 @@ class Watches:
 
     def handle_alive(self, now: float, id: MemberId) -> None:
         """Choose again if a member is a closer successor, or is a successor that restarted or moved."""
-        member, watch = self._context.membership.get(id), self._watched.get(id)
+        member = self._context.membership.get(id)
+        watch = self._watched.get(id)
         if member is None:
             return
         if watch is not None:
@@ -184,7 +185,8 @@ class Watches:
                 return
 
     def _handle_lost(self, now: float, id: MemberId, watch: Watch, reason: str) -> None:
-        context, opened_at = self._context, watch.opened_at
+        context = self._context
+        opened_at = watch.opened_at
         interval_s = context.settings.probe_interval_s
         longest_s = BACKOFF_MAX_INTERVALS * interval_s
         if opened_at is not None and now - opened_at >= longest_s:

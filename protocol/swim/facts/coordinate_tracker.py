@@ -61,7 +61,8 @@ class CoordinateTracker:
             self._settled_at = self._publish_at
         if context.late_s > BUSY_S or (now < self._settled_at and len(self._gossip.queue)):
             return
-        theirs, times = self._of(peer), context.times.of(peer)
+        theirs = self._of(peer)
+        times = context.times.of(peer)
         if theirs is ORIGIN and rtt_s < NEAR_S:
             self._near_count += 1
             if self._near_count % NEAR_ONE_IN:

@@ -270,7 +270,8 @@ class FactPublisher:
         full store would block for a third of a second. A later sync delivers the skipped watermarks.
         """
         facts = self._context.membership.facts
-        held, beside = facts.of(watermark.owner), facts.overflow.of(watermark.owner)
+        held = facts.of(watermark.owner)
+        beside = facts.overflow.of(watermark.owner)
         self._looked_at += len(held) + len(beside)
         if self._looked_at > FACTS_TOTAL_MAX:
             return False

@@ -26,7 +26,8 @@ CLAIM_SIZE_MIN = 80
 """A lower bound on the size of a claim. The signature alone takes 64 bytes."""
 
 BroadcastKey = tuple[MemberId | None, int, MemberId | None]
-ACCUSATION_KIND, KEYS_KIND = 2, 4
+ACCUSATION_KIND = 2
+KEYS_KIND = 4
 
 
 RETRANSMITS_MIN = 6

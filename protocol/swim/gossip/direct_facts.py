@@ -63,7 +63,8 @@ class DirectFacts:
 
     def _schedule(self, now: float, *, is_new_key: bool) -> None:
         """Set the timer. Even a change that is sent at once waits for it, so that all its facts share a datagram."""
-        settings, timers = self._context.settings, self._context.timers
+        settings = self._context.settings
+        timers = self._context.timers
         deadline = timers.deadline(Timer.DIRECT_FACTS)
         if deadline is not None and deadline <= now:
             return
@@ -104,7 +105,8 @@ class DirectFacts:
 
     def _check_address(self, now: float, id: MemberId) -> bool:
         """Return whether a peer's address is proven. If not, ping it once, so that it is proven for the next change."""
-        proofs, address = self._gossip.proofs, self._context.address(id)
+        proofs = self._gossip.proofs
+        address = self._context.address(id)
         if address is None:
             return False
         if proofs.is_proven(id, address):

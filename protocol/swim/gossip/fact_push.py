@@ -49,7 +49,8 @@ class FactPush:
 
     def record_fact(self, now: float, fact: Fact) -> None:
         """Count a new fact, and push once its owner's recent facts exceed a datagram."""
-        owner, recent = fact.owner, self._recent
+        owner = fact.owner
+        recent = self._recent
         while recent and next(iter(recent.values()))[0] <= now - self._window_s:
             recent.popitem(last=False)
         member = self._context.membership.get(owner)
@@ -91,7 +92,8 @@ class FactPush:
 
     def _children(self, now: float, owner: MemberId) -> list[MemberId]:
         if now - self._ring_at >= self._window_s:
-            self._ring, self._ring_at = sorted(self._context.membership.live_ids()), now
+            self._ring = sorted(self._context.membership.live_ids())
+            self._ring_at = now
         ring = self._ring
         if not ring:
             return []

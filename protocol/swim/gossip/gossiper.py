@@ -151,7 +151,8 @@ class Gossiper:
         introduce: bool,
     ) -> None:
         """Send a request, or a size-limited response, to an unverified address. A ping in it verifies the address."""
-        context, proofs = self._context, self.proofs
+        context = self._context
+        proofs = self.proofs
         # A ping-req is no challenge: later pings would reuse its number, and their acks would pass for relayed ones.
         challenge = next((message for message in messages if isinstance(message, Ping | TwinPing)), None)
         is_request = challenge is not None or any(type(one) in (PingReq, ShowKeys, RecordReq) for one in messages)
@@ -240,7 +241,8 @@ class Gossiper:
         if member is None or not (member.entry.accusations or member.entry.eviction):
             return ()
         claims = member.accusations_against(now)
-        accusations, rest = claims[:ACCUSATIONS_MAX], claims[len(member.entry.accusations) :]
+        accusations = claims[:ACCUSATIONS_MAX]
+        rest = claims[len(member.entry.accusations) :]
         return tuple(dict.fromkeys((*accusations, *rest)))
 
     def buddy_claims(self, now: float, id: MemberId) -> tuple[Claim, ...]:
@@ -337,7 +339,8 @@ class Gossiper:
 
     def _choose_targets(self, now: float) -> list[MemberId]:
         """Choose random members, suspects last. Include a long-lived peer if needed, and sometimes a failed member."""
-        context, settings = self._context, self._context.settings
+        context = self._context
+        settings = self._context.settings
         targets = self._sample_proven(settings.gossip_fanout)
         if any(map(self._is_unresponsive, targets)):
             candidates = dict.fromkeys((*targets, *self._sample_proven(SPARE_TARGETS)))
@@ -352,7 +355,8 @@ class Gossiper:
 
     def _sample_proven(self, count: int) -> list[MemberId]:
         """Sample live members, replacing those with unverified addresses by verified ones."""
-        context, proofs = self._context, self.proofs
+        context = self._context
+        proofs = self.proofs
         chosen = context.membership.sample_live(context.rng, count, frozenset((context.own_id,)))
         proven = [id for id in chosen if (address := context.address(id)) and proofs.is_proven(id, address)]
         if len(proven) == len(chosen):

@@ -269,7 +269,10 @@ class Keyring:
         if other.primary not in {*self._held, *self._retired, *self._filed}:
             if other.primary_stamp <= self.primary_stamp:
                 return False
-            self._held, self._former, self._changes, self._succession = {}, {}, {}, Succession()
+            self._held = {}
+            self._former = {}
+            self._changes = {}
+            self._succession = Succession()
             self._filed = frozenset()
         for key_id, held in other._held.items():
             if key_id in self._held or key_id not in {*self._retired, *self._former, *self._filed}:
@@ -312,8 +315,10 @@ class Keyring:
         """
         held = [held_key.held_row(one) for _, one in sorted(self._held.items())]
         former = [held_key.former_row(former) for former in self._former.values()]
-        changes, rotations = [change.raw for change in self.changes], self._succession.rows()
-        retired, filed = list(self._retired), sorted(self._filed)
+        changes = [change.raw for change in self.changes]
+        rotations = self._succession.rows()
+        retired = list(self._retired)
+        filed = sorted(self._filed)
         return pack((_VERSION, self.cluster_id, held, retired, changes, former, rotations, filed))
 
     @classmethod
@@ -336,7 +341,8 @@ class Keyring:
         keyring._retired = dict.fromkeys(held_key.read_key_ids(retired))
         keyring._changes = held_key.read_changes(changes)
         keyring._former = {derive_key_id(one.key): one for one in map(held_key.read_former, held_key.read_rows(former))}
-        keyring._succession, keyring._filed = Succession.read(rotations), frozenset(held_key.read_key_ids(filed))
+        keyring._succession = Succession.read(rotations)
+        keyring._filed = frozenset(held_key.read_key_ids(filed))
         if any((KeyStep.ADD, key_id) not in keyring._changes for key_id in keyring._succession):
             raise MalformedMessage("rotation is missing the change that adds its key")
         return keyring
@@ -366,7 +372,8 @@ class Keyring:
         return {place: one for place, one in self._changes.items() if one.key_id == key_id}
 
     def _add(self, change: KeyChange, known_s: KnownS, origin: Origin) -> None:
-        key_id, held = change.key_id, self._held.get(change.key_id)
+        key_id = change.key_id
+        held = self._held.get(change.key_id)
         if held is not None and held.key != change.key:  # a forged ID collision: keep the first key
             return
         earlier: set[bytes] = set()
@@ -392,7 +399,8 @@ class Keyring:
 
     def _end(self, key_id: bytes, members: frozenset[MemberId]) -> None:
         """End an installed or former key. One that was never primary may be added again later."""
-        held, former = self._held.get(key_id), self._former.get(key_id)
+        held = self._held.get(key_id)
+        former = self._former.get(key_id)
         if held is not None and not self._has_other_used(key_id):  # the rotation's own key is gone
             return
         self._succession.forget(key_id)

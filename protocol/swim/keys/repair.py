@@ -52,7 +52,8 @@ class KeyRepair:
 
     def handle_packet(self, now: float, sender: MemberId, messages: Sequence[Message], newest_key_id: bytes) -> None:
         """Start or continue the check of a packet's sender, after the packet has been handled."""
-        context, keys = self._context, self._keys
+        context = self._context
+        keys = self._keys
         if self._changed_at != keys.changed_at:
             self._changed_at = keys.changed_at
             self._checks.clear()
@@ -76,7 +77,8 @@ class KeyRepair:
             self._prune()
             self._checks[peer] = check
             self._keys.may_differ = True
-            check.asked_at, check.due_at = now, now + check.backoff_s
+            check.asked_at = now
+            check.due_at = now + check.backoff_s
             check.backoff_s = back_off(check.backoff_s, BACKOFF_LONGEST_S)
             self._keys.ask(now, peer)
 

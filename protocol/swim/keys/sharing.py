@@ -63,7 +63,8 @@ def _was_lost(now: float, member: Member) -> bool:
 
 def _lost_at(now: float, member: Member) -> float:
     """Return when a member was first suspected after its last full minute of being alive."""
-    lost_at, later = member.since, now
+    lost_at = member.since
+    later = now
     for one in reversed(tuple(member.evidence)):
         if one.status is Status.ALIVE and later - one.at >= SETTLED_S:
             break
@@ -119,13 +120,19 @@ class KeySharing:
 
     def set_keys(self, now: float, keyring: Keyring, operator: MemberId | None) -> None:
         """Take a snapshot of the keyring. `operator` is the ID of the operator key, if nobody else may change keys."""
-        changes, key_ids, digest = keyring.changes, keyring.key_ids, keyring.digest
+        changes = keyring.changes
+        key_ids = keyring.key_ids
+        digest = keyring.digest
         is_start = not self.key_ids
         if not is_start and digest != self.digest:
-            self.changed_at, self.may_differ = now, True
+            self.changed_at = now
+            self.may_differ = True
         self.newest_key_id = keyring.newest_key_id
         self._just_revoked.clear()
-        self._changes, self.key_ids, self.digest, self._operator = changes, key_ids, digest, operator
+        self._changes = changes
+        self.key_ids = key_ids
+        self.digest = digest
+        self._operator = operator
         self._earlier = keyring.earlier
 
         rotations = {one.key_id: one for one in changes if one.step is KeyStep.ADD and one.rotates}
@@ -177,7 +184,8 @@ class KeySharing:
 
     def end_rotation(self) -> None:
         """Resume joins."""
-        self._began_at, self._closed_until = None, -inf
+        self._began_at = None
+        self._closed_until = -inf
 
     def record_own_revocation(self, now: float, revocation: Revocation) -> None:
         """Record a revocation made on this node. Any ID that joins from now on could belong to the same attacker."""
@@ -243,7 +251,8 @@ class KeySharing:
 
     def _close(self, now: float) -> None:
         if now >= self._opens_at:
-            self._closed_until, self._opens_at = now + CLOSED_S, now + CLOSED_EVERY_S
+            self._closed_until = now + CLOSED_S
+            self._opens_at = now + CLOSED_EVERY_S
 
     # --- who may change keys --------------------------------------------------------------------
 
@@ -256,7 +265,8 @@ class KeySharing:
         context, issuer = self._context, self.sponsor(issuer, sender)
         if self._operator is not None or issuer == context.own_id:
             return True
-        member, own = context.membership.get(issuer), context.membership.get(context.own_id)
+        member = context.membership.get(issuer)
+        own = context.membership.get(context.own_id)
         if member is None or own is None or context.membership.revocations.is_revoked(issuer):
             return False
         if now - member.first_seen >= SETTLED_S:
@@ -411,7 +421,8 @@ class KeySharing:
 
     def behind(self) -> list[MemberId]:
         """Return the live members that have not confirmed all key changes."""
-        own_id, left_out = self._context.own_id, frozenset(self.left_out(self.key_ids[0]))
+        own_id = self._context.own_id
+        left_out = frozenset(self.left_out(self.key_ids[0]))
         live = self._context.membership.live_ids()
         return [id for id in live if id != own_id and id not in left_out and self.is_behind(id)]
 

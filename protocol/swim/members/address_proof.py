@@ -50,7 +50,8 @@ class AddressProofs:
         """Record that a member was reached at an address."""
         if self.credit is not None:
             self._vacate(id)
-            self._proven[id], self._occupants[address] = address, id
+            self._proven[id] = address
+            self._occupants[address] = id
             self.asked.pop(id, None)
 
     def occupant(self, address: Address) -> MemberId | None:

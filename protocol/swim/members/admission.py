@@ -88,7 +88,8 @@ class Admission:
 
     def record_return(self) -> None:
         """Record that this node is returning after a leave, which gave up its seat."""
-        self._member_since, self._was_member = inf, False
+        self._member_since = inf
+        self._was_member = False
 
     def record_join(self, now: float, own_id: MemberId, began_at: float, seed: MemberId | None) -> None:
         """Record that this node has just joined. For a short time it will give up its seat to a rival.
@@ -98,7 +99,8 @@ class Admission:
         """
         self._recent.clear()  # every member learned from the join was there first
         if began_at - self._member_since <= self._race_s:
-            self._joined_at, self._seed = now, seed
+            self._joined_at = now
+            self._seed = seed
         self._member_since = -inf
         if self.on_probation(now):
             self.record_newcomer(now, own_id)

@@ -66,7 +66,8 @@ class LiveSet:
     def _detach_base(self) -> None:
         self._own = list(self)
         self._index = {id: index for index, id in enumerate(self._own)}
-        self._base, self._ids = {}, ()
+        self._base = {}
+        self._ids = ()
         self._absent.clear()
 
     def sample(self, rng: Random, count: int, without: frozenset[MemberId]) -> list[MemberId]:

@@ -273,7 +273,8 @@ class Membership:
         return returns and not self.admission.admits(now, record.id, record.license_id)
 
     def _merge(self, now: float, member: Member, entry: MemberState, age_s: int) -> MergeResult:
-        status, record = member.status, member.record
+        status = member.status
+        record = member.record
         if entry is member.entry:
             # The claim is known, but its age may show that the member went away earlier than this node thought.
             if age_s and status is not Status.ALIVE:

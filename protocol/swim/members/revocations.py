@@ -52,7 +52,8 @@ class SharedRevocations:
         """Store a revocation, replacing any for the same subject. Return the subjects that were evicted."""
         self.remove(revocation.subject)
         fingerprint = blake2b(revocation.raw, digest_size=DIGEST_SIZE, person=_FINGERPRINT_PERSON).digest()
-        self.held[revocation.subject], self.fingerprints[revocation.subject] = revocation, fingerprint
+        self.held[revocation.subject] = revocation
+        self.fingerprints[revocation.subject] = fingerprint
         self._hash.replace(revocation.subject, NO_FINGERPRINT, fingerprint)
         insort(self._ranks.setdefault(revocation.issuer, []), (revocation_rank(revocation), revocation.subject))
         self._push_issuer(revocation.issuer)
@@ -174,7 +175,8 @@ class Revocations:
 
     def summaries(self, buckets: bytes) -> list[Summary]:
         """Return summaries of the shared revocations in some buckets of the view hash, in order of subjects."""
-        wanted, held = frozenset(buckets), self._shared.held
+        wanted = frozenset(buckets)
+        held = self._shared.held
         return [
             Summary(Topic.REVOCATION, id, held[id].version, self._shared.fingerprints[id])
             for id in sorted(held)

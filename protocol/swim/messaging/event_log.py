@@ -115,7 +115,9 @@ class EventLog:
         return sender == self._context.own_id and run == self.writer.run
 
     def _handle_push(self, now: float, peer: MemberId, push: SegmentPush) -> None:
-        context, segment, at = self._context, push.segment, now - push.age_ms / 1_000
+        context = self._context
+        segment = push.segment
+        at = now - push.age_ms / 1_000
         if context.membership.get(segment.sender) is None or self._is_own(segment.sender, segment.run):
             return
         known = self.window.logs.get((segment.sender, segment.run))
@@ -182,7 +184,8 @@ class EventLog:
 
     def handle_timer(self, now: float) -> None:
         """Send the hash to a random peer."""
-        context, ring = self._context, self._peers.ring
+        context = self._context
+        ring = self._peers.ring
         if context.silent or not ring:
             return
         self._peers.send(now, context.rng.choice(ring), LogHash(self.window.hash))

@@ -70,7 +70,8 @@ class EventPeers:
 
     def send(self, now: float, to: MemberId, message: SegmentMessage) -> None:
         """Send a message in a datagram of its own, or through a tunnel."""
-        context, proofs = self._context, self._gossip.proofs
+        context = self._context
+        proofs = self._gossip.proofs
         address = context.address(to)
         if address is None or not context.is_capable(to, CAN_EVENTS):
             return
@@ -92,7 +93,8 @@ class EventPeers:
 
         With this node's own ID, that is the whole ring.
         """
-        ring, own_id = self.ring, self._context.own_id
+        ring = self.ring
+        own_id = self._context.own_id
         start, stop = bisect_right(ring, own_id), bisect_left(ring, until)
         arc = ring[start:stop] if own_id < until else ring[start:] + ring[:stop]
         if not self.is_direct and (restarting := self._context.membership.restarting):  # they would not relay it

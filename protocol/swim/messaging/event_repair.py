@@ -164,7 +164,8 @@ class EventRepair:
 
     def _choose_peer(self, log: RunLog, gap: Gap) -> MemberId | None:
         """Alternate between the source, the sender and a random peer, and prefer those that have not denied the gap."""
-        context, ring = self._context, self._peers.ring
+        context = self._context
+        ring = self._peers.ring
         preferred = (gap.source, log.sender, context.own_id)[gap.attempts % 3]
         if preferred != context.own_id and preferred not in gap.deniers and context.membership.is_live(preferred):
             return preferred

@@ -128,7 +128,8 @@ class EventWindow:
     def skip(self, now: float, log: RunLog, floor: Floor) -> None:
         """Give up on the missing segments below a floor. Stored segments among them are still delivered."""
         while log.end < floor.segment:
-            stored, target = log.first_unread(), floor
+            stored = log.first_unread()
+            target = floor
             if stored is not None and stored.segment.index < floor.segment:
                 target = Floor(stored.segment.index, stored.segment.first - 1, min(stored.at, floor.at))
             self._jump(now, log, target)
@@ -163,8 +164,11 @@ class EventWindow:
         usage = self._senders.get(sender)
         if usage is None:
             return None
-        log, victim = usage.oldest_log(), None
-        count, size, index = usage.count + 1, usage.size + SEGMENT_SIZE_MAX, log.floor.segment
+        log = usage.oldest_log()
+        victim = None
+        count = usage.count + 1
+        size = usage.size + SEGMENT_SIZE_MAX
+        index = log.floor.segment
         while (count > SENDER_SEGMENTS_MAX or size > SENDER_SIZE_MAX) and index in log.segments:
             victim = log.segments[index]
             count, size, index = count - 1, size - len(victim.segment.raw), index + 1

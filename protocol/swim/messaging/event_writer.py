@@ -101,7 +101,8 @@ class EventWriter:
         """Start a new run if the start ID has changed, as it does when a running machine is cloned."""
         run = run_of(self._local.profile.start)
         if run != self.run:
-            self.run, self.acked = run, {}
+            self.run = run
+            self.acked = {}
         log = self._window.logs.get((self._context.own_id, run))
         self._number = 0 if log is None else log.number
 
@@ -149,7 +150,8 @@ class EventWriter:
         return any(self.acked.get(id, 0) <= victim.segment.index for id in self._peers.ring)
 
     def _send_segment(self, now: float) -> None:
-        own_id, queue = self._context.own_id, self._queue
+        own_id = self._context.own_id
+        queue = self._queue
         first = queue.popleft()
         batch, size = [first.data], len(first.data)
         while first.part is None and queue and queue[0].part is None and len(batch) < SEGMENT_EVENTS_MAX:

@@ -80,5 +80,6 @@ class RunLog:
     def head(self, now: float) -> Head:
         """Describe the run to another member."""
         floor = self.floor
-        newest_ms, floor_ms = age_ms(now, self.newest_at), age_ms(now, floor.at)
+        newest_ms = age_ms(now, self.newest_at)
+        floor_ms = age_ms(now, floor.at)
         return Head(self.sender, self.run, self.end, newest_ms, floor.segment, floor.number, floor_ms)

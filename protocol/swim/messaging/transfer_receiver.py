@@ -104,7 +104,8 @@ class TransferReceiver:
         self._tunnels.send(now, sender, (ack,))
 
     def _reject(self, now: float, sender: MemberId, fragment: Fragment, error: DeliveryError, *claims: Claim) -> None:
-        outcome, number = bytes((OUTCOMES.index(error),)), fragment.number
+        outcome = bytes((OUTCOMES.index(error),))
+        number = fragment.number
         ack = FragmentAck(fragment.sender_start, fragment.lane, number, outcome, number, 0, fragment.nonce)
         self._tunnels.send(now, sender, (ack,), claims)
 

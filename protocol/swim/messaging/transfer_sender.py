@@ -216,7 +216,8 @@ class TransferSender:
     def flush(self, now: float) -> None:
         """Send what the windows and the rate limit allow."""
         if now >= self._refill_at:
-            self._allowance, self._refill_at = PACE_DATAGRAMS, now + PACE_S
+            self._allowance = PACE_DATAGRAMS
+            self._refill_at = now + PACE_S
         while self._ready and self._allowance:
             channel = next(iter(self._ready))
             del self._ready[channel]
@@ -231,15 +232,20 @@ class TransferSender:
 
         An unproven address gets one fragment at a time, with a challenge that opens the window once it is echoed.
         """
-        context, proofs, to = self._context, self._gossip.proofs, channel.to
+        context = self._context
+        proofs = self._gossip.proofs
+        to = channel.to
         address = context.address(to)
         if address is None:
             return False
         if self._tunnels.is_open(to):  # TCP controls congestion, and an echo through it would not prove the address
-            is_proven, window, room = True, FLIGHTS_MAX, TUNNEL_FRAGMENT_SIZE
+            is_proven = True
+            window = FLIGHTS_MAX
+            room = TUNNEL_FRAGMENT_SIZE
         else:
             is_proven = proofs.is_proven(to, address)
-            window, room = channel.window if is_proven else 1, self._gossip.room(to, False) - FRAGMENT_OVERHEAD
+            window = channel.window if is_proven else 1
+            room = self._gossip.room(to, False) - FRAGMENT_OVERHEAD
         transfer = _next_transfer(channel) if len(channel.flights) < window else None
         if transfer is None or transfer.deadline <= now:
             return False

@@ -147,7 +147,8 @@ class Tunnels:
             return False
         if tunnel.address is not None:
             self._gossip.proofs.prove(peer, tunnel.address)
-        tunnel.is_open, tunnel.used_at = True, now
+        tunnel.is_open = True
+        tunnel.used_at = now
         self._preferred[peer] = tunnel
         context.timers.arm(now + IDLE_S, Timer.TUNNEL, stream)
         while tunnel.queue:

@@ -119,7 +119,8 @@ class JoinCheck:
 
     def _may_inherit_seat(self, candidate: Candidate) -> bool:
         """Return whether evicting the owner of a candidate's name would free a license seat for it."""
-        membership, holder = self._context.membership, self._predecessor(candidate)
+        membership = self._context.membership
+        holder = self._predecessor(candidate)
         if holder is None or membership.admission.excess or membership.live_count >= membership.settings.members_max:
             return False
         return holder.status is Status.ALIVE or not holder.entry.is_left_or_evicted

@@ -192,7 +192,8 @@ class PushPullSync:
     def _answer_root(self, message: SyncRoot) -> None:
         self._offers_keys = message.keyring_digest != self._keys.digest
         if not self._offers_keys and message.view_digest == self._context.membership.hash.digest:
-            self.stage, self.knows_members = SyncStage.DONE, True
+            self.stage = SyncStage.DONE
+            self.knows_members = True
             self._queue((SyncEnd(),))
             return
         self.stage = SyncStage.PAGE
@@ -273,7 +274,8 @@ class PushPullSync:
             yield self._keys.offer(self._peer)
             return
         if not self._buckets or self._until == END:
-            self.stage, self.knows_members = SyncStage.END, True
+            self.stage = SyncStage.END
+            self.knows_members = True
             yield SyncEnd()
             return
         self.stage = SyncStage.CLAIMS
@@ -345,12 +347,14 @@ class PushPullSync:
             size += group_size
         if then is not None:
             then()
-        wanted, forgotten = tuple(self._wanted), tuple(islice(self._forgotten, SUMMARIES_MAX))
+        wanted = tuple(self._wanted)
+        forgotten = tuple(islice(self._forgotten, SUMMARIES_MAX))
         self._wanted.clear()
         self._forgotten.clear()
         if size + GONE_SIZE_MAX * (len(wanted) + len(forgotten)) > STREAM_MESSAGE_SIZE_MAX:
             yield SyncClaims(tuple(part), wanted, (), last=False)
-            part, wanted = [], ()
+            part = []
+            wanted = ()
         yield SyncClaims(tuple(part), wanted, forgotten, last=True)
 
 

@@ -214,7 +214,8 @@ class Streams:
         """Record which peer authenticated on a stream that this node dialed."""
         state = self._streams.get(stream)
         if state is not None:
-            state.met, state.was_live = peer, self._context.membership.is_live(peer)
+            state.met = peer
+            state.was_live = self._context.membership.is_live(peer)
 
     @property
     def is_joining(self) -> bool:
@@ -241,7 +242,8 @@ class Streams:
                 Purpose.SYNC, Expecting.REQUEST, peer, accepted_for=purpose, opened_at=now
             )
             return
-        state.peer, state.opened_at = peer, now
+        state.peer = peer
+        state.opened_at = now
         if state.address is not None:
             self._gossip.proofs.prove(peer, state.address)
         if state.purpose in JOINS:
@@ -337,7 +339,8 @@ class Streams:
                 raise MalformedMessage(f"unexpected {type(message).__name__} on a stream opened for another purpose")
 
     def _handle_join(self, now: float, stream: int, state: StreamState, message: Join) -> None:
-        context, peer = self._context, state.peer
+        context = self._context
+        peer = state.peer
         record = message.record.statement
         if not isinstance(record, Record) or record.id != peer:
             raise MalformedMessage("join request contains another member's record")
@@ -428,7 +431,8 @@ class Streams:
             self._context.membership.admission.record_join(now, self._context.own_id, state.opened_at, seed)
             self._local.announce(now)
         if state.purpose in JOINS:
-            peer, reach = state.peer, state.datagrams_reach
+            peer = state.peer
+            reach = state.datagrams_reach
             self._context.emit(JoinEnded(stream, peer, datagrams_reach=reach, met=peer, was_live=state.was_live))
 
     def _close(self, stream: int) -> None:
