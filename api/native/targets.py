@@ -63,7 +63,8 @@ class TargetRoutes(Handlers):
         none. The status is 503 while this node's list may be incomplete.
         """
         query = request.query()
-        names, tags = query.every("service"), frozenset(query.every("tag"))
+        names = query.every("service")
+        tags = frozenset(query.every("tag"))
         if "" in names:
             raise InvalidRequest("the parameter `service` is empty: pass a service's name, or omit it to list agents")
         if len(names) > FILTERS_MAX:
@@ -117,7 +118,8 @@ class TargetRoutes(Handlers):
 
 
 def _service_labels(target: Target) -> dict[str, str]:
-    instance, service = target.instance, target.instance.service.value
+    instance = target.instance
+    service = target.instance.service.value
     return {
         "service": service.name,
         "service_id": service.id,

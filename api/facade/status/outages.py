@@ -43,28 +43,47 @@ class Outages:
         node.event_log.subscribe(self._record, *STATUS_CHANGES)
 
     def _record(self, change: Change) -> None:
-        member, history = self._node.membership.get(change.id), self._histories.pop(change.id, None)
+        member = self._node.membership.get(change.id)
+        history = self._histories.pop(change.id, None)
         if member is None or change.status is Status.LEFT:
             return
+        # Troubles at an earlier address say nothing about the current one.
         if history is None or history.last.address != change.address:
             if change.status not in DOWN:
                 return
             history = _History(change)
-        before, history.last = history.last, change
         self._histories[change.id] = history
-        has_restarted = before.incarnation < member.record.begun
-        is_outage = change.kind is ChangeKind.FAILED or (has_restarted and before.status is Status.SUSPECT)
-        node = self._node
-        may_be_our_fault = node.completeness.is_unconfirmed(change.id)
+        self._update(history, change, member.record.begun)
+
+    def _update(self, history: _History, change: Change, begun: int) -> None:
+        """Add a change to a history. `begun` is the incarnation at which the member's current process started."""
+        before = history.last
+        has_restarted = before.incarnation < begun
+        may_be_our_fault = self._node.completeness.is_unconfirmed(change.id)
+
+        # A supervisor may restart a crashed process before it is declared failed.
+        has_crashed = has_restarted and before.status is Status.SUSPECT
+        is_outage = change.kind is ChangeKind.FAILED or has_crashed
         if is_outage and not may_be_our_fault:
             history.outages = (*history.outages, change.at)[-FLAPS_MIN:]
-        earlier_rtt_s, history.rtt_s = history.rtt_s, node.engine.round_trip_s(change.id)
-        is_refused = change.evidence is not None and dial_result(change.evidence.paths) is PathResult.REFUSED
-        has_exited = is_refused and node.engine.gossip.proofs.is_proven(change.id, change.address)
-        if has_restarted or has_exited or may_be_our_fault or history.rtt_s != earlier_rtt_s:
+
+        # Refutations suggest a wrong address only while nothing else explains the suspicions.
+        rtt_s = self._node.engine.round_trip_s(change.id)
+        has_acknowledged = rtt_s != history.rtt_s
+        is_explained = has_restarted or may_be_our_fault or self._is_refused_at_proven_address(change)
+        has_refuted = before.status in DOWN and change.status is Status.ALIVE
+        if has_acknowledged or is_explained:
             history.refutations = ()
-        elif before.status in DOWN and change.status is Status.ALIVE:
+        elif has_refuted:
             history.refutations = (*history.refutations, change.at)[-REFUTATIONS_MIN:]
+
+        history.last = change
+        history.rtt_s = rtt_s
+
+    def _is_refused_at_proven_address(self, change: Change) -> bool:
+        """A refusal means that the process has exited, provided that the address has worked before."""
+        is_refused = change.evidence is not None and dial_result(change.evidence.paths) is PathResult.REFUSED
+        return is_refused and self._node.engine.gossip.proofs.is_proven(change.id, change.address)
 
     def has_exited(self, id: str) -> bool:
         """Return whether a member was declared failed because its host refused connections to the gossip port."""

@@ -31,47 +31,89 @@ PATH_FAULTS: Final[dict[str, tuple[Kind, str]]] = {
 }
 
 
+class _Undiagnosed:
+    """The members that have no diagnosis yet, by ID."""
+
+    def __init__(self, members: Sequence[MemberView]) -> None:
+        self.members = {member.id: member for member in members if member.status is not Status.LEFT}
+
+    def pop(self, ids: set[str]) -> list[MemberView]:
+        """Remove those of these members that are still here, and return them sorted by name."""
+        removed = [self.members.pop(id) for id in ids & self.members.keys()]
+        return sorted(removed, key=lambda member: member.name)
+
+    def peers_with(self, condition: str, paths: Sequence[tuple[str, str, str]]) -> dict[str, set[str]]:
+        """Return the other ends of each member's paths that are in this condition, whichever end reported them."""
+        peers: defaultdict[str, set[str]] = defaultdict(set)
+        for id, other, found in paths:
+            # The diagnosis of either end already explains a faulty path.
+            is_unexplained = id in self.members and other in self.members
+            if found == condition and is_unexplained and other != id:
+                peers[id].add(other)
+                peers[other].add(id)
+        return peers
+
+
 def diagnose_members(
     members: Sequence[MemberView], reports: Mapping[str, Report], silent: set[str], outages: Outages
 ) -> Iterator[Finding]:
     """Yield at most one diagnosis for each member. `silent` has the IDs of the live members that did not respond."""
-    pending = {member.id: member for member in members if member.status is not Status.LEFT}
-    failed = {id for id, member in pending.items() if member.serf_status is Status.FAILED}
-
-    def take(ids: set[str]) -> list[MemberView]:
-        return sorted((pending.pop(id) for id in ids & pending.keys()), key=lambda member: member.name)
-
-    def reporting(kind: Kind) -> set[str]:
-        return {id for id, report in reports.items() if report.has(kind)}
+    pending = _Undiagnosed(members)
 
     # Their own reports are findings already.
-    take(reporting(Kind.ADDRESS_UNREACHABLE) | reporting(Kind.ADDRESS_CONFLICT))
-    for member in take(set(outages.unreachable()) - reports.keys()):
+    pending.pop(_reporting(reports, Kind.ADDRESS_UNREACHABLE) | _reporting(reports, Kind.ADDRESS_CONFLICT))
+
+    # A member that sent a report has received the query, so it is reachable.
+    for member in pending.pop(set(outages.unreachable()) - reports.keys()):
         summary = f"{member.name} is running, but is unreachable at its advertised address, {member.address}."
         yield Finding(Kind.ADDRESS_UNREACHABLE, summary, (member.name,))
-    if flapping := take(outages.flapping() - reporting(Kind.TIMERS_LATE)):
-        summary = f"went down at least {FLAPS_MIN} times in the last {describe_duration(FLAP_WINDOW_S)}."
-        down = list_names(member.name for member in flapping if member.id in failed)
-        yield _finding(Kind.MEMBER_FLAPPING, flapping, summary + (f" Down now: {down}." if down else ""))
-    if dead := take(failed):
-        finding = _finding(Kind.MEMBER_FAILED, dead, f"failed {_describe_when(dead)}.")
-        have_exited = all(outages.has_exited(member.id) for member in dead)
-        yield replace(finding, specific_advice=EXITED_ADVICE) if have_exited else finding
+
+    # Late timers explain why a member flaps, and are a finding already.
+    if flapping := pending.pop(outages.flapping() - _reporting(reports, Kind.TIMERS_LATE)):
+        yield _flapping_finding(flapping)
+
+    if failed := pending.pop({member.id for member in members if member.serf_status is Status.FAILED}):
+        yield _failed_finding(failed, outages)
+
+    yield from _diagnose_paths(pending, reports, silent)
+
+
+def _diagnose_paths(pending: _Undiagnosed, reports: Mapping[str, Report], silent: set[str]) -> Iterator[Finding]:
+    """Yield the faulty paths, and then the silent members that no path explains."""
     paths = list(_list_paths(reports, silent))
     for condition, (kind, fault) in (REACH_FAULTS | PATH_FAULTS).items():
-        peers: defaultdict[str, set[str]] = defaultdict(set)
-        for id, other, found in paths:
-            if found == condition and id in pending and other in pending and other != id:
-                peers[id].add(other)
-                peers[other].add(id)
-        if peers:
-            summary = f"{fault} {_describe_where(peers, pending, names_both_ends=kind is Kind.PATH_BLOCKED)}."
-            blamed = take(_blame(peers))
-            yield Finding(kind, summary, tuple(member.name for member in blamed))
-            if kind is not Kind.TCP_BLOCKED and any(member.is_local for member in blamed):
-                silent = set()  # the fault explains every missing response
-    if unresponsive := take(silent):
+        peers = pending.peers_with(condition, paths)
+        if not peers:
+            continue
+        where = _describe_where(peers, pending.members, names_both_ends=kind is Kind.PATH_BLOCKED)
+        blamed = pending.pop(_blame(peers))
+        yield Finding(kind, f"{fault} {where}.", tuple(member.name for member in blamed))
+
+        affects_datagrams = kind is not Kind.TCP_BLOCKED
+        is_at_this_node = any(member.is_local for member in blamed)
+        if affects_datagrams and is_at_this_node:
+            silent = set()  # the fault explains every missing response
+    if unresponsive := pending.pop(silent):
         yield _finding(Kind.MEMBER_UNRESPONSIVE, unresponsive, "did not respond.")
+
+
+def _reporting(reports: Mapping[str, Report], kind: Kind) -> set[str]:
+    return {id for id, report in reports.items() if report.has(kind)}
+
+
+def _flapping_finding(members: Sequence[MemberView]) -> Finding:
+    predicate = f"went down at least {FLAPS_MIN} times in the last {describe_duration(FLAP_WINDOW_S)}."
+    down = [member.name for member in members if member.serf_status is Status.FAILED]
+    if down:
+        predicate += f" Down now: {list_names(down)}."
+    return _finding(Kind.MEMBER_FLAPPING, members, predicate)
+
+
+def _failed_finding(members: Sequence[MemberView], outages: Outages) -> Finding:
+    finding = _finding(Kind.MEMBER_FAILED, members, f"failed {_describe_when(members)}.")
+    if all(outages.has_exited(member.id) for member in members):
+        return replace(finding, specific_advice=EXITED_ADVICE)
+    return finding
 
 
 def _list_paths(reports: Mapping[str, Report], silent: set[str]) -> Iterator[tuple[str, str, str]]:

@@ -66,7 +66,9 @@ class Subjects(Protocol):
 
 def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
     """Return this node's report."""
-    now, settings, key = wall_time(), node.engine.context.settings, operator_key(node.config)
+    now = wall_time()
+    settings = node.engine.context.settings
+    key = operator_key(node.config)
     problems = chain(_membership(node, facade), _operation(node, facade), _renewal(facade, now), _expiries(facade, now))
     return Report(
         time=now,

@@ -10,12 +10,13 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
-from shoal.api.facade.catalog import CatalogView
+from shoal.api.facade.catalog import CatalogNode, CatalogView
 from shoal.api.facade.service_health import NodeChecks, worst_status
 from shoal.api.facade.status.finding import Finding, Kind, list_names
 from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
+from shoal.protocol.catalog.service import Service
 
 ServiceState = Literal["passing", "degraded", "down", "maintenance"]
 NODE_CAUSES = (Kind.MEMBER_FAILED, Kind.MEMBER_FLAPPING, Kind.ADDRESS_UNREACHABLE, Kind.NODE_CHECK_FAILING)
@@ -54,28 +55,34 @@ class ServiceHealth:
     def read(self, catalog: CatalogView) -> Steps[None]:
         """Count the instances in a catalog."""
         for node in catalog.nodes():
-            services, checks = catalog.services_of(node), NodeChecks(catalog.checks_of(node))
+            services = catalog.services_of(node)
+            checks = NodeChecks(catalog.checks_of(node))
             failing = [one.check for one in checks.of_node if one.check.status is not CheckStatus.PASSING]
             if checks.node_maintenance:
                 self.in_maintenance.add(node.name)
-            elif not node.is_failed:
+            elif not node.is_failed:  # a failed node has its own finding
                 for check in failing:
                     self._node_checks[check.name or check.id].add(node.name)
             yield
-            for service in (listed.value for listed in services):
+            for listed in services:
                 self._providers.add(node.name)
-                if failing and service.id == METRICS_ID:
-                    continue
-                tally = self._tallies[service.name]
-                if not checks.maintenance(service):
-                    tally.statuses[checks.status(service)] += 1
-                    if failing:
-                        self._affected[node.name].add(service.name)
-                    if not node.is_failed and worst_status(checks.of_service(service)) is not CheckStatus.PASSING:
-                        tally.failing_on.add(node.name)
-                elif not checks.node_maintenance:
-                    self.in_maintenance.add(f"{service.name} on {node.name}")
-                yield
+                repeats_node_finding = bool(failing) and listed.value.id == METRICS_ID
+                if not repeats_node_finding:
+                    self._count(listed.value, node, checks, is_node_failing=bool(failing))
+                    yield
+
+    def _count(self, service: Service, node: CatalogNode, checks: NodeChecks, *, is_node_failing: bool) -> None:
+        tally = self._tallies[service.name]  # lists the service, even if all its instances are in maintenance
+        if checks.maintenance(service):
+            if not checks.node_maintenance:  # otherwise the node is listed instead
+                self.in_maintenance.add(f"{service.name} on {node.name}")
+            return
+        tally.statuses[checks.status(service)] += 1
+        if is_node_failing:
+            self._affected[node.name].add(service.name)
+        fails_own_checks = worst_status(checks.of_service(service)) is not CheckStatus.PASSING
+        if fails_own_checks and not node.is_failed:  # the results from a failed node are stale
+            tally.failing_on.add(node.name)
 
     def add_lost(self, node: str, services: Iterable[str]) -> None:
         """Count a failed node's instances from before this node started, unless the catalog has its instances."""
@@ -95,7 +102,8 @@ class ServiceHealth:
             yield Finding(Kind.NODE_CHECK_FAILING, summary, tuple(sorted(nodes)))
         for name in sorted(name for name, tally in self._tallies.items() if tally.failing_on):
             tally = self._tallies[name]
-            passing, is_down = tally.statuses[CheckStatus.PASSING], tally.state == "down"
+            passing = tally.statuses[CheckStatus.PASSING]
+            is_down = tally.state == "down"
             share = "no passing instance" if is_down else f"{passing} of {tally.statuses.total()} instances passing"
             if warning := tally.statuses[CheckStatus.WARNING]:
                 share += f" and {warning} with a warning"

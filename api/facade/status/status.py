@@ -2,8 +2,9 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
-from typing import Literal, get_args
+from typing import Literal, Self, get_args
 
 from shoal.api.answers.status import FindingAnswer, StatusAnswer
 from shoal.api.facade.members import MemberView
@@ -22,7 +23,7 @@ from shoal.api.facade.status.reachability import PATH_FAULTS, diagnose_members
 from shoal.api.facade.status.report import Problem, Report
 from shoal.api.facade.status.self_check import OWN_KINDS, Subjects, check_self
 from shoal.api.facade.status.services import ServiceHealth, ServiceState
-from shoal.api.facade.status.survey import Surveyor
+from shoal.api.facade.status.survey import Survey, Surveyor
 from shoal.node.node import Node
 from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps, gather
@@ -35,6 +36,33 @@ SYNC_OBSTACLES = (Kind.ISOLATED, Kind.TCP_BLOCKED)
 PEERS_MIN = 2
 """Silent peers that suggest a fault at this node."""
 SERVICES_HIDDEN = "Services were not checked, because the token lacks the service:read scope."
+NO_OFFSET = (0.0, 0.0)
+"""The offset of this node's clock from itself."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Responses:
+    """The outcome of the latest survey for the members that are live now, by ID."""
+
+    own: Report
+    reports: dict[str, Report]
+    """Includes this node's."""
+    outdated: set[str]
+    """Members whose version is too old to report."""
+    silent: set[str]
+
+    @classmethod
+    def collect(cls, survey: Survey, live: Sequence[MemberView], own_id: str, own: Report) -> Self:
+        """Sort the live members by how they responded."""
+        peers = [member for member in live if not member.is_local]
+        # The survey is cached, so it says nothing about a process that has started since.
+        asked = [peer for peer in peers if survey.asked.get(peer.id) == peer.begun]
+        reports = {peer.id: survey.reports[peer.id] for peer in asked if peer.id in survey.reports}
+        reports[own_id] = own
+        outdated = survey.outdated & {peer.id for peer in asked}
+        # A member that has announced a restart is not expected to respond.
+        expected = {peer.id for peer in asked if peer.restarting_until is None}
+        return cls(own, reports, outdated, silent=expected - reports.keys() - outdated)
 
 
 class ClusterStatus:
@@ -50,46 +78,38 @@ class ClusterStatus:
 
     def assess(self, with_services: bool, *, has_acl: bool) -> Steps[StatusAnswer]:
         """Find the problems. Only the other members' reports come from the cache."""
-        facade, survey, own = self._facade, self.survey.latest, self._check_self()
-        members = yield from gather(facade.members.all())
+        survey = self.survey.latest
+        own = self._check_self()
+        members = yield from gather(self._facade.members.all())
         services = ServiceHealth()
         if with_services:
-            yield from services.read(facade.catalog)
-            for member in members:
-                if member.serf_status is Status.FAILED:
-                    services.add_lost(member.name, self._node.history.earlier_services.get(member.name, ()))
+            yield from self._read_services(services, members)
 
-        names, own_id = {member.id: member.name for member in members}, facade.members.local_id
+        own_id = self._facade.members.local_id
+        names = {member.id: member.name for member in members}
         live = [member for member in members if member.serf_status is Status.ALIVE]
-        asked = [one for one in live if survey.asked.get(one.id) == one.begun and not one.is_local]
-        reports = {one.id: survey.reports[one.id] for one in asked if one.id in survey.reports} | {own_id: own}
-        outdated = survey.outdated & {one.id for one in asked}
-        silent = {one.id for one in asked if one.restarting_until is None} - reports.keys() - outdated
-        by_name = {names[id]: reports[id] for id in sorted(reports)}  # oldest first, so that all nodes break ties alike
+        responses = _Responses.collect(survey, live, own_id, own)
+        # Oldest member first, so that all nodes break ties alike.
+        by_name = {names[id]: responses.reports[id] for id in sorted(responses.reports)}
         yield
 
-        findings: list[Finding] = []
-        is_shut_out = own.has(Kind.ISOLATED) or (own.has(Kind.NOT_JOINED) and bool(self._node.streams.refusals.latest))
-        has_conflict = own.has(Kind.ADDRESS_CONFLICT)
-        hears_nobody = len(reports) == 1 and not (outdated or own.paths or is_shut_out or has_conflict)
-        if hears_nobody and len(silent) >= (1 if self._node.completeness.cut_off_reason else PEERS_MIN):
-            summary = f"{names[own_id]} may be cut off from the cluster: no other member responded."
-            findings.append(Finding(Kind.ISOLATED, summary, (names[own_id],), is_critical=True))
-        elif not is_shut_out:  # otherwise everything else seems to be down
-            unexplained = set() if has_conflict or own.has(Kind.ADDRESS_UNREACHABLE) else silent
-            findings += diagnose_members(members, reports, unexplained, self._outages)
-            findings += yield from gather(services.findings())
-        unable_to_sync = {name for one in findings if one.kind in SYNC_OBSTACLES for name in one.members}
-        findings = [*_merge_problems(by_name, unable_to_sync), *findings]
+        faults = yield from self._find_faults(names[own_id], members, responses, services)
+        findings = [*_merge_problems(by_name, _unable_to_sync(faults)), *faults]
         yield
-        offsets = {names[id]: (0.0, 0.0) if id == own_id else survey.offsets[id] for id in reports}
+
+        offsets = {names[id]: NO_OFFSET if id == own_id else survey.offsets[id] for id in responses.reports}
         findings += compare_clocks(offsets)
-        findings += compare_versions(live, outdated)
+        findings += compare_versions(live, responses.outdated)
         findings += compare_settings(by_name)
         findings += compare_names(live, self._disputed_names())
-        statuses, states = Counter(member.status for member in members), services.counts()
-        findings = condense((yield from gather(map(services.add_consequences, findings))))
+        findings = yield from gather(map(services.add_consequences, findings))
+        findings = condense(findings)
+
         notes = list(self._notes(live, by_name, services))
+        if not with_services:
+            notes.append(SERVICES_HIDDEN)
+        statuses = Counter(member.status for member in members)
+        states = services.counts()
         return StatusAnswer(
             verdict=_verdict(findings),
             time=format_moment(wall_time()),
@@ -97,17 +117,53 @@ class ClusterStatus:
             members={status.value: statuses[status] for status in Status},
             services={state: states[state] for state in get_args(ServiceState)},
             findings=list(map(_finding_answer, findings)),
-            notes=notes if with_services else [*notes, SERVICES_HIDDEN],
-            asked=len(reports) + len(silent) + len(outdated),
-            responded=len(reports),
-            unresponsive=sorted(names[id] for id in silent),
-            outdated=sorted(names[id] for id in outdated),
+            notes=notes,
+            asked=len(responses.reports) + len(responses.silent) + len(responses.outdated),
+            responded=len(responses.reports),
+            unresponsive=sorted(names[id] for id in responses.silent),
+            outdated=sorted(names[id] for id in responses.outdated),
             security={
                 "acl": has_acl,
                 "tls": self._node.config.uses_tls,
                 "operator_key": self._node.config.revocation_operator_key is not None,
             },
         )
+
+    def _read_services(self, services: ServiceHealth, members: Sequence[MemberView]) -> Steps[None]:
+        yield from services.read(self._facade.catalog)
+        # The catalog lacks the services of a member that failed before this node started, but the journal has them.
+        for member in members:
+            if member.serf_status is Status.FAILED:
+                services.add_lost(member.name, self._node.history.earlier_services.get(member.name, ()))
+
+    def _find_faults(
+        self, own_name: str, members: Sequence[MemberView], responses: _Responses, services: ServiceHealth
+    ) -> Steps[list[Finding]]:
+        """Diagnose the members and services, unless a fault at this node makes them all seem to be down."""
+        own = responses.own
+        was_rejected = own.has(Kind.NOT_JOINED) and bool(self._node.streams.refusals.latest)
+        if own.has(Kind.ISOLATED) or was_rejected:
+            return []  # this node's own report is a finding already
+        if self._may_be_cut_off(responses):
+            summary = f"{own_name} may be cut off from the cluster: no other member responded."
+            return [Finding(Kind.ISOLATED, summary, (own_name,), is_critical=True)]
+
+        # Responses go to this node's advertised address. If that is wrong, silence says nothing about the others.
+        has_bad_address = own.has(Kind.ADDRESS_CONFLICT) or own.has(Kind.ADDRESS_UNREACHABLE)
+        unexplained = set() if has_bad_address else responses.silent
+        findings = list(diagnose_members(members, responses.reports, unexplained, self._outages))
+        findings += yield from gather(services.findings())
+        return findings
+
+    def _may_be_cut_off(self, responses: _Responses) -> bool:
+        """Return whether the survey's silence points at this node, which has not noticed any fault itself."""
+        has_heard_a_peer = len(responses.reports) > 1 or bool(responses.outdated)
+        has_other_explanation = bool(responses.own.paths) or responses.own.has(Kind.ADDRESS_CONFLICT)
+        if has_heard_a_peer or has_other_explanation:
+            return False
+        # A single silent peer may simply be down, unless this node already doubts its own connection.
+        silent_min = 1 if self._node.completeness.cut_off_reason else PEERS_MIN
+        return len(responses.silent) >= silent_min
 
     def _disputed_names(self) -> dict[str, str]:
         membership = self._node.membership
@@ -152,11 +208,17 @@ def _finding_answer(finding: Finding) -> FindingAnswer:
     )
 
 
+def _unable_to_sync(findings: Sequence[Finding]) -> set[str]:
+    obstacles = [finding for finding in findings if finding.kind in SYNC_OBSTACLES]
+    return {name for finding in obstacles for name in finding.members}
+
+
 def _merge_problems(reports: Mapping[str, Report], unable_to_sync: set[str]) -> Iterator[Finding]:
     reporters: defaultdict[Problem, set[str]] = defaultdict(set)
     for name, report in reports.items():
         for problem in report.problems:
-            if problem.kind != Kind.NOT_SYNCED or name not in unable_to_sync:
+            is_consequence = problem.kind == Kind.NOT_SYNCED and name in unable_to_sync
+            if not is_consequence:
                 reporters[problem].add(name)
     for problem, names in reporters.items():
         summary = f"{list_names(names)}: {problem.text}."

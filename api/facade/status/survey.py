@@ -88,16 +88,21 @@ class Surveyor:
                 self._fresh_until = trio.current_time() + cache_time_s(len(self.latest.asked))
 
     async def _ask(self) -> Survey:
-        node, survey, ids = self._node, Survey(), {}
+        node = self._node
+        survey = Survey()
+        ids = {}
         for member in node.membership:
             if member.is_live:
                 name, id = identify(node.membership, member.id)
-                ids[name], survey.asked[id] = id, member.record.begun
+                ids[name] = id
+                survey.asked[id] = member.record.begun
         needed_s = max(TIMEOUT_S, TIMEOUT_PER_MEMBER_S * len(ids), node.engine.context.settings.probe_timeout_s)
-        timeout_s, sent_at = min(needed_s, TIMEOUT_S_MAX), wall_time()
+        timeout_s = min(needed_s, TIMEOUT_S_MAX)
+        sent_at = wall_time()
         # The outer limit only applies if the engine has stopped, or has postponed its timers after a stall.
         with trio.move_on_after(TIMEOUT_S_MAX + 1), node.query(QUERY_NAME, timeout=timeout_s) as results:
-            deadline, unverified = trio.current_time() + timeout_s, []
+            deadline = trio.current_time() + timeout_s
+            unverified = []
             async for result in results:
                 if isinstance(result, QueryResponse):
                     unverified.append(result.member_id)
