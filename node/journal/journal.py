@@ -90,7 +90,8 @@ class Journal:
             self._queue.append(seen)
         else:
             self.dropped_count += 1
-            now, text = wall_time(), f"dropped {budget.kind} entries that could not be written in time"
+            now = wall_time()
+            text = f"dropped {budget.kind} entries that could not be written in time"
             since = self._gaps[budget].at if budget in self._gaps else now
             self._gaps[budget] = Entry(AGENT, since, "journal-gap", self._node_name, text, until=now)
         if budget in _URGENT or len(self._queue) > SPOOLED_MAX:
@@ -248,8 +249,13 @@ class Journal:
         self._capacity_deadline = inf
 
     async def _write(self, stopped_at: float | None) -> None:
-        batch, counts, gaps, settled = self._queue.copy(), self._counts.copy(), self._gaps.copy(), self._settled
-        retention, now, uptime_s = self._retention(), wall_time(), self._uptime_s()
+        batch = self._queue.copy()
+        counts = self._counts.copy()
+        gaps = self._gaps.copy()
+        settled = self._settled
+        retention = self._retention()
+        now = wall_time()
+        uptime_s = self._uptime_s()
 
         def write(tables: Tables) -> dict[str, list[str]]:
             earlier = self.earlier_services
@@ -258,7 +264,9 @@ class Journal:
             else:
                 spool = self.file.spool
                 spool.create()
-                spooled, spooled_stop = spool.read(), spool.read_stop()  # before SQLite takes a lock
+                # Read the spool before SQLite takes a lock.
+                spooled = spool.read()
+                spooled_stop = spool.read_stop()
                 tables.advance_clock(uptime_s - self._written_at)
                 tables.observe(spooled, retention)
                 if spooled_stop is not None:
@@ -277,7 +285,8 @@ class Journal:
             return earlier
 
         self.earlier_services = await self.file.transact(write)
-        self._is_start_written, self._written_at = True, uptime_s
+        self._is_start_written = True
+        self._written_at = uptime_s
         del self._queue[: len(batch)]
         self._counts -= counts
         self._gaps = {budget: gap for budget, gap in self._gaps.items() if gap is not gaps.get(budget)}

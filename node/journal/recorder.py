@@ -17,11 +17,13 @@ from shoal.node.runtime.host import wall_time
 from shoal.node.storage.services import Edit
 from shoal.node.transport.driver import Driver, MembersChanged, Rejected
 from shoal.node.view.completeness import Completeness
+from shoal.node.view.entry import ListEntry
 from shoal.node.view.member_list import MemberList
 from shoal.protocol.address import format_host_port
 from shoal.protocol.catalog.check import SERF_HEALTH_ID, CheckStatus, is_pending_id, maintenance_reason
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind, OthersDropped
+from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.values.evidence import NOTES, Cause
 from shoal.protocol.ulid import MemberId, format_ulid
 
@@ -151,7 +153,8 @@ class Recorder:
                 id = self._gone.pop()
                 found = self._list.get(id)
                 if found is not None and (kind := _GONE.get(found.status)) and id != self._engine.context.own_id:
-                    one, name = found.member, self._list.shown_name(found.member)
+                    one = found.member
+                    name = self._list.shown_name(found.member)
                     change = Change(kind, id, name, one.address, one.incarnation, found.status, found.since)
                     self._on_member(self._unix_time(found.since), change)
                 await trio.lowlevel.checkpoint()
@@ -193,45 +196,72 @@ class Recorder:
             self._on_check(event.at, change)
 
     def _on_member(self, at: float, change: Change) -> None:
-        kind, id = change.kind, format_ulid(change.id)
-        found, note = self._list.get(change.id), "" if change.evidence is None else change.evidence.note
+        kind = change.kind
+        found = self._list.get(change.id)
         member = None if found is None else found.member
-        if kind is ChangeKind.FAILED and change.evidence is None:
-            note = NOTES[Cause.LISTED_ACCUSED] if found and found.has_verdict else _MISSING
-        elif found is not None and found.member.listed_accused_incarnation == change.incarnation:
-            if kind is ChangeKind.SUSPECT:  # this node is only verifying an earlier failure
-                return
-            if kind is ChangeKind.FAILED:
-                at, note = self._unix_time(found.since), NOTES[Cause.LISTED_ACCUSED]
-        text, was_unreachable = _TEXTS[kind], change.id in self._unreachable
-        if kind is ChangeKind.FAILED and (doubt := self._doubt_about(change.id)):
-            text, note = "became unreachable", doubt
-            self._unreachable.add(change.id)
-        elif kind is ChangeKind.JOIN and was_unreachable:
-            text = "is reachable again"
-        elif kind is ChangeKind.LEAVE and change.cause is Cause.REPLACED:
-            text = "was replaced"
-        elif kind is ChangeKind.LEAVE and change.evidence is not None and change.evidence.by != change.id:
-            text = f"was marked as left by {self._name_of(change.evidence.by)}"
-        if kind is not ChangeKind.FAILED:
+
+        # If a member was already accused when this node learned of it, this node only verifies an earlier failure.
+        is_verifying = member is not None and member.listed_accused_incarnation == change.incarnation
+        if is_verifying and kind is ChangeKind.SUSPECT:
+            return
+
+        was_unreachable = change.id in self._unreachable
+        if kind is ChangeKind.FAILED:
+            at, note = self._date_failure(at, change, found, is_verifying=is_verifying)
+            text = _TEXTS[kind]
+            if doubt := self._doubt_about(change.id):
+                text = "became unreachable"
+                note = doubt
+                self._unreachable.add(change.id)
+        else:
+            text = self._describe(change, was_unreachable=was_unreachable)
+            note = "" if change.evidence is None else change.evidence.note
             self._unreachable.discard(change.id)
+
         entry = Entry(
             MEMBER,
             at,
             kind.value,
             change.name,
             f"{text} ({note})" if note else text,
-            id,
+            format_ulid(change.id),
             address=str(change.address),
             status="" if kind is ChangeKind.REAP else change.status.value,
             evidence=summarize(member, self._name_of) if member and kind in _ACCUSING else (),
         )
-        if id == self._own_id:
+        self._record_member(entry, kind, member, was_unreachable=was_unreachable)
+
+    def _date_failure(
+        self, at: float, change: Change, found: ListEntry | None, *, is_verifying: bool
+    ) -> tuple[float, str]:
+        """Return when a member failed, and a note on how this node knows."""
+        if change.evidence is None:  # it happened while this node was away
+            has_verdict = found is not None and found.has_verdict
+            return at, NOTES[Cause.LISTED_ACCUSED] if has_verdict else _MISSING
+        if is_verifying and found is not None:  # it failed when the cluster first accused it
+            return self._unix_time(found.since), NOTES[Cause.LISTED_ACCUSED]
+        return at, change.evidence.note
+
+    def _describe(self, change: Change, *, was_unreachable: bool) -> str:
+        """Return the text for any change but a failure."""
+        if change.kind is ChangeKind.JOIN and was_unreachable:
+            return "is reachable again"
+        if change.kind is ChangeKind.LEAVE:
+            if change.cause is Cause.REPLACED:
+                return "was replaced"
+            # A member that leaves of its own accord is the author of the evidence.
+            if change.evidence is not None and change.evidence.by != change.id:
+                return f"was marked as left by {self._name_of(change.evidence.by)}"
+        return _TEXTS[change.kind]
+
+    def _record_member(self, entry: Entry, kind: ChangeKind, member: Member | None, *, was_unreachable: bool) -> None:
+        if entry.id == self._own_id:  # this node's own changes are always news, so they bypass the baseline
             self._journal.record(Observation(entry._replace(previous=entry.status)))
-        else:
-            process = "" if member is None else f"{member.record.start:x}"
-            version = None if kind is ChangeKind.REAP else process
-            self._observe(entry, id, version, is_new=kind is ChangeKind.JOIN, was_unreachable=was_unreachable)
+            return
+        # The version identifies the process, so that the baseline can tell a restart from a repeated join.
+        process = "" if member is None else f"{member.record.start:x}"
+        version = None if kind is ChangeKind.REAP else process
+        self._observe(entry, entry.id, version, is_new=kind is ChangeKind.JOIN, was_unreachable=was_unreachable)
 
     def _doubt_about(self, id: MemberId) -> str:
         """Return why a member's failure may be this node's own, or an empty string."""
@@ -243,7 +273,8 @@ class Recorder:
         return "another member" if id is None else self._names.find(id) or format_ulid(id)
 
     def _on_service(self, at: float, change: ServiceChange) -> None:
-        kind, service = change.kind, change.service
+        kind = change.kind
+        service = change.service
         address = format_host_port(service.address, service.port) if service.port else service.address
         entry = Entry(SERVICE, at, kind.value, service.name, _TEXTS[kind], service.id, change.node, address=address)
         version = None if kind is ServiceChangeKind.DEREGISTERED else f"{crc32(service.encode()):x}"

@@ -116,7 +116,8 @@ class Tables:
         epochs: dict[int, int] = {}
         entries = []
         for seen in observations:
-            entry, key = seen.entry, keys.get(seen.subject, 0)
+            entry = seen.entry
+            key = keys.get(seen.subject, 0)
             known = baseline.pop(key, None)
             if seen.subject and seen.version is not None:
                 if known or free > 0 or entry.budget is MEMBER:
@@ -148,7 +149,8 @@ class Tables:
 
     def remove_missing(self, epoch: int, spared: Collection[str], now: float) -> None:
         """Record the disappearance of what has not been observed in this epoch, except on the `spared` nodes."""
-        condition, nodes = f"epoch != ? AND {_NODE} NOT IN (SELECT value FROM json_each(?))", _encode(list(spared))
+        condition = f"epoch != ? AND {_NODE} NOT IN (SELECT value FROM json_each(?))"
+        nodes = _encode(list(spared))
         selection = f"FROM baseline WHERE {condition} ORDER BY id LIMIT {CHUNK_MAX}"
         while missing := self._select(selection, epoch, nodes):
             self.add([describe_missing(Known(*body), now) for _, body in missing])
@@ -214,7 +216,8 @@ class Tables:
             if budget.kind in search.kinds
         }
         keys = sorted(chain(*found.values()), reverse=True)
-        shown, entries = set(keys[: search.limit]), {}
+        shown = set(keys[: search.limit])
+        entries = {}
         for budget, own in found.items():
             for key, body in self._select(f"FROM {budget.table} WHERE {_LISTED}", _encode([*shown.intersection(own)])):
                 entries[key] = {**body, "at": _time_of(key), "kind": budget.kind}

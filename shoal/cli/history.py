@@ -1,10 +1,11 @@
 """The `history` command."""
 
 import time
+from collections.abc import Iterator, Sequence
 
 import click
 
-from shoal.api.native.answers import JournalEntryAnswer
+from shoal.api.native.answers import JournalAnswer, JournalEntryAnswer
 from shoal.cli.completion import complete_members
 from shoal.cli.output import STATUS_STYLES, UNKNOWN, format_duration, print_json, print_text, read_time
 from shoal.cli.session import Session, agent_command
@@ -39,7 +40,18 @@ def history(session: Session, name: str, since: str, until: str, kinds: tuple[st
     """
     if limit is None:
         limit = 0 if since else 100
-    since, until = _as_timestamp(since), _as_timestamp(until)
+    answer = _search(session, name, _as_timestamp(since), _as_timestamp(until), kinds, limit)
+    if session.as_json:
+        print_json(answer)
+        return
+    oldest_first = answer["entries"][::-1]
+    _print_entries(oldest_first, shows_all_evidence=bool(name))
+    for note in _notes(answer, name, since, kinds):
+        print_text(escape(note), err=True)
+
+
+def _search(session: Session, name: str, since: str, until: str, kinds: tuple[str, ...], limit: int) -> JournalAnswer:
+    """Return the last page that was needed, with the entries of all pages. A `limit` of 0 means all."""
     entries: list[JournalEntryAnswer] = []
     cursor = None
     while True:
@@ -47,25 +59,31 @@ def history(session: Session, name: str, since: str, until: str, kinds: tuple[st
         page = session.client.search_journal(name, since=since, until=until, kinds=kinds, limit=count, cursor=cursor)
         entries += page["entries"]
         cursor = page["next"]
-        if cursor is None or not page["entries"] or 0 < limit <= len(entries):
-            break
-    if session.as_json:
-        print_json({**page, "entries": entries})
-        return
-    _print_entries(entries[::-1], shows_all_evidence=bool(name))
-    notes = []
-    if not entries or (name and all("until" in entry for entry in entries)):
-        notes.append(f"No matching entries. The journal goes back to {_local(page['whole_since'], '%Y-%m-%d %H:%M')}.")
-    elif cursor is not None:
-        notes.append("There are older entries: use --limit 0 to show all.")
+        is_last_page = cursor is None or not page["entries"]
+        has_enough = 0 < limit <= len(entries)
+        if is_last_page or has_enough:
+            return {**page, "entries": entries}
+
+
+def _notes(answer: JournalAnswer, name: str, since: str, kinds: tuple[str, ...]) -> Iterator[str]:
+    """Yield the reasons why the output may be incomplete."""
+    matches = answer["entries"]
+    if name:  # the periods without records are returned for every name
+        matches = [entry for entry in matches if "until" not in entry]
+    if not matches:
+        yield f"No matching entries. The journal goes back to {_local(answer['whole_since'], '%Y-%m-%d %H:%M')}."
+    elif answer["next"] is not None:
+        yield "There are older entries: use --limit 0 to show all."
     elif since:
-        notes.append(f"The journal is complete from {_local(page['whole_since'], '%Y-%m-%d %H:%M')} on.")
-    if not kinds and (hidden := [kind for kind in ("service", "check", "admin") if kind not in page["kinds"]]):
-        notes.append(f"Not shown without a token that may read them: {', '.join(hidden)} entries.")
-    if page["failure"]:
-        notes.append(f"Recent entries are missing: {page['failure']}")
-    for note in notes:
-        print_text(escape(note), err=True)
+        yield f"The journal is complete from {_local(answer['whole_since'], '%Y-%m-%d %H:%M')} on."
+
+    # Without --kind, the agent silently leaves out the kinds that the token may not read.
+    if not kinds:
+        hidden = [kind for kind in ("service", "check", "admin") if kind not in answer["kinds"]]
+        if hidden:
+            yield f"Not shown without a token that may read them: {', '.join(hidden)} entries."
+    if answer["failure"]:
+        yield f"Recent entries are missing: {answer['failure']}"
 
 
 def _as_timestamp(text: str) -> str:
@@ -84,18 +102,20 @@ def _as_timestamp(text: str) -> str:
         return text
 
 
-def _print_entries(entries: list[JournalEntryAnswer], *, shows_all_evidence: bool) -> None:
+def _print_entries(entries: Sequence[JournalEntryAnswer], *, shows_all_evidence: bool) -> None:
     """Print entries under their dates. Evidence is shown for failures, and optionally for suspicions too."""
     day = ""
     shown: dict[str, set[str]] = {}
     for entry in entries:
         if day != (day := _local(entry["time"], "%a %Y-%m-%d %Z")):
             click.secho(day, bold=True)
-        text, color = escape(_describe(entry)), STATUS_STYLES.get(entry.get("status", ""))
+        text = escape(_describe(entry))
+        color = STATUS_STYLES.get(entry.get("status", ""))
         text = click.style(text, fg=color) if color else text
         print_text(f"{_local(entry['time'], '%H:%M:%S')}  {escape(entry['kind']):<7}  {text}", TEXT_COLUMN)
         if shows_all_evidence or entry["event"] == "member-failed":
-            id, evidence = entry.get("id", ""), entry.get("evidence", ())
+            id = entry.get("id", "")
+            evidence = entry.get("evidence", ())
             for line in evidence:
                 if line not in shown.get(id, ()):  # a failure repeats the evidence of its suspicion
                     print_text(f"{'':{TEXT_COLUMN}}  {escape(line)}")
@@ -103,7 +123,8 @@ def _print_entries(entries: list[JournalEntryAnswer], *, shows_all_evidence: boo
 
 
 def _describe(entry: JournalEntryAnswer) -> str:
-    name, text = entry["name"], entry["text"]
+    name = entry["name"]
+    text = entry["text"]
     if entry["kind"] == "service" and entry.get("id", name) != name:
         name += f" ({entry['id']})"
     if "maintenance" in (entry.get("status"), entry.get("previous")):

@@ -36,7 +36,8 @@ def status(session: Session) -> None:
 
 
 def _print_status(answer: StatusAnswer) -> None:
-    count, verdict = len(answer["findings"]), answer["verdict"]
+    count = len(answer["findings"])
+    verdict = answer["verdict"]
     problems = f"{count or 'no'} problem{'' if count == 1 else 's'}"
     painted = click.style(escape(verdict), fg=VERDICT_COLORS.get(verdict), bold=True)
     print_text(f"The cluster is {painted}: {escape(answer['node'])} found {problems}.")
