@@ -188,13 +188,15 @@ class AsyncNodes(_BaseNodes[N]):
         sleep: Callable[[float], Awaitable[None]],
     ) -> None:
         super().__init__(stack, size, settings)
-        self._start, self._sleep = start, sleep
+        self._start = start
+        self._sleep = sleep
         self._stops: dict[N, Stop] = {}
 
     async def add(self, **settings: Unpack[Given]) -> N:
         """Start a node and wait until it has joined, as `Nodes.add` does."""
         node, stop = await self._start(self._configure_new(settings))
-        self._nodes[node.config.name], self._stops[node] = node, stop
+        self._nodes[node.config.name] = node
+        self._stops[node] = stop
         for delay_s in self._poll_joined():
             await self._sleep(delay_s)
         return node
@@ -277,7 +279,8 @@ async def trio_cluster(size: int = 3, **settings: Unpack[Given]) -> AsyncIterato
 
 
 async def _run_node(config: Config, task_status: trio.TaskStatus[tuple[Node, Stop]]) -> None:
-    stopping, stopped = trio.Event(), trio.Event()
+    stopping = trio.Event()
+    stopped = trio.Event()
 
     async def stop() -> None:
         stopping.set()

@@ -58,7 +58,8 @@ class EventRoutes(Handlers):
     def list(self, request: Request) -> Steps[Response]:
         """List the last 256 user events, oldest first. The request blocks only while `index` equals the list's."""
         options = read_block_options(self._facade.catalog, request.query())
-        name, bus = options.query.first("name"), self._facade.events
+        name = options.query.first("name")
+        bus = self._facade.events
         recent = self._facade.messaging.recent(LISTED_MAX) if self._access.shows(request) else ()
         events = [
             event

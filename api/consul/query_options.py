@@ -64,7 +64,8 @@ def read_block_options(catalog: CatalogView, query: Query) -> Options:
         InvalidRequest: for a malformed index or wait, or conflicting consistency modes.
         Problem: 500 for an unknown datacenter.
     """
-    index, wait_s = query.read("index", parse_index, 0, "Invalid index"), read_wait_s(query)
+    index = query.read("index", parse_index, 0, "Invalid index")
+    wait_s = read_wait_s(query)
     if query.first("stale") is not None and query.first("consistent") is not None:
         raise InvalidRequest("Cannot specify ?stale with ?consistent, conflicting semantics.")
     datacenter = read_datacenter(catalog, query)

@@ -61,11 +61,16 @@ CONVERTERS: Final = {"rest": Rest, "rest_of_service": RestOfService, "rest_of_in
 
 def consul_blueprint(facade: Facade, access: Access, counter: RequestCounter) -> Blueprint:
     """Return the dialect's routes, with its validation hook. The app must have the `CONVERTERS`."""
-    agent, maintenance = AgentRoutes(facade, access, counter), MaintenanceRoutes(facade, access)
-    services, checks = ServiceRoutes(facade, access), CheckRoutes(facade, access)
-    catalog, external = CatalogRoutes(facade, access), ExternalRoutes(facade, access)
-    health, local_health = HealthRoutes(facade, access), LocalHealthRoutes(facade, access)
-    coordinates, status = CoordinateRoutes(facade, access), StatusRoutes(facade, access)
+    agent = AgentRoutes(facade, access, counter)
+    maintenance = MaintenanceRoutes(facade, access)
+    services = ServiceRoutes(facade, access)
+    checks = CheckRoutes(facade, access)
+    catalog = CatalogRoutes(facade, access)
+    external = ExternalRoutes(facade, access)
+    health = HealthRoutes(facade, access)
+    local_health = LocalHealthRoutes(facade, access)
+    coordinates = CoordinateRoutes(facade, access)
+    status = StatusRoutes(facade, access)
     events = EventRoutes(facade, access)
     blocking = Lister(facade, access).handler
     routes: tuple[Route, ...] = (

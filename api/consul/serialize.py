@@ -62,7 +62,8 @@ def indexed_service_shape(service: Indexed[Service]) -> ConsulService:
 
 def check_shape(listed: ListedCheck) -> ConsulCheck:
     """Serialize a check. The indexes are zero unless it comes from the catalog."""
-    check, service = listed.check, listed.service
+    check = listed.check
+    service = listed.service
     return {
         "Node": listed.node,
         "CheckID": check.id,

@@ -75,7 +75,9 @@ class Stubs(Handlers):
 
     def routes(self) -> Iterator[Route]:
         """Yield a route for each row. The summaries appear in the API reference."""
-        store, mesh, nothing = self._empty_store, self._empty_mesh, self._empty_store("Return an empty list.")
+        store = self._empty_store
+        mesh = self._empty_mesh
+        nothing = self._empty_store("Return an empty list.")
         mesh_off = _reject(CONNECT_OFF, 500, "Shoal has no service mesh")
         no_entries = mesh(
             "Return an empty list, as for a service without instances. Blocking queries still wait.", ENTRY
@@ -138,7 +140,8 @@ class Stubs(Handlers):
 
         @operation(None, *query, answer=Empty)
         def plan(request: Request, name: str = "") -> Plan:
-            catalog, given = self._facade.catalog, request.query()
+            catalog = self._facade.catalog
+            given = request.query()
             options = read_options(catalog, schema, given) if schema else read_block_options(catalog, given)
             result: Any = lookup(path_parameter(name, request), given) or []
             return Listing((), (), lambda _: result, result), options
@@ -195,7 +198,8 @@ class Stubs(Handlers):
         """Report whether one service may connect to another: always true without `--acl`, and always false with it."""
         query = read_block_options(self._facade.catalog, request.query()).query
         kind = query.first("source-type") or "consul"
-        [source], [destination] = _required(query, "source"), _required(query, "destination")
+        [source] = _required(query, "source")
+        [destination] = _required(query, "destination")
         if kind != "consul":
             raise failed(f"unsupported SourceType: {quote(kind)}")
         _check_service_name(source, "source")

@@ -87,7 +87,8 @@ def parse_query(packet: bytes) -> Query | None:
 
 def _find_name_end(packet: bytes) -> int:
     """Return the offset after the question's name, or 0 if it is invalid. The first name has nothing to point to."""
-    at, limit = HEADER.size, min(len(packet), HEADER.size + NAME_SIZE_MAX)
+    at = HEADER.size
+    limit = min(len(packet), HEADER.size + NAME_SIZE_MAX)
     while at < limit and (size := packet[at]) <= LABEL_SIZE_MAX:
         at += 1 + size
         if not size:

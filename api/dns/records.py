@@ -61,7 +61,8 @@ def encode_name(labels: Labels) -> bytes:
 
 def decode_name(wire: bytes) -> Labels:
     """Return the labels of a valid, uncompressed name."""
-    labels, at = [], 0
+    labels = []
+    at = 0
     while size := wire[at]:
         labels.append(wire[at + 1 : at + 1 + size].decode(errors="replace"))
         at += 1 + size

@@ -144,7 +144,8 @@ class Responder:
         if (answer := self._cached(query)) is not None:  # an earlier job in the queue had the same question
             return answer
         self.stats.cache_misses += 1
-        sources, newest = Sources(), self._catalog.newest
+        sources = Sources()
+        newest = self._catalog.newest
         answer = yield from self._zone.answer(query.name, query.type, sources)
         if sources.is_cacheable:
             records = (*answer.aliases, *answer.records, *answer.authority)

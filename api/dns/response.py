@@ -75,7 +75,8 @@ class _Body:
     def add(self, record: Record) -> bool:
         """Add a record if it fits."""
         wire, target, glue = record
-        size, end = len(wire), self._offset + len(wire)
+        size = len(wire)
+        end = self._offset + len(wire)
         if glue and target not in self._targets:
             owner = self._compress(target, end - len(target))
             additional = [owner + one for one in glue]
@@ -95,7 +96,8 @@ class _Body:
     def _compress(self, target: bytes, offset: int) -> bytes:
         if offset <= POINTER_MAX:
             return pointer(offset)
-        label, parent = target[: 1 + target[0]], target[1 + target[0] :]
+        label = target[: 1 + target[0]]
+        parent = target[1 + target[0] :]
         return label + self._parents.get(parent, parent)
 
 

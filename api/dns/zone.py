@@ -117,9 +117,11 @@ class Zone:
                 return Answer(Rcode.SERVFAIL)
             return Answer(Rcode.NXDOMAIN, authority=(self._soa(lookup.domain),))
         aliases: list[Record] = []
-        end, visited = HEADER.size + len(wire_name) + 4, {name}
+        end = HEADER.size + len(wire_name) + 4
+        visited = {name}
         while found.alias:
-            name, target = found.alias, encode_name(found.alias)
+            name = found.alias
+            target = encode_name(found.alias)
             aliases.append(Record(encode_record(lookup.owner, CNAME, found.ttl, target)))
             end += len(aliases[-1].wire)
             if type not in (CNAME, ANY) and not self.domain_of(name):
@@ -186,7 +188,8 @@ class Zone:
         return node if node is not None and node.name.lower() == name else None
 
     def _find_node(self, name: NodeName, lookup: _Lookup) -> Steps[_Found | None]:
-        node, ttl = self._node(name.node), self._options.node_ttl
+        node = self._node(name.node)
+        ttl = self._options.node_ttl
         if node is None or node.datacenter.lower() != name.datacenter:
             for other in self._catalog.nodes_under(name.node):
                 if other.datacenter.lower() == name.datacenter:
@@ -278,12 +281,14 @@ class Zone:
         alias_glue: dict[Labels, tuple[bytes, ...]] = {}
         for instance, own in located:
             yield
-            node, service = instance.node, instance.service.value
+            node = instance.node
+            service = instance.service.value
             host = (own or node_host(node)).for_type(SRV)
             if host.alias:
                 if host.alias not in alias_glue:
                     alias_glue[host.alias] = yield from self._alias_glue(host.alias, lookup.sources)
-                target, glue = encode_name(host.alias), alias_glue[host.alias]
+                target = encode_name(host.alias)
+                glue = alias_glue[host.alias]
             elif host.addresses:
                 if own is None:
                     target, addresses = self._node_target(node, host, lookup.domain)

@@ -113,7 +113,8 @@ class CatalogView:
         source = self.node(name)
         if source is None or source.coordinate is None:
             return None
-        own_id, origin = source.member_id, source.coordinate
+        own_id = source.member_id
+        origin = source.coordinate
 
         def measure(node: CatalogNode) -> float:
             if node.member_id == own_id:  # its height would count twice, and another node could seem nearer
@@ -209,7 +210,8 @@ class CatalogView:
 
     def local_checks(self) -> dict[str, ListedCheck]:
         """Return the checks that are registered on this node by ID, including maintenance checks."""
-        name, registry = self._node.membership.shown_name(self._node.local), self._node.services
+        name = self._node.membership.shown_name(self._node.local)
+        registry = self._node.services
         return {
             id: ListedCheck(check, name, registry.service(check.service_id)) for id, check in registry.checks().items()
         }

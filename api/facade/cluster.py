@@ -54,7 +54,8 @@ class ClusterOperations:
         Raises:
             TimeoutError: with the reason.
         """
-        node, config = self._node, self._node.config
+        node = self._node
+        config = self._node.config
         if not (config.join or config.discover or config.join_token or config.join_token_file or node.knows_anybody):
             return
         with trio.move_on_after(timeout_s) as scope:

@@ -68,7 +68,8 @@ class Keys:
     async def apply_statement(self, statement: bytes, force: bool) -> KeyAnswer | str:
         """Apply a change signed with the operator key; return the key, or its ID if the change retired it."""
         change = await self._keys.apply_statement(statement, force=force)
-        key_id, verb = change.key_id, change.step.name.lower()
+        key_id = change.key_id
+        verb = change.step.name.lower()
         await self._record(f"key-{verb}", key_id.hex(), f"had a key change applied that the operator signed: {verb}")
         return self._view(key_id) if key_id in self._keys.keyring.key_ids else key_id.hex()
 

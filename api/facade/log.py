@@ -43,7 +43,8 @@ _MARK_WIDTH: Final = len("[ERROR] ")
 
 def attach_to_log(handler: logging.Handler) -> ExitStack:
     """Pass the records of all the node's loggers to a handler, until the result is closed."""
-    logger, attachment = logging.getLogger("shoal"), ExitStack()
+    logger = logging.getLogger("shoal")
+    attachment = ExitStack()
     logger.addHandler(handler)
     attachment.callback(logger.removeHandler, handler)
     return attachment

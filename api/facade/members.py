@@ -152,7 +152,9 @@ class Members:
         return membership.generation, None if version is None else membership.changed_since(version)
 
     def _view(self, entry: ListEntry) -> MemberView:
-        node, member, record = self._node, entry.member, entry.member.record
+        node = self._node
+        member = entry.member
+        record = entry.member.record
         back_by = node.engine.restarts.deadline(member.id)
         return MemberView(
             id=format_ulid(member.id),

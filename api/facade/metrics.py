@@ -205,7 +205,8 @@ def _license(node: Node) -> tuple[Metric, ...]:
 
 
 def _engine(node: Node) -> tuple[Metric, ...]:
-    counters, lateness = node.engine.counters, node.driver.lateness
+    counters = node.engine.counters
+    lateness = node.driver.lateness
     return (
         histogram(
             "shoal_probe_rtt_seconds",
@@ -295,7 +296,8 @@ def _engine(node: Node) -> tuple[Metric, ...]:
 
 
 def _user_events(node: Node) -> tuple[Metric, ...]:
-    events, counters = node.messaging.events, node.engine.counters
+    events = node.messaging.events
+    counters = node.engine.counters
     segments = {
         "sent": counters.segments_sent,
         "received": counters.segments_received,
@@ -326,7 +328,8 @@ def _user_events(node: Node) -> tuple[Metric, ...]:
 
 
 def _unicast(node: Node) -> tuple[Metric, ...]:
-    messaging, counters = node.messaging, node.engine.counters.unicast
+    messaging = node.messaging
+    counters = node.engine.counters.unicast
     queries = {
         "asked": counters.queries_started,
         "incomplete": counters.queries_incomplete,

@@ -36,7 +36,8 @@ def redact_record(record: logging.LogRecord) -> logging.LogRecord:
     """Return a record from `LogHistory` in a form that is safe to share."""
     if record.name in VERBATIM_LOGGERS:
         return record
-    redacted, fields = copy(record), getattr(record, FIELDS)
+    redacted = copy(record)
+    fields = getattr(record, FIELDS)
     redacted.msg = getattr(record, TEMPLATE)
     setattr(redacted, FIELDS, {key: MASK if key in MASKED_FIELDS else value for key, value in fields.items()})
     return redacted

@@ -12,7 +12,9 @@ OUTDATED_SHOWN = 5
 
 def read_stats(node: Node) -> dict[str, dict[str, str]]:
     """Return the statistics by group, all as text."""
-    context, counters, traffic = node.engine.context, node.engine.counters, node.driver.datagrams.traffic
+    context = node.engine.context
+    counters = node.engine.counters
+    traffic = node.driver.datagrams.traffic
     statuses = [member.status for member in node.membership]
     keyring = node.driver.keyring
     return {

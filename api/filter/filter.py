@@ -131,7 +131,8 @@ def _inside(kind: FieldKind, name: str, test: _Test, without_key: bool) -> _Test
 
 
 def _bind_test(match: Match, kind: FieldKind, spent: TimeSpent) -> _Test:
-    applied, value = match.operator, match.value or ""
+    applied = match.operator
+    value = match.value or ""
     if applied in _OPPOSITES:
         test = _bind_test(replace(match, operator=_OPPOSITES[applied]), kind, spent)
         return lambda actual: not test(actual)

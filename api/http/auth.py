@@ -155,7 +155,8 @@ class Access:
             return await handler(request, *parameters)
 
         def read(request: Request, *parameters: str) -> Any:
-            request.denial, request.is_hidden = None, False
+            request.denial = None
+            request.is_hidden = False
             try:
                 self._admit(declared, request, parameters)
             except Problem as denial:

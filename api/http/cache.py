@@ -61,7 +61,8 @@ class CachedListing:
 
     def response(self, is_pretty: bool, *variant: Hashable) -> Response | Steps[Response]:
         """Return the cached response, or the steps that build the current one."""
-        version, cached = self._version(), self._cached.get((is_pretty, variant))
+        version = self._version()
+        cached = self._cached.get((is_pretty, variant))
         return cached[1] if cached is not None and cached[0] == version else self._write(version, is_pretty, variant)
 
     def _write(self, version: object, is_pretty: bool, variant: tuple[Hashable, ...]) -> Steps[Response]:
@@ -83,7 +84,8 @@ class RecentResponse:
 
     def response(self, *variant: Hashable) -> Response:
         """Return `build(*variant)`, calling it only if the cached result is stale."""
-        version, now = self._version(), trio.current_time()
+        version = self._version()
+        now = trio.current_time()
         stale_at, response = self._cache.find(variant, version) or (now, None)
         if response is None or now >= stale_at:
             response = self._build(*variant)

@@ -65,7 +65,8 @@ def write_json(value: object, is_pretty: bool = False) -> Steps[bytes]:
 
 def _write_entries(out: BytesIO, whole: JsonList | JsonObject, margin: bytes) -> Steps[None]:
     """`margin` is the newline and indentation before the closing bracket; empty for compact JSON."""
-    is_object, keep = isinstance(whole, JsonObject), whole.keep
+    is_object = isinstance(whole, JsonObject)
+    keep = whole.keep
     inner = margin and margin + b" " * PRETTY_INDENT
     colon = b": " if margin else b":"
     out.write(b"{" if is_object else b"[")

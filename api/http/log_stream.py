@@ -40,7 +40,8 @@ class LogStreams:
         Raises:
             Problem: 429 if `LOG_STREAMS_MAX` streams are open.
         """
-        closing, is_allowed = request.closing, partial(self._access.allows, request, Scope.AGENT_READ)
+        closing = request.closing
+        is_allowed = partial(self._access.allows, request, Scope.AGENT_READ)
 
         async def chunks() -> AsyncIterator[bytes]:
             yield first

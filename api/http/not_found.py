@@ -152,7 +152,8 @@ class UnknownPaths:
         while parent and not (names := self._names_under(parent)):
             parent = parent.rpartition("/")[0]
         if not parent:
-            parent, names = "/v1", self._names_under("/v1")
+            parent = "/v1"
+            names = self._names_under("/v1")
         return f"no such path {quote_input(path or '/')}: the paths under {parent} are {', '.join(names)}"
 
     def _names_under(self, parent: str) -> Sequence[str]:

@@ -177,7 +177,8 @@ class HandlerRunner:
     async def _call_async(self, request: Request, handler: Handler) -> Response:
         async with self._slots:
             await yield_if_busy()  # decoding the largest body takes a tenth of a second
-            request.remote_slots, request.cancel_scope = self._remote_slots, trio.CancelScope()
+            request.remote_slots = self._remote_slots
+            request.cancel_scope = trio.CancelScope()
             client = request.scope.get("client")
             with request.cancel_scope, requested_via(f"{request.method} {request.rule}", client[0] if client else ""):
                 response: Response = await request.call(handler)
@@ -185,7 +186,8 @@ class HandlerRunner:
 
     async def _wait(self, request: Request, pending: MustWait, disconnect: Trigger) -> bool:
         """Wait for a blocking query, and return whether its client is still connected."""
-        began, is_woken = trio.current_time(), None
+        began = trio.current_time()
+        is_woken = None
         self._counter.waiting += 1
         try:
             async with cancel_when(disconnect):

@@ -65,11 +65,13 @@ def make_blueprint(name: str, routes: Iterable[Route], access: Access | None = N
 
 
 def _as_view(handler: Handler, access: Access | None) -> Callable[..., Any]:
-    is_async, declared = iscoroutinefunction(handler), operation_of(handler)
+    is_async = iscoroutinefunction(handler)
+    declared = operation_of(handler)
 
     @wraps(handler)
     async def view(**parameters: str) -> Response:
-        app, request = cast("LocalProxy[HttpApp]", quart.current_app)._get_current_object(), current_request()
+        app = cast("LocalProxy[HttpApp]", quart.current_app)._get_current_object()
+        request = current_request()
         request.drop_body()  # the handler has its own copy
         request.parsed.parameters = tuple(parameters.values())
         offer = request.parsed.scope.get("extensions", {}).get(REPLAY)
@@ -225,7 +227,8 @@ class HttpApp(QuartTrio):
         if isinstance(request.routing_exception, RequestRedirect):  # Quart does not pass this to error handlers
             return Response(b"", 308, TEXT_TYPE, (("Location", parsed.with_query(f"{parsed.path}/")),))
         if request.url_rule is not None:
-            parsed.rule, parsed.called_at = request.url_rule.rule, perf_counter()
+            parsed.rule = request.url_rule.rule
+            parsed.called_at = perf_counter()
         return await super().dispatch_request(request_context)
 
     async def make_response(self, result: Any) -> ResponseTypes:

@@ -263,7 +263,9 @@ class Request:
     def repeat(self) -> "Request":
         """Return a new request with the same head, sharing what has been parsed."""
         again = Request(self.scope)
-        again.rule, again.parameters, again._parsed = self.rule, self.parameters, self._parsed
+        again.rule = self.rule
+        again.parameters = self.parameters
+        again._parsed = self._parsed
         return again
 
     def call(self, handler: Callable[..., Any]) -> Any:

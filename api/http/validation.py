@@ -125,12 +125,14 @@ class RequestValidator:
         for name, value in scope["headers"]:
             is_conflict = name in _SENDER_HEADERS and headers.get(name, value) != value
             headers[name] = b"more than one" if is_conflict else value
-        path, query = _read_path(scope["raw_path"]), scope["query_string"]
+        path = _read_path(scope["raw_path"])
+        query = scope["query_string"]
         if len(query) > QUERY_SIZE_MAX:
             raise Problem(414, "QUERY_TOO_LONG", f"query too long: {len(query)} bytes (the limit is {QUERY_SIZE_MAX})")
         if path != scope["raw_path"]:  # the host in an absolute target overrides the header
             headers[b"host"] = scope["raw_path"].partition(b"//")[2].partition(b"/")[0]
-            scope["raw_path"], scope["path"] = path, unquote(path.decode("ascii", "replace"))
+            scope["raw_path"] = path
+            scope["path"] = unquote(path.decode("ascii", "replace"))
         if scope["path"].startswith("//") and not path.startswith(b"//"):  # the router would ignore the extra slash
             raise Problem(404, "NOT_FOUND", "the path begins with an encoded slash: remove it")
         is_plain = b"//" not in path and b"/." not in path
@@ -188,7 +190,9 @@ def _check_writer(headers: dict[bytes, bytes]) -> str | None:
     A GET for an image or a link has no Origin, a page can suppress Referer, and browsers send Sec-Fetch-Site only over
     HTTPS and to loopback. That leaves the User-Agent.
     """
-    origin, site, referer = headers.get(b"origin"), headers.get(b"sec-fetch-site"), headers.get(b"referer")
+    origin = headers.get(b"origin")
+    site = headers.get(b"sec-fetch-site")
+    referer = headers.get(b"referer")
     if b"sec-purpose" in headers:  # a prefetch can have Sec-Fetch-Site: none without any action by the user
         return "a browser's prefetch cannot change state"
     if site is not None and site.strip().lower() not in _OWN_SITES:

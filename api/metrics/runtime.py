@@ -29,7 +29,8 @@ def with_node_stats(groups: dict[str, dict[str, str]], facade: Facade) -> dict[s
 
 def runtime_group() -> dict[str, str]:
     """Describe the machine and the interpreter."""
-    count, machine = str(os.cpu_count() or 1), platform.machine()
+    count = str(os.cpu_count() or 1)
+    machine = platform.machine()
     return {
         "kernel.name": platform.system().lower(),
         "arch": GO_ARCHITECTURES.get(machine, machine),
@@ -52,7 +53,8 @@ def raft_group() -> dict[str, str]:
 
 def serf_group(facade: Facade) -> dict[str, str]:
     """Return the member counts, with zeros for the Serf features that Shoal lacks."""
-    counts, sync = facade.members.overview().counts, facade.catalog.sync
+    counts = facade.members.overview().counts
+    sync = facade.catalog.sync
     return {
         "members": str(sum(counts.values())),
         "failed": str(counts[Status.FAILED]),

@@ -84,7 +84,8 @@ class ClusterRoutes(Handlers):
     @operation(Scope.NODE_READ, STATUS, NAME, MEMBER_TAG, PRETTY, answer=MembersAnswer, is_discovery=True)
     def members(self, request: Request) -> Steps[Response]:
         """List the members. To follow later changes, start an event stream at the returned `index`."""
-        facade, query = self._facade, request.query()
+        facade = self._facade
+        query = request.query()
         is_wanted = read_filter(query)
         fields: dict[str, object] = {
             "cluster_id": facade.cluster_id,

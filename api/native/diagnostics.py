@@ -59,7 +59,8 @@ class DiagnosticRoutes(Handlers):
         The members' reports are cached for at least five seconds. Services are included if the token also has
         `service:read`.
         """
-        facade, is_pretty = self._facade, request.query().is_pretty
+        facade = self._facade
+        is_pretty = request.query().is_pretty
         if facade.status.survey.is_stale and not request.waited_s:
             raise MustWait(facade.status.survey.refresh, inf)  # the survey has its own timeout
         with_services = self._access.allows(request, Scope.SERVICE_READ)
@@ -70,7 +71,8 @@ class DiagnosticRoutes(Handlers):
     async def logs(self, request: Request) -> Response:
         """Stream this node's log as server-sent events. Nothing below the node's own log level is available."""
         query = request.query()
-        level, count = _read_level(query.first("level") or "debug"), _read_count(query.first("lines") or "0")
+        level = _read_level(query.first("level") or "debug")
+        count = _read_count(query.first("lines") or "0")
         follows = query.first("follow") is None or query.flag("follow")
         if request.method == "HEAD":
             return Response(b"", 200, EVENTS_TYPE)

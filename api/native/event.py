@@ -110,9 +110,13 @@ class EventRoutes(Handlers):
     )
     async def stream(self, request: Request) -> Response:
         """Stream changes to members, services and checks, and user events, as server-sent events."""
-        query, bus, messaging = request.query(), self._facade.events, self._facade.messaging
-        kinds, scopes = _kinds(request), _scopes(request)
-        name, replay = query.first("name") or None, query.flag("replay")
+        query = request.query()
+        bus = self._facade.events
+        messaging = self._facade.messaging
+        kinds = _kinds(request)
+        scopes = _scopes(request)
+        name = query.first("name") or None
+        replay = query.flag("replay")
         if replay and kinds != USER:
             raise InvalidRequest("replay requires kind=user and no other kind: use index=0 to replay other kinds")
         given = filter(None, (query.first("index"), request.headers().get("Last-Event-ID")))
@@ -139,7 +143,8 @@ class EventRoutes(Handlers):
     @operation(Scope.NODE_READ, SINCE, PRETTY, answer=HistoryAnswer)
     def history(self, request: Request) -> Steps[Response]:
         """List recent membership changes, by default for the last hour. The node retains about 4,000."""
-        query, bus = request.query(), self._facade.events
+        query = request.query()
+        bus = self._facade.events
         events = JsonList(Raw(_event_json(event)) for event in bus.after(read_moment(query.first("since") or "1h")))
         fields = {"whole_since": format_moment(bus.whole_since()), "index": bus.index, "events": events}
         return write_response(JsonObject(fields.items()), query.is_pretty)
@@ -203,7 +208,8 @@ def _event_text(event: Event) -> bytes:
 
 def event_answer(event: Event) -> AnyEventAnswer:
     """Serialize an event."""
-    change, kind = event.change, event.change.kind.value
+    change = event.change
+    kind = event.change.kind.value
     header: EventHeader = {"index": event.index, "time": format_moment(event.at), "at": event.at}
     if isinstance(change, UserEvent):
         return {
@@ -218,7 +224,8 @@ def event_answer(event: Event) -> AnyEventAnswer:
             "coalesce": change.coalesce,
         }
     if isinstance(change, EventsLost):
-        sender, sender_id = change.sender, change.sender_id
+        sender = change.sender
+        sender_id = change.sender_id
         return {**header, "event": "user-lost", "sender": sender, "sender_id": sender_id, "count": change.count}
     if isinstance(change, ServiceChange):
         return {**header, "event": kind, **service_fields(change)}

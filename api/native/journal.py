@@ -54,7 +54,8 @@ class JournalRoutes(Handlers):
     @operation(Scope.NODE_READ, *PARAMETERS, PRETTY, answer=JournalAnswer, scopes=_scopes)
     async def search(self, request: Request) -> Response:
         """List what this node has recorded on disk, newest first: changes, administrative actions and downtime."""
-        query, journal = request.query(), self._facade.journal
+        query = request.query()
+        journal = self._facade.journal
         search = read_search(query.first, self._allowed_kinds(request))
         if not self._searches.value:
             message = "too many searches of the journal are waiting: try again later"

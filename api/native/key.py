@@ -57,7 +57,8 @@ class KeyRoutes(Handlers):
         """Apply a signed change of keys."""
         if body.key is not None or body.statement is None:
             raise InvalidRequest("pass either key or statement")
-        statement, force = _read_base64(body.statement, "statement"), request.query().flag("force")
+        statement = _read_base64(body.statement, "statement")
+        force = request.query().flag("force")
         key = await self._facade.keys.apply_statement(statement, force)
         return json_response(request, {"retired": key} if isinstance(key, str) else key)
 

@@ -37,7 +37,8 @@ class LookupRoutes(Handlers):
         query = request.query()
         if not (to := query.first("to")):
             raise InvalidRequest("the parameter `to` is required: pass a member's name or ID")
-        source, target = self._find_live(query.first("from") or self._facade.members.local_id), self._find_live(to)
+        source = self._find_live(query.first("from") or self._facade.members.local_id)
+        target = self._find_live(to)
         rtt_s, method = estimate_round_trip(source, target) or (None, None)
         answer: RoundTripAnswer = {
             "source": reference_answer(source),
@@ -64,9 +65,11 @@ class LookupRoutes(Handlers):
         query = request.query()
         if (key := query.first("key")) is None:
             raise InvalidRequest("the parameter `key` is required")
-        tags, weight_tag = _read_tags(query.every("tag")), query.first("weight_tag") or ""
+        tags = _read_tags(query.every("tag"))
+        weight_tag = query.first("weight_tag") or ""
         best: MemberView | None = None
-        best_score, count = b"", 0
+        best_score = b""
+        count = 0
         for member in self._facade.members.all():
             if member.status in LIVE and tags <= member.tags.items():
                 count += 1

@@ -42,8 +42,11 @@ class MemberTexts:
                 (one, Raw(encode_json(member_answer(one, catalog.node_maintenance(one.id)))))
                 for one in self._facade.members.all()
             )
-            self._members, self._whole = members, Raw(b"[%b]" % b",".join([text for _, text in members]))
-            self._generation, self._made_at, self.agreeing = generation, trio.current_time(), agreeing
+            self._members = members
+            self._whole = Raw(b"[%b]" % b",".join([text for _, text in members]))
+            self._generation = generation
+            self._made_at = trio.current_time()
+            self.agreeing = agreeing
         if is_wanted is None and not is_pretty:
             return self._whole
         chosen = yield from gather(self._members, lambda pair: is_wanted is None or is_wanted(pair[0]))

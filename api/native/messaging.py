@@ -185,7 +185,8 @@ class MessagingRoutes(Handlers):
         """Send a direct message to one member, and wait until its node has acknowledged it."""
         body = read_body(request, MessageRequest)
         with request.waiting_for_nodes():
-            payload, timeout_s = body.content(), parse_field("timeout", parse_seconds, body.timeout)
+            payload = body.content()
+            timeout_s = parse_field("timeout", parse_seconds, body.timeout)
             await self._facade.messaging.send(body.to, payload, timeout=timeout_s)
         return json_response(request, answers.AcceptedAnswer(ok=True))
 

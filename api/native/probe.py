@@ -49,7 +49,8 @@ def probes_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
 def _health_answer(health: Health, code: str, request: Request) -> Response:
     answer: HealthAnswer = {"ok": health.ok}
     if not health.ok:
-        answer["error"], answer["code"] = health.reason, code
+        answer["error"] = health.reason
+        answer["code"] = code
     if health.warnings:
         answer["warnings"] = health.warnings
     return Response(encode_json(answer, request.query().is_pretty), 200 if health.ok else 503)

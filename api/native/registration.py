@@ -89,7 +89,8 @@ class RegistrationRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, PRETTY, body=MaintenanceChange, answer=RegistrationAnswer)
     async def set_maintenance(self, request: Request, service_id: str) -> Response:
         """Turn maintenance mode on or off for one of this node's services."""
-        change, service = read_body(request, MaintenanceChange), self._find(service_id)
+        change = read_body(request, MaintenanceChange)
+        service = self._find(service_id)
         try:
             await self._facade.services.set_maintenance(
                 service_id, enabled=change.enabled, reason=change.reason, token_id=request.token_id
@@ -101,7 +102,8 @@ class RegistrationRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, PRETTY, body=Heartbeat, answer=RegistrationAnswer)
     async def heartbeat(self, request: Request, service_id: str) -> Response:
         """Set the status of a service's TTL checks, and restart their timers."""
-        report, service = read_body(request, Heartbeat, Heartbeat()), self._find(service_id)
+        report = read_body(request, Heartbeat, Heartbeat())
+        service = self._find(service_id)
         ids = [one.check.id for one in self._checks().of_service(service) if one.check.kind is CheckKind.TTL]
         no_ttl = Problem(409, "NO_TTL_CHECK", f"the service {quote_input(service_id)} has no TTL check")
         if not ids:

@@ -25,20 +25,18 @@ from shoal.api.native.token import TokenRoutes
 
 def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) -> Blueprint:
     """Return the native routes. `access` reads tokens as the listener's dialect does."""
-    cluster, events, keys = (
-        ClusterRoutes(facade, access),
-        EventRoutes(facade, access, counter),
-        KeyRoutes(facade, access),
-    )
-    revocations, license = RevocationRoutes(facade, access), LicenseRoutes(facade, access)
-    tokens, sign_in, services = (
-        TokenRoutes(facade, access),
-        SignInRoutes(facade, access),
-        ServiceListRoutes(facade, access),
-    )
+    cluster = ClusterRoutes(facade, access)
+    events = EventRoutes(facade, access, counter)
+    keys = KeyRoutes(facade, access)
+    revocations = RevocationRoutes(facade, access)
+    license = LicenseRoutes(facade, access)
+    tokens = TokenRoutes(facade, access)
+    sign_in = SignInRoutes(facade, access)
+    services = ServiceListRoutes(facade, access)
     messaging = MessagingRoutes(facade, access, counter)
     registrations = RegistrationRoutes(facade, access)
-    lookup, diagnostics = LookupRoutes(facade, access), DiagnosticRoutes(facade, access)
+    lookup = LookupRoutes(facade, access)
+    diagnostics = DiagnosticRoutes(facade, access)
     join_tokens = JoinTokenRoutes(facade, access)
     routes = (
         ("/v1/cluster/identity", GET_HEAD, cluster.identity),

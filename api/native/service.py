@@ -75,7 +75,8 @@ class ServiceListRoutes(Handlers):
     @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=ServicesAnswer, is_discovery=True)
     def list(self, request: Request) -> Steps[Response]:
         """List the cluster's services, sorted by name."""
-        index, is_pretty = self._index_when_due(request, LIST_WATCHES), request.query().is_pretty
+        index = self._index_when_due(request, LIST_WATCHES)
+        is_pretty = request.query().is_pretty
         if is_pretty not in self._lists or self._lists[is_pretty][0] != index:
             response = yield from self._build(request, LIST_WATCHES, index, list_services(self._facade.catalog))
             self._lists[is_pretty] = (index, response)
@@ -141,7 +142,8 @@ class ServiceListRoutes(Handlers):
 
 
 def _write(request: Request, catalog: CatalogView, index: int, build: Steps[Fields]) -> Steps[Response]:
-    was_partial, is_pretty = catalog.sync.is_partial, request.query().is_pretty
+    was_partial = catalog.sync.is_partial
+    is_pretty = request.query().is_pretty
     fields = {"index": index, **(yield from build)}
     if NOTHING in fields.values():
         require_contact(request, catalog)
@@ -208,7 +210,8 @@ def list_nodes(catalog: CatalogView, is_detailed: bool) -> Steps[Fields]:
 
 
 def _node_summary(catalog: CatalogView, node: CatalogNode, is_detailed: bool) -> NodeHealthAnswer:
-    services, checks = catalog.services_of(node), catalog.checks_of(node)
+    services = catalog.services_of(node)
+    checks = catalog.checks_of(node)
     summary = _node_health(node, len(services), checks)
     if is_detailed:
         summary["service_names"] = {one.value.id: one.value.name for one in services}
@@ -222,7 +225,8 @@ def _node_summary(catalog: CatalogView, node: CatalogNode, is_detailed: bool) ->
 
 def show_node(catalog: CatalogView, node: CatalogNode, is_redacted: bool = False) -> Steps[Fields]:
     """Return a node with its checks and instances, all read in one step."""
-    services, listed = catalog.services_of(node), catalog.checks_of(node)
+    services = catalog.services_of(node)
+    listed = catalog.checks_of(node)
     checks = NodeChecks(redact_checks(listed, is_redacted))
     yield
     instances = (instance_answer(Instance(node, one, checks), checks.of_service(one.value)) for one in services)
@@ -248,7 +252,8 @@ def _node_health(node: CatalogNode, service_count: int, checks: Sequence[ListedC
 
 def instance_answer(instance: Instance, checks: Iterable[ListedCheck]) -> InstanceAnswer:
     """Return one instance with the given checks."""
-    node, service = instance.node, instance.service.value
+    node = instance.node
+    service = instance.service.value
     return {
         "node": node.name,
         "node_id": node.member_id,

@@ -87,7 +87,8 @@ def token_answer(held: HeldToken, now: float) -> TokenAnswer:
         "expired": held.has_expired(now),
     }
     if held.is_cluster:
-        answer["cluster"], answer["revoked"] = True, held.is_revoked
+        answer["cluster"] = True
+        answer["revoked"] = held.is_revoked
     elif held.is_revoked:
         answer["revoked"] = True
     return answer

@@ -156,7 +156,8 @@ class AgentRoutes(Handlers):
         """List the gossip addresses of the alive members."""
         require_sync(request, self._facade.catalog)
         query = self._read_query(request)
-        region, generation = query.text("region"), self._facade.generation
+        region = query.text("region")
+        generation = self._facade.generation
         response = self._peers.find((region, query.is_pretty), generation)
         if response is None:
             response = yield from write_response((yield from alive_addresses(self._facade, region)), query.is_pretty)

@@ -116,7 +116,8 @@ class NomadEventStreams(Handlers):
         query.check_options()
         require_sync(request, self._facade.catalog)
         check_region(self._facade, query)
-        closing, scopes = request.closing, subscription.scopes
+        closing = request.closing
+        scopes = subscription.scopes
 
         def may_continue() -> bool:
             has_ended = closing.is_set() or self._facade.catalog.sync.unreadable_reason
@@ -130,7 +131,8 @@ class NomadEventStreams(Handlers):
     ) -> AsyncIterator[bytes]:
         buffer = self._buffer
         await buffer.refresh()
-        number, heartbeat_at = buffer.find(index), trio.current_time()
+        number = buffer.find(index)
+        heartbeat_at = trio.current_time()
         while may_continue() and not buffer.has_dropped(number):
             if trio.current_time() >= heartbeat_at:
                 heartbeat_at = trio.current_time() + HEARTBEAT_S

@@ -99,7 +99,8 @@ class EventBuffer:
         async with self._lock:
             if index_of(catalog, WATCHES) <= self._index:
                 return
-            index, current = catalog.newest, {}
+            index = catalog.newest
+            current = {}
             entries: list[Entry] = []
             for node in catalog.nodes():
                 before = self._reported.get(node.member_id, _NOTHING)
@@ -111,7 +112,8 @@ class EventBuffer:
                 await yield_if_busy()
             if catalog.sync.unreadable_reason:  # a leave empties the catalog, but deregisters nothing
                 return
-            self._reported, self._index = current, index
+            self._reported = current
+            self._index = index
             if entries:
                 self._append(Batch(self._next_number, index, entries))
 

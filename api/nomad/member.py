@@ -65,7 +65,8 @@ def _tags(member: MemberView, is_oldest: bool) -> dict[str, str]:
 
 def members_answer(facade: Facade) -> JsonObject:
     """Build the response of /v1/agent/members."""
-    local, oldest = facade.members.local(), facade.members.overview().oldest_id
+    local = facade.members.local()
+    oldest = facade.members.overview().oldest_id
     members = (member_answer(member, facade.is_leaving, member.id == oldest) for member in facade.members.all())
     return JsonObject.of(
         NomadMembers,

@@ -59,7 +59,8 @@ class NomadMonitor(Handlers):
         level = LEVELS.get(wanted.strip().lower())
         if level is None:
             raise InvalidRequest(f"Unknown log level: {quote_input(wanted)}")
-        is_json, is_plain = query.read("log_json", parse_bool, False), query.read("plain", parse_bool, False)
+        is_json = query.read("log_json", parse_bool, False)
+        is_plain = query.read("plain", parse_bool, False)
         query.read("log_include_location", parse_bool, False)
         check_region(self._facade, query)
         self._check_target(query)
@@ -70,10 +71,12 @@ class NomadMonitor(Handlers):
 
     def _check_target(self, query: Query) -> None:
         """Reject a request for the log of another node."""
-        node_id, server_id = query.first("node_id"), query.first("server_id")
+        node_id = query.first("node_id")
+        server_id = query.first("server_id")
         if node_id and server_id:
             raise InvalidRequest("Cannot target node and server simultaneously")
-        local, target = self._facade.members.local(), node_id or server_id
+        local = self._facade.members.local()
+        target = node_id or server_id
         names = {local.id, str(UUID(bytes=parse_ulid(local.id))), local.name, f"{local.name}.{local.region}"}
         if leader_address(self._facade, query.text("region")) == str(local.address):
             names.add("leader")

@@ -18,7 +18,8 @@ PUT_POST: Final = ("PUT", "POST")
 
 def nomad_blueprint(facade: Facade, access: Access, counter: RequestCounter) -> Blueprint:
     """Return the dialect's routes."""
-    agent, services = AgentRoutes(facade, access, counter), ServiceRoutes(facade, access)
+    agent = AgentRoutes(facade, access, counter)
+    services = ServiceRoutes(facade, access)
     routes = (
         ("/v1/agent/self", GET, agent.self),
         ("/v1/agent/members", GET, agent.members),

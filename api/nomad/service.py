@@ -108,7 +108,8 @@ class ServiceRoutes(Handlers):
 
     def _tags_in(self, query: Query) -> Steps[TagsByService]:
         """Return the tags of each service in the requested region."""
-        catalog, excluded = self._facade.catalog, (yield from self._ids_in_other_regions(query))
+        catalog = self._facade.catalog
+        excluded = yield from self._ids_in_other_regions(query)
         offers = (
             () if node.member_id in excluded else available(catalog, node, catalog.services_of(node))
             for node in catalog.nodes()
@@ -144,12 +145,14 @@ class ServiceRoutes(Handlers):
 
     def _respond(self, request: Request, watches: tuple[TopicWatch, ...], build: Steps[Built]) -> Steps[Response]:
         """Block if requested, then return the cached response or build a new one."""
-        query, catalog = request.query(), self._facade.catalog
+        query = request.query()
+        catalog = self._facade.catalog
         wait_s = query.read("wait", parse_go_seconds, 0.0)
         wait_s = min(wait_s, WAIT_MAX_S) if wait_s > 0 else WAIT_MAX_S
         index = query.read("index", parse_index, 0)
         require_change(request, catalog, watches, index, wait_s)
-        key, version = (watches, request.raw_query), (index_of(catalog, watches), self._facade.generation)
+        key = (watches, request.raw_query)
+        version = (index_of(catalog, watches), self._facade.generation)
         response = self._cache.find(key, version)
         if response is None:
             steps = _write(build, query.is_pretty)

@@ -50,7 +50,10 @@ def member_record(member: MemberView, status: str) -> Record:
 
 async def members(facade: Facade, request: Fields) -> Record:
     """List the members that match `Name`, `Status` and `Tags`. Without a body, list all of them."""
-    name, status, tags, spent = request.text("Name"), request.text("Status"), request.text_map("Tags"), TimeSpent()
+    name = request.text("Name")
+    status = request.text("Status")
+    tags = request.text_map("Tags")
+    spent = TimeSpent()
 
     def anchored(what: str, pattern: str) -> Callable[[str], bool]:
         try:
@@ -112,13 +115,16 @@ async def tags(facade: Facade, request: Fields) -> None:
 
 async def event(facade: Facade, request: Fields) -> None:
     """Fire a user event."""
-    name, payload, coalesce = request.text("Name"), request.data("Payload"), request.flag("Coalesce")
+    name = request.text("Name")
+    payload = request.data("Payload")
+    coalesce = request.flag("Coalesce")
     await facade.messaging.fire(name, payload, coalesce=coalesce, wait_s=FIRE_WAIT_S)
 
 
 async def stats(facade: Facade, _request: Fields) -> Record:
     """Return Serf's groups of statistics. Every value is a string."""
-    local, runtime = facade.members.local(), runtime_group()
+    local = facade.members.local()
+    runtime = runtime_group()
     event_time, query_time = facade.messaging.lamport_times()
     clocks = {"event_time": str(event_time), "query_time": str(query_time)}
     return {

@@ -41,8 +41,11 @@ async def run_query(
 
 def _start(facade: Facade, request: Fields) -> RunningQuery | None:
     """Start a query. Return None if a tag filter is invalid, which in Serf matches nobody."""
-    name, payload, tags = request.text("Name"), request.data("Payload"), request.text_map("FilterTags")
-    nodes, timeout_s = request.texts("FilterNodes"), request.integer("Timeout") / 1e9
+    name = request.text("Name")
+    payload = request.data("Payload")
+    tags = request.text_map("FilterTags")
+    nodes = request.texts("FilterNodes")
+    timeout_s = request.integer("Timeout") / 1e9
     if name.startswith(RESERVED_QUERY_PREFIX) and (name != PING or payload):
         raise Rejected(f"Queries cannot contain the '{RESERVED_QUERY_PREFIX}' prefix")
     try:

@@ -133,7 +133,8 @@ class _Session:
     async def _serve_request(self) -> bool:
         """Serve one request, and return whether the connection stays open."""
         header = await self._connection.receive()
-        name, seq = header.data("Command").decode(errors="replace"), header.seq("Seq")
+        name = header.data("Command").decode(errors="replace")
+        seq = header.seq("Seq")
         del header  # its unknown fields may be large, and the body may never arrive
         if name != "handshake" and not self._has_handshake:
             await self._connection.send(seq, error="Handshake required")

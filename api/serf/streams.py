@@ -85,7 +85,8 @@ class EventStream:
 
     async def run(self, queries: PendingQueries, replays: Replays, task_status: trio.TaskStatus[None]) -> None:
         """Accept the request, and send everything that happens from then on until canceled."""
-        facade, replay = self._facade, replays.upcoming()
+        facade = self._facade
+        replay = replays.upcoming()
         feed = MemberFeed(facade) if self._wants_members else None
         events = facade.messaging.subscribe_from_now() if self._selector.names("user") else None
         with ExitStack() as stack:

@@ -170,7 +170,8 @@ class DefinitionReader:
                 raise ConfigError(f"{where} refers to the service {quote(check.service_id)}, which no file defines")
             if check.runs_programs and not scripts_enabled:
                 raise ConfigError(f"{where} runs a program: allow that with enable_script_checks, as a flag or in TOML")
-        services, checks = tuple(self._services.values()), tuple(self._checks.values())
+        services = tuple(self._services.values())
+        checks = tuple(self._checks.values())
         return Definitions(services, checks, self._all_warnings(), frozenset(self.files.values()), tuple(self._skipped))
 
     def _all_warnings(self) -> tuple[str, ...]:

@@ -131,13 +131,15 @@ class ConfigFiles:
                 self.definitions.warn(f"{found}: {advice}")
 
     def _put(self, key: str, value: Any, file: Path) -> None:
-        setting, source = BY_KEY[key], str(file)
+        setting = BY_KEY[key]
+        source = str(file)
         if key in self.settings and setting.kind in MANY:
             earlier = self.settings[key]
             merged = {**earlier, **value} if isinstance(value, Mapping) else [*earlier, *value]
             value = read_value(setting, merged, f"in {file}: {key}, merged with its value in {self.sources[key]}")
             source = f"{self.sources[key]}, {file}"
-        self.settings[key], self.sources[key] = value, source
+        self.settings[key] = value
+        self.sources[key] = source
 
 
 def find_files(file: str | None, directories: Iterable[str]) -> list[Path]:
@@ -232,7 +234,8 @@ def _known_names(tables: tuple[str, ...]) -> list[str]:
     """Return the valid names inside these tables, for suggestions."""
     if not tables:
         return [*BY_KEY, *KEYS, "handler"]
-    head, shown = "_".join(tables), ".".join(tables)
+    head = "_".join(tables)
+    shown = ".".join(tables)
     inside = [f"{shown}.{key.removeprefix(head + '_')}" for key in BY_KEY if key.startswith(head + "_")]
     own = _OWN_NAMES.get(BY_KEY[head].kind) if head in BY_KEY else None
     return [*BY_KEY, *inside, *([f"{shown}.{own}"] if own else [])]

@@ -30,7 +30,8 @@ class SettingsCommand(click.Command):
         """Return the help records of each nonempty section."""
         sections: dict[str, list[tuple[str, str]]] = {name: [] for name in ("Options", *GROUPS)}
         for parameter in self.get_params(ctx):
-            record, setting = parameter.get_help_record(ctx), BY_KEY.get(parameter.name or "")
+            record = parameter.get_help_record(ctx)
+            setting = BY_KEY.get(parameter.name or "")
             if setting is not None and setting.kind is Kind.FLAG and record is not None:
                 record = f"--[no-]{setting.flag.removeprefix('--')}", record[1]
             if record is not None:

@@ -83,7 +83,8 @@ def read_tables(tables: object, file: Path) -> tuple[HandlerSpec, ...]:
 
 def _read_table(table: Mapping[str, Any]) -> HandlerSpec:
     _check_shape(table)
-    name, format = table.get("name", ""), table.get("format", "json")
+    name = table.get("name", "")
+    format = table.get("format", "json")
     if "name" in table and not _NAME.fullmatch(name):
         raise ValueError("the name must be 1 to 64 letters, digits, '.', '_' or '-', and begin with a letter or digit")
     if format not in FORMATS:

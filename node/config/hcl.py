@@ -85,7 +85,8 @@ def _read_heredoc(text: str, opening: re.Match[str]) -> tuple[str, int]:
     closing = re.compile(rf"(?<=[\r\n])([\t ]*+){opening['marker']}(?![^\r\n])").search(text, opening.end())
     if closing is None:
         raise ValueError(f"{quote(opening[0].rstrip())} is never closed")
-    lines, indent = "\n" + _LINE_END.sub("\n", text[opening.end() : closing.start()]), closing[1]
+    lines = "\n" + _LINE_END.sub("\n", text[opening.end() : closing.start()])
+    indent = closing[1]
     if opening[0].startswith("<<-") and lines.count(f"\n{indent}") == lines.count("\n") - 1:  # all lines have it
         lines = lines.replace(f"\n{indent}", "\n")
     return lines[1:], closing.end()
@@ -113,13 +114,16 @@ class _Parser:
 
     def __init__(self, text: str) -> None:
         self._text = text
-        self._type, self._start, self._end = _END, 0, 0
+        self._type = _END
+        self._start = 0
+        self._end = 0
         self._value: Any = None
         self._advance()
 
     def _advance(self) -> Any:
         """Move to the next token, and return the value of the current one."""
-        value, blank = self._value, _BLANK.match(self._text, self._end)
+        value = self._value
+        blank = _BLANK.match(self._text, self._end)
         start = blank.end() if blank else self._end
         if start == len(self._text):
             self._type = _END
@@ -137,7 +141,9 @@ class _Parser:
             rest = self._text[self._start :].partition("\n")[0].partition("\r")[0]
             problem = "is never closed" if rest.startswith(('"', "<<", "/*")) else "is unexpected"
             raise ValueError(f"{quote(rest)} {problem}")
-        self._type, self._value, self._end = token.lastgroup or token[0], token[0], token.end()
+        self._type = token.lastgroup or token[0]
+        self._value = token[0]
+        self._end = token.end()
         match self._type:
             case "string":
                 self._value = _read_string(token[0])

@@ -35,7 +35,8 @@ def import_files(paths: Iterable[Path]) -> tuple[Translation, list[str]]:
     texts = {file: read_config_text(file) for path in paths for file in _list_files(path)}
     warnings = [warning for file in texts for warning in exposure_warnings(file)]
     keys = _find_keys(texts)
-    consul_count, serf_count = len(keys & TOP_LEVEL - _SERF_KEYS), len(keys & _SERF_KEYS - TOP_LEVEL)
+    consul_count = len(keys & TOP_LEVEL - _SERF_KEYS)
+    serf_count = len(keys & _SERF_KEYS - TOP_LEVEL)
     is_tie = consul_count == serf_count
     has_hcl = any(is_hcl(text, file) for file, text in texts.items())
     if has_hcl or consul_count > serf_count or (is_tie and any(map(_is_named_for_consul, texts))):

@@ -152,7 +152,8 @@ async def open_listeners(
         InvalidRequest: a port is in use, an address is exposed without protection, or the TLS files are unusable.
     """
     requested = trio.Event()
-    http_app, consul_app = _PendingApp(requested), _PendingApp(requested)
+    http_app = _PendingApp(requested)
+    consul_app = _PendingApp(requested)
     listeners = (config.http, config.consul_http, config.rpc, config.dns)
     ports = [one.port for listener in listeners for one in each_address(listener) if one.port]
     beyond_loopback = config.acl or config.http_allow_open

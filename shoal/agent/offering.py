@@ -26,7 +26,8 @@ async def offer_metrics(facade: Facade, config: Config, http: Address | None, co
     A loopback listener is offered only in a cluster that gossips on loopback.
     A failure is logged and does not stop the agent.
     """
-    held, wanted = facade.services.service(METRICS_ID), None
+    held = facade.services.service(METRICS_ID)
+    wanted = None
     if config.offer_metrics:
         scheme = "https" if config.uses_tls else "http"
         wanted = _offer(facade.members.local().address.host, scheme, {"nomad": http, "consul": consul_http})

@@ -222,7 +222,8 @@ class _Agent:
 
     async def _become_ready(self) -> None:
         """Load the HTTP apps, then notify the service manager."""
-        node, sync_deadline = self._node, trio.current_time() + FIRST_SYNC_S
+        node = self._node
+        sync_deadline = trio.current_time() + FIRST_SYNC_S
         if self._load_apps is not None:
             await self._load_apps()
         if not node.ending.is_set():

@@ -103,7 +103,8 @@ def open_tls(config: Config) -> ssl.SSLContext | None:
         ConfigError: a file cannot be used. The message names it.
     """
     read_ca_certificate(config)
-    certificate, key = config.http_tls_cert, config.http_tls_key
+    certificate = config.http_tls_cert
+    key = config.http_tls_key
     if certificate is None or key is None:
         _check_client_authorities(config)
         return None

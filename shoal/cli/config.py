@@ -140,12 +140,15 @@ def _inherit(loaded: Loaded) -> Loaded:
     from shoal.node.storage.new_files import INHERITANCE_FILE_NAME
     from shoal.node.storage.preview import preview_store
 
-    directory, inheritance, has_database = _find_data_dir(loaded), None, False
+    directory = _find_data_dir(loaded)
+    inheritance = None
+    has_database = False
     if not directory.is_relative_to(loaded.config.data_dir):
         loaded = replace(loaded, config=replace(loaded.config, data_dir=directory))
     with suppress(StoreError):  # `check` reports what is wrong with the data directory
         if (store := preview_store(directory)) is not None:
             with store:
+                # One statement, so that neither result is used if either read fails.
                 inheritance, has_database = store.load_inheritance(), store.load_keyring() is not None
         elif not os.path.lexists(directory):
             read_join_token(loaded.config)
@@ -195,7 +198,8 @@ def reload(session: Session) -> None:
       shoal reload
     """
     response = session.client.request("POST", "/v1/cluster/reload", answer=ReloadAnswer)
-    changes, restart = response["changes"], response["restart"]
+    changes = response["changes"]
+    restart = response["restart"]
     if session.as_json:
         print_json(response)
         return

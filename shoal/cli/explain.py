@@ -50,7 +50,8 @@ def explain(session: Session, node: str, shows_all: bool) -> None:
 
 def format_summary(history: ExplanationAnswer, width: int) -> list[str]:
     """Return the verdict, its evidence and as many recent events as fit on the screen."""
-    lines, entries = _format_heading(history), history["entries"]
+    lines = _format_heading(history)
+    entries = history["entries"]
     if not entries:
         return [*lines, "no events are recorded for this member"]
     start = len(entries) - 1

@@ -31,7 +31,8 @@ def info(session: Session) -> None:
         print_json({"identity": identity} | agent)
         return
     _print_group("identity", identity)
-    config, stats = agent.get("config"), agent.get("stats")
+    config = agent.get("config")
+    stats = agent.get("stats")
     if isinstance(config, dict):
         _print_group("config", {key: config[key] for key in CONFIG_SHOWN if key in config})
     for group, values in stats.items() if isinstance(stats, dict) else ():

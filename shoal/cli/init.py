@@ -14,7 +14,9 @@ from shoal.cli.root import Failure
 from shoal.node.process.shell import quote_path
 from shoal.protocol.escape import escape
 
-CLUSTER_KEY, OPERATOR_KEY, CONFIG = "cluster.key", "operator.key", "shoal.toml"
+CLUSTER_KEY = "cluster.key"
+OPERATOR_KEY = "operator.key"
+CONFIG = "shoal.toml"
 CA_CERTIFICATE = "ca.pem"
 CA_KEY = "ca.key"
 SERVICE_DIRECTORY = Path("/etc/shoal")

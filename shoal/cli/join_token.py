@@ -50,7 +50,8 @@ def create(session: Session, uses: int, expires: float, address: str | None) -> 
         print_json(response)
         return
     click.echo(escape(token))
-    hosts, address = "one host" if uses == 1 else f"{uses} hosts", str(response.get("address"))
+    hosts = "one host" if uses == 1 else f"{uses} hosts"
+    address = str(response.get("address"))
     note = (
         f"join token {response.get('id')} admits {hosts} until {response.get('expires_at')}. On a new host that can "
         f"reach {address}, run `shoal agent --join-token TOKEN`"

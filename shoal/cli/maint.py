@@ -59,7 +59,8 @@ def _describe(subject: str, reason: str | None) -> str:
 
 
 def _show(session: Session, service_id: str | None) -> None:
-    node, registered = session.client.maintenance(), session.client.registrations()["registrations"]
+    node = session.client.maintenance()
+    registered = session.client.registrations()["registrations"]
     if service_id is not None and all(one["id"] != service_id for one in registered):
         raise Failure(f"no service with the ID {service_id!r} is registered on this agent")
     found = [{"scope": "node", "id": "", "reason": maintenance_reason(node["reason"])}] if node["enabled"] else []

@@ -83,8 +83,10 @@ def _natural_order(row: MemberAnswer) -> tuple[list[tuple[int, str]], str]:
 
 def _describe(row: MemberAnswer, now: float) -> dict[str, str]:
     """Return a member's cells by their headings."""
-    changed_at, back_at = read_time(row.get("changed_at")), read_time(row.get("restarting_until"))
-    rtt_s, maintenance = row.get("rtt_s"), row.get("maintenance")
+    changed_at = read_time(row.get("changed_at"))
+    back_at = read_time(row.get("restarting_until"))
+    rtt_s = row.get("rtt_s")
+    maintenance = row.get("maintenance")
     return {
         "Name": f"{row['name']} *" if row.get("is_local") else row["name"],
         "Id": row["id"],
@@ -107,7 +109,8 @@ def _show_protocol(protocol: ProtocolAnswer | None) -> str:
     """Return the version in use, followed by the highest supported one if that differs."""
     if protocol is None:
         return "-"
-    current, highest = protocol["current"], protocol["max"]
+    current = protocol["current"]
+    highest = protocol["max"]
     return str(current) + (f" (up to {highest})" if highest != current else "")
 
 

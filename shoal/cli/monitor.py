@@ -93,7 +93,8 @@ def _identify(event: ServerEvent, holders: dict[str, str]) -> str:
     """
     if not (event.kind.startswith("member-") and isinstance(event.data, dict)):
         return ""
-    name, id = str(event.data.get("name")).partition("~")[0], str(event.data.get("id"))
+    name = str(event.data.get("name")).partition("~")[0]
+    id = str(event.data.get("id"))
     if len(holders) >= NAMES_MAX:
         del holders[next(iter(holders))]
     if holders.setdefault(name, id) == id:
@@ -103,7 +104,8 @@ def _identify(event: ServerEvent, holders: dict[str, str]) -> str:
 
 
 def _print_event(event: ServerEvent, width: int, note: str) -> None:
-    data, kind = event.data, f"{escape(event.kind):<{width}}"
+    data = event.data
+    kind = f"{escape(event.kind):<{width}}"
     if event.kind == "gap" or not isinstance(data, dict):
         click.echo(f"{kind}  some events were lost")
     elif event.kind == "end":

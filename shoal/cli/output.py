@@ -66,14 +66,17 @@ def fold(text: str, width: int, hanging: int = HANGING) -> list[str]:
     if len(click.unstyle(text)) <= width:
         return [text]
     indent = len(text) - len(text.lstrip(" "))
-    lines, line = [], " " * indent
+    lines = []
+    line = " " * indent
     at = indent
     for found in PIECE.finditer(text, indent):
-        gap, piece = text[at : found.start()], found.group()
+        gap = text[at : found.start()]
+        piece = found.group()
         at = found.end()
         if line.strip() and len(click.unstyle(line + gap + piece)) > width:
             lines.append(line)
-            line, gap = " " * (indent + hanging), ""
+            line = " " * (indent + hanging)
+            gap = ""
         line += gap + piece
     return [*lines, line]
 
@@ -126,7 +129,8 @@ def align(rows: Sequence[Sequence[str]]) -> list[str]:
 
 def paint_status(status: str) -> str:
     """Escape and color a status. Click strips the color if standard output is not a terminal."""
-    style, shown = STATUS_STYLES.get(status.split(" ", maxsplit=1)[0]), escape(status)
+    style = STATUS_STYLES.get(status.split(" ", maxsplit=1)[0])
+    shown = escape(status)
     return click.style(shown, fg=style) if style else shown
 
 

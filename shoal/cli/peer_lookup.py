@@ -55,7 +55,8 @@ def confirm_id(session: Session, text: str, answer: str | None) -> str:
             raise Failure(f"--yes {answer} does not match {text}: nothing was done")
         return text
     listed = session.client.members()
-    (peer_id, address), shown = _find(session, text, listed), escape(text)
+    (peer_id, address) = _find(session, text, listed)
+    shown = escape(text)
     for id, at in _former_holders(session, text, peer_id, listed):
         ago = format_duration(max(0.0, time.time() - at))
         raise Failure(f"{shown} referred to {id} until {ago} ago and now refers to {peer_id}: pass an ID instead")

@@ -92,7 +92,8 @@ class ServicesGroup(click.Group):
         """Return the first argument, and whether the command line has more than a listing would."""
         ctx = click.Context(self, parent, resilient_parsing=True, ignore_unknown_options=True)
         values, rest, _ = self.make_parser(ctx).parse_args(list(args))
-        name, help_option = values.get("name"), self.get_help_option(ctx)
+        name = values.get("name")
+        help_option = self.get_help_option(ctx)
         wants_help = help_option is not None and values.get(help_option.name or "") is True
         return name if isinstance(name, str) else "", bool(rest) or wants_help
 
@@ -272,5 +273,7 @@ def _follow(fetch: Fetch, warn: Callable[[str], None]) -> Iterator[Listing]:
             yield listing
             if listing.is_partial:
                 warn(f"shoal: {PARTIAL}")
-        is_connected, index, pause_s = True, listing.index, QUIET_PAUSE_S
+        is_connected = True
+        index = listing.index
+        pause_s = QUIET_PAUSE_S
         sleep(CHANGE_PAUSE_S if has_changed else QUIET_PAUSE_S)

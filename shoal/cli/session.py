@@ -115,7 +115,8 @@ def connection_options(command: Callable[..., None]) -> Callable[..., None]:
 def connect(ctx: click.Context) -> Client:
     """Create the client from a command's options. Raises a usage error, or ClientError for an unusable token file."""
     given = ctx.params
-    url, data_dir = unquote(given["url"]), given["data_dir"]
+    url = unquote(given["url"])
+    data_dir = given["data_dir"]
     if ctx.get_parameter_source("url") is ParameterSource.DEFAULT:
         url, data_dir = find_local_agent(data_dir or find_owning_directory(given["token_file"]))
     try:
@@ -134,7 +135,8 @@ def connect(ctx: click.Context) -> Client:
 
 def _choose_token(ctx: click.Context, url: str, data_dir: Path | None) -> tuple[str, str]:
     """Return the token and its origin. Flags override variables, and a token overrides a token file."""
-    token, file = unquote(ctx.params["token"] or ""), ctx.params["token_file"]
+    token = unquote(ctx.params["token"] or "")
+    file = ctx.params["token_file"]
     typed = {
         name
         for name in ("token", "token_file", "data_dir")

@@ -74,7 +74,8 @@ def choose_rows(rows: Sequence[ClusterRow], count_max: int) -> tuple[Sequence[Cl
     if len(rows) <= count_max:
         return rows, []
     ordered = sorted(rows, key=lambda row: row.is_healthy)
-    shown, rest = ordered[: count_max - 1], ordered[count_max - 1 :]
+    shown = ordered[: count_max - 1]
+    rest = ordered[count_max - 1 :]
     troubled = sum(1 for row in rest if not row.is_healthy)
     return shown, [f"and {len(rest)} more, " + (f"{troubled} of them unhealthy" if troubled else "all healthy")]
 

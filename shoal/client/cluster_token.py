@@ -26,7 +26,8 @@ def create_cluster_token(
     """Implement `Client.create_cluster_token`."""
     if not 1 <= expires_in_s * 1000 <= LIFETIME_MAX_MS:
         raise InvalidRequest("a cluster token's lifetime must be more than 0 and at most 87600h (ten years)")
-    key, cluster = read_signing_key(key_file), fetch_cluster_id(client)
+    key = read_signing_key(key_file)
+    cluster = fetch_cluster_id(client)
     now_ms = unix_ms()
     expires_ms = now_ms + round(expires_in_s * 1000)
     token, grant = issue_token(key, cluster, name, scopes, created_ms=now_ms, expires_ms=expires_ms, entropy=urandom)

@@ -67,7 +67,8 @@ class EventFeed(Iterator[ServerEvent]):
 
     def _follow(self) -> Generator[ServerEvent | None]:
         """Yield the events, and None whenever a connection has been made."""
-        met, pause_s = False, RETRY_PAUSE_S
+        met = False
+        pause_s = RETRY_PAUSE_S
         while not self._closed.is_set():
             is_connected = False
             try:
@@ -76,11 +77,14 @@ class EventFeed(Iterator[ServerEvent]):
                         if self.when_open is not None:
                             self.when_open()
                         yield None
-                    is_connected, met, pause_s = True, True, RETRY_PAUSE_S
+                    is_connected = True
+                    met = True
+                    pause_s = RETRY_PAUSE_S
                     self.index = event.index if event.index is not None else self.index
                     if event.data is not None:
                         yield event
-                met, reason = True, f"{self._client.url} closed the stream"
+                met = True
+                reason = f"{self._client.url} closed the stream"
             except UnreachableError as error:
                 if self._closed.is_set():
                     return

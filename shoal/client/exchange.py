@@ -276,7 +276,9 @@ def _split_url(url: str) -> tuple[bool, str, int]:
         parts = urlsplit(text if "://" in text else f"http://{text}")
         host, port = parts.hostname, parts.port
     except ValueError:
-        host, port, parts = None, None, urlsplit("")
+        host = None
+        port = None
+        parts = urlsplit("")
     if (
         parts.scheme not in ("http", "https")
         or not host

@@ -374,12 +374,14 @@ class Client(HttpClient):
 
     def set_service_maintenance(self, service_id: str, enabled: bool, reason: str = "") -> answers.RegistrationAnswer:
         """Turn maintenance mode on or off for one of the agent's services."""
-        path, body = f"/v1/cluster/maintenance/{segment(service_id)}", {"enabled": enabled, "reason": reason}
+        path = f"/v1/cluster/maintenance/{segment(service_id)}"
+        body = {"enabled": enabled, "reason": reason}
         return self.request("PUT", path, body=body, answer=answers.RegistrationAnswer)
 
     def heartbeat(self, service_id: str, status: str = "passing", output: str = "") -> answers.RegistrationAnswer:
         """Report "passing", "warning" or "critical" to the TTL checks of one of the agent's services."""
-        path, body = f"/v1/cluster/heartbeats/{segment(service_id)}", {"status": status, "output": output}
+        path = f"/v1/cluster/heartbeats/{segment(service_id)}"
+        body = {"status": status, "output": output}
         return self.request("PUT", path, body=body, answer=answers.RegistrationAnswer)
 
     def wait(
@@ -541,12 +543,14 @@ class Client(HttpClient):
 
     def use_key(self, key_id: str, *, force: bool = False) -> answers.KeyAnswer:
         """Switch the cluster to a key. Unless `force` is true, every live member must have confirmed it."""
-        path, params = f"/v1/cluster/keys/{segment(key_id)}/use", {"force": "true"} if force else {}
+        path = f"/v1/cluster/keys/{segment(key_id)}/use"
+        params = {"force": "true"} if force else {}
         return self.request("POST", path, params, answer=answers.KeyAnswer)
 
     def retire_key(self, key_id: str, *, force: bool = False) -> answers.RetiredKeyAnswer:
         """Remove a key everywhere. Unless `force` is true, every live member must have confirmed the active key."""
-        path, params = f"/v1/cluster/keys/{segment(key_id)}/retire", {"force": "true"} if force else {}
+        path = f"/v1/cluster/keys/{segment(key_id)}/retire"
+        params = {"force": "true"} if force else {}
         return self.request("POST", path, params, answer=answers.RetiredKeyAnswer)
 
     def rotate(self) -> answers.RotationAnswer:

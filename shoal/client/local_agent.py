@@ -52,9 +52,11 @@ def client_from_environ(cls: type[C], environ: Mapping[str, str]) -> C:
         except ValueError as error:
             raise ClientError(f"{variable}: {error}") from None
 
-    url, data_dir = unquote(environ.get("SHOAL_HTTP_ADDR", "")), path("SHOAL_DATA_DIR")
+    url = unquote(environ.get("SHOAL_HTTP_ADDR", ""))
+    data_dir = path("SHOAL_DATA_DIR")
     token = unquote(environ.get("SHOAL_TOKEN", ""))
-    token_file, has_address = None if token else path("SHOAL_TOKEN_FILE"), bool(url)
+    token_file = None if token else path("SHOAL_TOKEN_FILE")
+    has_address = bool(url)
     if not has_address:
         url, data_dir = find_local_agent(data_dir or find_owning_directory(token_file))
     client = cls(

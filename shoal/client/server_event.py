@@ -30,7 +30,10 @@ def read_events(response: http.client.HTTPResponse, deadline: Deadline) -> Itera
     Raises:
         ValueError: if an event is too large or is not JSON.
     """
-    kind, index, data, size = "message", None, [], 0  # type: str, int | None, list[str], int
+    kind = "message"
+    index: int | None = None
+    data: list[str] = []
+    size = 0
     while line := response.readline(EVENT_SIZE_MAX):
         deadline.renew()
         size += len(line)
@@ -50,6 +53,9 @@ def read_events(response: http.client.HTTPResponse, deadline: Deadline) -> Itera
                     yield ServerEvent(kind, index, msgspec.json.decode(text) if (text := "\n".join(data)) else None)
                 except msgspec.DecodeError:
                     raise ValueError("event is not valid JSON") from None
-            kind, index, data, size = "message", None, [], 0
+            kind = "message"
+            index = None
+            data = []
+            size = 0
         elif not field:
             size = 0  # a keepalive comment

@@ -18,7 +18,8 @@ def watch_instances(
     client: HttpClient, path: str, params: list[tuple[str, str]], first: InstancesAnswer
 ) -> Stream[list[InstanceAnswer]]:
     """Yield the instances of `first`, and then every list that differs in more than the details of its checks."""
-    closed, deadline = Event(), Deadline(client.timeout_s)
+    closed = Event()
+    deadline = Deadline(client.timeout_s)
 
     def poll(index: int) -> InstancesAnswer | None:
         """Return the next response, or None if the agent is unavailable for now."""

@@ -14,7 +14,10 @@ PEEK_TIMEOUT_S = 2.0
 
 _UNKNOWN_ISSUER = frozenset({2, 18, 19, 20, 21, 27})
 """X509_V_ERR_*: no issuer found, self-signed, or not trusted."""
-_NOT_YET, _EXPIRED, _UNTRUSTED, _WRONG_NAME = 9, 10, 27, frozenset({62, 64})
+_NOT_YET = 9
+_EXPIRED = 10
+_UNTRUSTED = 27
+_WRONG_NAME = frozenset({62, 64})
 _ASKS_FOR_CERTIFICATE = "requires a client certificate: pass one with --client-cert FILE or SHOAL_CLIENT_CERT"
 _REFUSALS = {
     "CERTIFICATE_REQUIRED": _ASKS_FOR_CERTIFICATE,
@@ -128,7 +131,8 @@ def _explain_alert(error: ssl.SSLError, *, has_certificate: bool) -> str:
 def speaks_tls(host: str, port: int) -> bool:
     """Return whether a server completes a TLS handshake or rejects it with an alert. No data is sent."""
     context = ssl.create_default_context()
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     try:
         with create_connection((host, port), PEEK_TIMEOUT_S) as plain, context.wrap_socket(plain):
             return True

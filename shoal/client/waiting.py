@@ -41,7 +41,8 @@ def wait_until_ready(
     """Implement `Client.wait`. Each attempt calls `connect`, because a starting agent may not have a token file yet."""
     if datacenter is not None and members is None and service is None:
         members = 1
-    started, was_rejected = time.monotonic(), False
+    started = time.monotonic()
+    was_rejected = False
     deadline = started + timeout_s
     while True:
         try:
@@ -84,7 +85,8 @@ def _check(
     def is_wanted(name: str) -> bool:
         return datacenter is None or name.lower() == datacenter.lower()
 
-    alive, where = None, "" if datacenter is None else f" in {datacenter}"
+    alive = None
+    where = "" if datacenter is None else f" in {datacenter}"
     if members is None and service is None:
         client.call("GET", "/readyz", timeout_s=timeout_s)
     if members is not None:

@@ -424,7 +424,8 @@ class Stream(BaseStream[T_co], Iterator[T_co]):
         self._timeout_s = _read_timeout(timeout_s)
 
     def __next__(self) -> T_co:
-        deadline, news = _deadline(self._timeout_s), threading.Event()
+        deadline = _deadline(self._timeout_s)
+        news = threading.Event()
         try:
             with self._feed.notifying(news.set):
                 while (item := self._take()) is None and _wait(news, deadline):

@@ -195,7 +195,8 @@ class EngineThread:
             async with open_node(config, serve_http=self._serve_http) as node, trio.open_nursery() as nursery:
                 facade = node.facade
                 self.view.start(facade)
-                self._node, self._nursery = node, nursery
+                self._node = node
+                self._nursery = nursery
                 nursery.start_soon(self.view.follow_members, facade)
                 nursery.start_soon(self.view.follow_catalog, facade)
                 self._started.set_result(None)

@@ -45,7 +45,8 @@ def open_inbox(engine: EngineThread) -> Feed[Message]:
     """Read the node's direct messages. Each stays in the inbox, for any reader, until the feed returns it."""
 
     def open_source() -> Source[Message]:
-        inbox, pulled_id = engine.facade.messaging.messages(), 0
+        inbox = engine.facade.messaging.messages()
+        pulled_id = 0
 
         async def pull() -> list[Message]:
             nonlocal pulled_id

@@ -211,7 +211,8 @@ class Node(BaseNode):
                 await self.joined(timeout)
                 return
             members = 1
-        count, reason = as_count("members", members or 0), "the catalog has not synced"
+        count = as_count("members", members or 0)
+        reason = "the catalog has not synced"
         with trio.move_on_after(max(as_timeout(timeout), POLL_S)):
             while reason := await self._unmet_condition(count, service, datacenter):  # noqa: ASYNC110  # no one event covers both
                 await trio.sleep(POLL_S)

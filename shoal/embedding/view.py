@@ -56,7 +56,8 @@ class MembersView:
 
     def start(self, facade: Facade) -> None:
         """Read all members. Only later events are passed on."""
-        self._member_index, self._catalog_index = facade.events.index, facade.events.last_index(CATALOG)
+        self._member_index = facade.events.index
+        self._catalog_index = facade.events.last_index(CATALOG)
         self._refresh(facade.members)
 
     async def follow_members(self, facade: Facade) -> None:

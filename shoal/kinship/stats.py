@@ -46,7 +46,8 @@ class Stats:
 
 def read_stats(node: Node) -> Stats:
     """Read the counters. Call it in the node's thread."""
-    counters, drops = node.engine.counters, node.driver.drops
+    counters = node.engine.counters
+    drops = node.driver.drops
     return Stats(
         local_health=node.engine.context.awareness.score,
         probes_sent=counters.probes,

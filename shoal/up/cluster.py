@@ -130,7 +130,8 @@ class LocalCluster:
 
         The seed uses those of `ports` that are free. They are keyed by flag, like `USUAL_PORTS`.
         """
-        seed, options = self.children[0], self.children[0].options
+        seed = self.children[0]
+        options = self.children[0].options
         free = {flag: port for flag, port in ports.items() if _is_free(port)}
         for child in self.children:
             child.options += _listener_flags(free if child is seed else {})
@@ -245,7 +246,9 @@ class LocalCluster:
             child for child, row in zip(self.children, rows, strict=False) if child.ended and not row.responds
         ]
         if living:
-            shoal, first, victim = shoal_command(), living[0], (gone or living)[-1]
+            shoal = shoal_command()
+            first = living[0]
+            victim = (gone or living)[-1]
             yield "Press Ctrl-C to stop. Try these in another terminal:"
             yield f"  . {quote_path(_environment_path(first))}"
             yield f"  {shoal} services register web --port 8080"

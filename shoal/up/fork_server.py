@@ -92,7 +92,8 @@ def serve(control: socket.socket) -> StartRequest | None:
         text, descriptors, _, _ = socket.recv_fds(control, REQUEST_SIZE_MAX, DESCRIPTORS)
         if not text:
             return None
-        request, (output, errors, report, *networks) = StartRequest(**json.loads(text)), descriptors
+        request = StartRequest(**json.loads(text))
+        (output, errors, report, *networks) = descriptors
         child = os.fork()
         if not child:
             signal.set_wakeup_fd(-1)

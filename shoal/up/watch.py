@@ -78,12 +78,15 @@ class ClusterWatch:
         members = {member.id: member for view in views for member in view.members}
         for id in sorted(members.keys() - self._ids.values()):
             seen, is_alive = summarize(id, views)
-            name, address = members[id].name, members[id].address
+            name = members[id].name
+            address = members[id].address
             rows.append(ClusterRow(name, id, address, "-", "external", seen, is_healthy=is_alive))
         return rows
 
     def _row(self, child: ChildAgent, view: AgentView, views: Sequence[AgentView]) -> ClusterRow:
-        id, exited, responds = self._ids.get(child.name, ""), describe_exit(child), bool(view.members)
+        id = self._ids.get(child.name, "")
+        exited = describe_exit(child)
+        responds = bool(view.members)
         seen, is_alive = summarize(id, views) if child.url or exited else ("starting", False)
         if exited and responds:
             process = f"{_lock_holder(child)} (manual)".lstrip()
@@ -97,7 +100,9 @@ class ClusterWatch:
         return [self._leaving_row(child) for child in self.children if child.process]
 
     def _leaving_row(self, child: ChildAgent) -> ClusterRow:
-        id, exited, has_left = self._ids.get(child.name, ""), describe_exit(child), self.has_left(child)
+        id = self._ids.get(child.name, "")
+        exited = describe_exit(child)
+        has_left = self.has_left(child)
         seen = "left" if has_left else "-" if exited else "leaving"
         process = "manual" if child.name in self.left_manually else exited or str(child.pid)
         return ClusterRow(child.name, id, child.gossip, child.url, process, seen, is_healthy=has_left)

@@ -72,7 +72,8 @@ class AgentRoutes(Handlers):
         return self._self.response(_own_address(request), is_pretty(request.query()))
 
     def _build_self(self, own_address: Address | None, pretty: bool) -> Response:
-        facade, catalog = self._facade, self._facade.catalog
+        facade = self._facade
+        catalog = self._facade.catalog
         local = facade.members.local()
         node = catalog.node(local.name)
         node_id = "" if node is None or node.member_id != local.id else node.id

@@ -84,7 +84,8 @@ class CheckRoutes(Handlers):
         """Set a TTL check to the status in the body."""
         with body_fields(request) as fields:
             reject_unsupported(fields, TENANCY)
-            wanted, output = fields.text("status"), fields.text("output")
+            wanted = fields.text("status")
+            output = fields.text("output")
         status = read_status(wanted)
         if status is None:
             raise InvalidRequest(f"Invalid check status: '{escape(wanted[:80])}'")

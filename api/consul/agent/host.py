@@ -141,10 +141,13 @@ def _host() -> dict[str, Any]:
 
 def _disk() -> dict[str, Any]:
     try:
-        path, found = ROOT, os.statvfs(ROOT)
+        path = ROOT
+        found = os.statvfs(ROOT)
     except OSError:
-        path, found = "", os.statvfs_result((0,) * 10)
-    free, used = found.f_bavail * found.f_frsize, (found.f_blocks - found.f_bfree) * found.f_frsize
+        path = ""
+        found = os.statvfs_result((0,) * 10)
+    free = found.f_bavail * found.f_frsize
+    used = (found.f_blocks - found.f_bfree) * found.f_frsize
     return {
         "path": path,
         "fstype": path and _file_system(),

@@ -38,7 +38,8 @@ class MaintenanceRoutes(Handlers):
             raise Problem(404, "NOT_FOUND", f"No service registered with ID {quote(service_id)}") from None
 
     async def _set(self, request: Request, service_id: str | None) -> Response:
-        is_enabled, reason = _read_enable(request), request.query().text("reason")
+        is_enabled = _read_enable(request)
+        reason = request.query().text("reason")
         services = self._facade.services
         await services.set_maintenance(service_id, enabled=is_enabled, reason=reason, token_id=request.token_id)
         return empty_response()

@@ -63,7 +63,8 @@ class ServiceRoutes(Handlers):
     def show(self, request: Request, service_id: str) -> Response:
         """Show a local service. With the `hash` of an earlier response, block until it changes or `wait` elapses."""
         query = request.query()
-        known, wait_s = query.first("hash") or "", read_wait_s(query)
+        known = query.first("hash") or ""
+        wait_s = read_wait_s(query)
         service = self._facade.services.service(service_id)
         if service is None:
             raise self._unknown(service_id)

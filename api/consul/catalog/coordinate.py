@@ -60,7 +60,8 @@ class CoordinateRoutes(Handlers):
             nodes = [] if is_other_segment else (yield from directory.nodes())
             return _coordinates((yield from gather(nodes, lambda node: node.coordinate)))
 
-        watches, key = (COORDINATES, TopicWatch("nodes")), ("coordinates", is_other_segment)
+        watches = (COORDINATES, TopicWatch("nodes"))
+        key = ("coordinates", is_other_segment)
         return Listing(watches, key, build, [], shows_coordinates=True), options
 
     @operation(Scope.NODE_READ, SEGMENT, *BLOCKING, answer=Coordinates)
@@ -74,7 +75,8 @@ class CoordinateRoutes(Handlers):
             node = None if is_other_segment else directory.node(name)
             return NotFound() if node is None or node.coordinate is None else _coordinates([node])
 
-        watches, key = (COORDINATES, *node_watches(self._facade.catalog, name)), ("coordinate", name, is_other_segment)
+        watches = (COORDINATES, *node_watches(self._facade.catalog, name))
+        key = ("coordinate", name, is_other_segment)
         return Listing(watches, key, build, NotFound(), shows_coordinates=True), options
 
 

@@ -93,8 +93,10 @@ class ExternalRoutes(Handlers):
         """Deregister an external node, or one of its services or checks. A failed member is marked as left."""
         with body_fields(request) as fields:
             reject_unsupported(fields, TENANCY)
-            node, datacenter = _read_node(fields), self._read_datacenter(request, fields)
-            service_id, check_id = fields.name("serviceid"), fields.name("checkid")
+            node = _read_node(fields)
+            datacenter = self._read_datacenter(request, fields)
+            service_id = fields.name("serviceid")
+            check_id = fields.name("checkid")
         require_sync(request, self._facade.catalog)
         if self._is_in_other_datacenter(node, datacenter):
             return json_response(request, True)
@@ -115,7 +117,8 @@ class ExternalRoutes(Handlers):
         """
         with body_fields(request) as fields:
             reject_unsupported(fields, OF_COORDINATE)
-            datacenter, node = self._read_datacenter(request, fields), _read_node(fields)
+            datacenter = self._read_datacenter(request, fields)
+            node = _read_node(fields)
             coordinate = _read_coordinate(fields.part("coord"))
         require_sync(request, self._facade.catalog)
         if not self._is_in_other_datacenter(node, datacenter):
@@ -152,14 +155,16 @@ def _read_external_node(fields: Fields, datacenter: str) -> tuple[ExternalNode, 
         InvalidRequest: if a field has the wrong type.
         Problem: 500 for a node that a Consul server would reject.
     """
-    name, uuid = _read_node(fields), fields.text("id")
+    name = _read_node(fields)
+    uuid = fields.text("id")
     reject_dot_segments(name)
     if uuid:
         try:
             UUID(uuid)
         except ValueError:
             raise failed(f"Bad node ID: {quote(uuid)} is not a UUID") from None
-    skips_update, address = fields.flag("skipnodeupdate"), fields.text("address")
+    skips_update = fields.flag("skipnodeupdate")
+    address = fields.text("address")
     if not (address or skips_update):
         raise failed(ADDRESS_MISSING)
     tagged_addresses, meta = (tuple(sorted(fields.text_map(key).items())) for key in ("taggedaddresses", "nodemeta"))
@@ -168,16 +173,19 @@ def _read_external_node(fields: Fields, datacenter: str) -> tuple[ExternalNode, 
 
 def _read_service_and_checks(fields: Fields, node: str) -> tuple[Service | None, list[Check]]:
     """Read the rest of that body; the checks are those of `Checks`, then `Check`."""
-    part, single = fields.part("service"), fields.part("check")
+    part = fields.part("service")
+    single = fields.part("check")
     checks = [*fields.parts("checks"), *([] if single is None else [single])]
     return None if part is None else _read_service(part), [_read_check(check, node) for check in checks]
 
 
 def _read_service(fields: Fields) -> Service:
-    id, name = fields.name("id"), fields.name("service")
+    id = fields.name("id")
+    name = fields.name("service")
     if not name:
         raise failed(NAME_WITH_ID_MISSING if id else NAME_MISSING)
-    weights, service = fields.part("weights"), read_common_fields(fields, id, name)
+    weights = fields.part("weights")
+    service = read_common_fields(fields, id, name)
     if weights is None:
         return service
     return with_default_weights(replace(service, weights=(weights.integer("passing"), weights.integer("warning"))))
@@ -192,8 +200,10 @@ def _read_check(fields: Fields, node: str) -> Check:
     status = read_status(wanted) if wanted else CheckStatus.CRITICAL
     if status is None:
         raise InvalidRequest(STATUS_BAD)
-    id, name = fields.name("checkid"), fields.name("name")
-    notes, output = fields.text("notes"), fields.text("output")
+    id = fields.name("checkid")
+    name = fields.name("name")
+    notes = fields.text("notes")
+    output = fields.text("output")
     external = ExternalDefinition.read(fields.text("type"), fields.part("definition"))
     return Check(id or name, name or id, status, notes, output, fields.name("serviceid"), external=external)
 

@@ -190,9 +190,11 @@ class Lister(Handlers):
             if reuse_s > 0 and cached.index > options.index:
                 return cached
             require_delay(request, reuse_s)
-        wait_s, steps = options.wait_s if options.index else 0.0, self._build(listing, options, index)
+        wait_s = options.wait_s if options.index else 0.0
+        steps = self._build(listing, options, index)
         content = yield from build_with_backoff(request, self._backoff, key, version, wait_s, steps)
-        content.version, size = version, len(content.body)
+        content.version = version
+        size = len(content.body)
         if size >= LARGE_SIZE:
             share = min(1.0, size / (FULL_REUSE_FACTOR * LARGE_SIZE))
             content.reuse_until = trio.current_time() + share * size * REUSE_S_PER_BYTE

@@ -17,7 +17,8 @@ class StatusRoutes(Handlers):
     @operation(None, DC, PRETTY, answer=str)
     def leader(self, request: Request) -> Response:
         """Return the gossip address of the oldest alive member of a datacenter; empty if the node has not synced."""
-        query, catalog = request.query(), self._facade.catalog
+        query = request.query()
+        catalog = self._facade.catalog
         require_sync(request, catalog)
         datacenter = read_datacenter(catalog, query)
         return json_response(request, "" if catalog.sync.is_partial else catalog.leader(datacenter))

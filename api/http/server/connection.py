@@ -137,7 +137,8 @@ class Connection:
     async def run(self) -> None:
         """Serve the connection. Nothing that the client does makes this raise."""
         self._is_reserved = self._limit.add(self)
-        heads, host = {} if self._is_reserved else self._listener.heads, self._server[0]
+        heads = {} if self._is_reserved else self._listener.heads
+        host = self._server[0]
         try:
             await self.transport.handshake()
             self._limit.mark_new(self)
@@ -209,7 +210,9 @@ class Connection:
         """Serve the requests that begin in `data`, reading more as needed. Return whether to keep the connection."""
         if data and not (data := data.lstrip(b"\r\n")):  # RFC 9112, 2.2: empty lines before a request are ignored
             return True
-        head, start, line_count = data, data[:SHOWN_SIZE_MAX], 0
+        head = data
+        start = data[:SHOWN_SIZE_MAX]
+        line_count = 0
         while True:
             line_count += data.partition(b"\r\n\r\n")[0].count(b"\n")
             if line_count > LINES_MAX and self.parser.their_state is h11.IDLE:
@@ -227,7 +230,9 @@ class Connection:
                     break
                 if not await self._serve(event, head):
                     return False
-                head, start, line_count = b"", self.parser.trailing_data[0][:SHOWN_SIZE_MAX], 0
+                head = b""
+                start = self.parser.trailing_data[0][:SHOWN_SIZE_MAX]
+                line_count = 0
                 if start:
                     await yield_now()  # between pipelined requests
             if event is not h11.NEED_DATA:  # the client has closed
@@ -255,7 +260,8 @@ class Connection:
 
         `head` holds the bytes that were read, if they arrived together and start with this request.
         """
-        listener, parser = self._listener, self.parser
+        listener = self._listener
+        parser = self.parser
         self._limit.mark_busy(self)
         self._has_waited = False
         framing = {name for name, _ in request.headers} & {b"content-length", b"transfer-encoding"}
@@ -354,7 +360,8 @@ class _Exchange:
             return
         if not self._start or self.is_complete or self._connection.client_state is ClientState.CLOSED:
             return
-        has_more, body = message.get("more_body", False), b"" if self._is_head else message.get("body", b"")
+        has_more = message.get("more_body", False)
+        body = b"" if self._is_head else message.get("body", b"")
         pieces = [] if self._is_started else [self._encode_head(self._start["status"], self._start.get("headers", ()))]
         self._is_started = True
         if body:

@@ -74,7 +74,10 @@ class ConnectionLimit:
         """`limit` does not include the reserved connections."""
         self._limit = limit
         self.connections: set[Closable] = set()
-        self._new, self._idle, self._sending, self._reserved = _Queue(), _Queue(), _Queue(), _Queue()
+        self._new = _Queue()
+        self._idle = _Queue()
+        self._sending = _Queue()
+        self._reserved = _Queue()
         self._unsent: dict[Closable, list[tuple[int, int]]] = {}
         """The identity and size of the responses that each connection is sending, oldest first."""
         self._reader_counts: Counter[tuple[int, int]] = Counter()
@@ -179,7 +182,8 @@ class ConnectionLimit:
         while True:
             now = trio.current_time()
             await wait_for_backlog()  # a request that arrived in time may still be queued, unread
-            self._sweep_sooner, self._next_sweep = trio.Event(), inf
+            self._sweep_sooner = trio.Event()
+            self._next_sweep = inf
             for queue, timeout_s in ((self._new, FIRST_HEAD_S), (self._idle, KEEP_ALIVE_S)):
                 while queue:
                     connection, since = next(iter(queue.items()))

@@ -70,7 +70,8 @@ class _Server:
             from shoal.api.http.server.hypercorn_connection import HypercornConnections
 
             hypercorn = HypercornConnections(config.connections_max)
-            self._connection_type, self.limit = hypercorn.open, ConnectionLimit(hypercorn.connections_max)
+            self._connection_type = hypercorn.open
+            self.limit = ConnectionLimit(hypercorn.connections_max)
         else:
             self.limit = ConnectionLimit(allowed_connections(config.connections_max))
         scheme = "http" if config.tls is None else "https"

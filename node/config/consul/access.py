@@ -40,7 +40,8 @@ def _has_acls(consul: ConsulConfig) -> bool:
 
 
 def _translate_http(values: Mapping[str, Any], result: Translation) -> None:
-    plain, secure = _find_listeners(values, "http", result), _find_listeners(values, "https", result)
+    plain = _find_listeners(values, "http", result)
+    secure = _find_listeners(values, "https", result)
     if secure and not _translate_tls(values, result):
         secure = []
     if secure and plain:

@@ -43,7 +43,8 @@ def expand(text: str) -> list[str]:
 
 def _evaluate(pipeline: str) -> str:
     source, *stages = (shlex.split(stage.replace("`", "'")) for stage in pipeline.split("|"))
-    entries, is_joined = _read_source(source), source in (["GetPrivateIPs"], ["GetPublicIPs"])
+    entries = _read_source(source)
+    is_joined = source in (["GetPrivateIPs"], ["GetPublicIPs"])
     for stage in stages:
         match stage:
             case ["include" | "exclude" as action, selector, wanted]:

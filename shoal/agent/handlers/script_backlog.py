@@ -34,7 +34,8 @@ class _Saved(msgspec.Struct):
 
 def save_backlog(data_dir: Path, backlog: Backlog) -> None:
     """Write the file, or log why that failed. Blocks."""
-    path, count = data_dir / FILE_NAME, sum(map(len, backlog.values()))
+    path = data_dir / FILE_NAME
+    count = sum(map(len, backlog.values()))
     saved = msgspec.convert(backlog, dict[str, list[_Saved]], from_attributes=True)
     try:
         draft_of(path).unlink(missing_ok=True)

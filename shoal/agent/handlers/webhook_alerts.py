@@ -153,7 +153,8 @@ class AlertCourier(Courier):
 
     async def _reconcile(self) -> None:
         """Catch up with what no event reports, such as changes while the agent was not running."""
-        facade, unlisted = self._facade, set(self._queue.entries) - {ISOLATED_KEY}
+        facade = self._facade
+        unlisted = set(self._queue.entries) - {ISOLATED_KEY}
         self._is_stale = False
         self._update_isolation()
         for member in facade.members.all():

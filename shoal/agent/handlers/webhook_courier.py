@@ -92,7 +92,8 @@ class Courier:
 
     async def _attempt(self, id: str, body: bytes) -> bool:
         """Send a request, and return whether it is finished. If not, this returns when the retry is due."""
-        name, stats = self._spec.name, self.stats
+        name = self._spec.name
+        stats = self.stats
         try:
             async with self._sending:
                 await post(self._spec, id, body)

@@ -80,7 +80,8 @@ async def post(spec: HandlerSpec, id: str, body: bytes) -> str:
     Raises:
         DeliveryFailed: there was no response with a 2xx status.
     """
-    head, response = None, bytearray()
+    head = None
+    response = bytearray()
     try:
         url = parse_url(spec)
         with trio.move_on_after(spec.timeout_s) as reading:

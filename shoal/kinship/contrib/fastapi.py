@@ -66,7 +66,8 @@ def get_ring(where: Where = None) -> Callable[[HTTPConnection], Awaitable[Ring[C
     async def provide_ring(conn: HTTPConnection) -> Ring[Cluster]:
         cluster = await get_cluster(conn)
         if getattr(conn.app.state, "rings_cluster", None) is not cluster:
-            conn.app.state.rings_cluster, conn.app.state.cluster_rings = cluster, {}
+            conn.app.state.rings_cluster = cluster
+            conn.app.state.cluster_rings = {}
         ring: Ring[Cluster] = conn.app.state.cluster_rings.setdefault(key, Ring(cluster, where=where))
         return ring
 
