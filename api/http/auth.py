@@ -184,12 +184,18 @@ class Access:
         if self.depends_on_client(declared, request) and is_local_program(request.scope):
             request.is_redacted = True
             return
-        for scope in (declared.scopes and declared.scopes(request)) or filter(None, (declared.scope,)):
+        for scope in declared.required_scopes(request):
             self.require(scope, request)
+            # Some GET routes consume what they return, and so count as writes.
             is_write = declared.is_write is True or request.method not in GET_HEAD
-            if is_write and scope.value in TOKEN_SCOPES and is_dashboard_token(self._tokens, request.token_id):
-                message = f"the dashboard's token is read-only: create a token with the {scope.value} scope"
-                raise Problem(403, "FORBIDDEN", message)
+            if is_write:
+                self._reject_dashboard_token(scope, request)
+
+    def _reject_dashboard_token(self, scope: Scope, request: Request) -> None:
+        """Keep the dashboard's token read-only, although some writes need only a scope that it has."""
+        if scope.value in TOKEN_SCOPES and is_dashboard_token(self._tokens, request.token_id):
+            message = f"the dashboard's token is read-only: create a token with the {scope.value} scope"
+            raise Problem(403, "FORBIDDEN", message)
 
     def _require_admin(self, request: Request, reason: str) -> None:
         if not self.allows(request, Scope.ADMIN):

@@ -53,6 +53,16 @@ class Operation:
     is_discovery: bool = False
     """Whether `--loopback-reads` opens this read. If it lists checks, it must honor `Request.is_redacted`."""
 
+    def required_scopes(self, request: Request) -> Sequence[Scope]:
+        """Return the scopes that a request needs: those that its query selects, if any, or else the declared one."""
+        if self.scopes is not None:
+            selected = self.scopes(request)
+            if selected:
+                return selected
+        if self.scope is None:
+            return ()
+        return (self.scope,)
+
     def changes_state(self, request: Request) -> bool:
         """Return whether a request counts as a write even if its method is GET or HEAD."""
         if self.scope is not None and self.scope.value.endswith(":write"):
