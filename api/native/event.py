@@ -174,21 +174,32 @@ async def follow(
             return
         batch = bus.since(index, BATCH_MAX, kinds)
         if batch.gap:
-            since, until = index, batch.entries[0].index if batch.entries else bus.last_index(kinds)
-            index = until
+            since = index
+            index = batch.entries[0].index if batch.entries else bus.last_index(kinds)
             if since > 0:  # index 0 asks for whatever is retained, so nothing is missing
-                yield b"event: gap\ndata: %b\n\n" % encode_json({"since": since, "until": until})
+                yield b"event: gap\ndata: %b\n\n" % encode_json({"since": since, "until": index})
         if batch.entries:
             index = batch.entries[-1].index
-            selected = [event for event in batch.entries if _has_name(event, name)]
-            yield b"".join(map(_event_text, selected)) or b"id: %d\n\n" % index  # keeps the resume position current
-            has_user_events = any(isinstance(event.change, UserEvent) for event in batch.entries)
-            with trio.move_on_after(USER_PACE_S if has_user_events else PACE_S):
+            yield _batch_text(batch.entries, name)
+            with trio.move_on_after(_pause_after(batch.entries)):
                 await closing.wait()
-        elif (
-            not await wait_unless_closing(partial(bus.wait_above, index, kinds), closing, HEARTBEAT_S) and may_follow()
-        ):
-            yield b":\n\n"
+            continue
+        is_woken = await wait_unless_closing(partial(bus.wait_above, index, kinds), closing, HEARTBEAT_S)
+        if not is_woken and may_follow():
+            yield b":\n\n"  # a comment, as a heartbeat
+
+
+def _batch_text(events: Sequence[Event], name: str | None) -> bytes:
+    """Return the events that `name` selects. If there are none, a bare ID keeps the resume position current."""
+    selected = [event for event in events if _has_name(event, name)]
+    text = b"".join(map(_event_text, selected))
+    return text or b"id: %d\n\n" % events[-1].index
+
+
+def _pause_after(events: Sequence[Event]) -> float:
+    """Return the seconds for which further events accumulate before the next write."""
+    has_user_events = any(isinstance(event.change, UserEvent) for event in events)
+    return USER_PACE_S if has_user_events else PACE_S
 
 
 def _has_name(event: Event, name: str | None) -> bool:

@@ -42,13 +42,20 @@ def read_filter(query: Query) -> Callable[[MemberView], bool] | None:
     patterns = [_read_name(name) for name in names]
 
     def is_wanted(member: MemberView) -> bool:
-        return (
-            (not statuses or member.status in statuses)
-            and (not names or any(pattern.match(member.name) for pattern in patterns))
-            and all(key in member.tags and (not equals or member.tags[key] == value) for key, equals, value in tags)
-        )
+        if statuses and member.status not in statuses:
+            return False
+        if patterns and not any(pattern.match(member.name) for pattern in patterns):
+            return False
+        return all(_has_tag(member, *tag) for tag in tags)
 
     return is_wanted
+
+
+def _has_tag(member: MemberView, key: str, equals_sign: str, value: str) -> bool:
+    if key not in member.tags:
+        return False
+    accepts_any_value = not equals_sign
+    return accepts_any_value or member.tags[key] == value
 
 
 def _read_name(text: str) -> re.Pattern[str]:

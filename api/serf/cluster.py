@@ -65,16 +65,20 @@ async def members(facade: Facade, request: Fields) -> Record:
     has_status = anchored("status", status) if status else None
     has_tags = {key: anchored("tag", pattern) for key, pattern in tags.items()}
 
+    def is_wanted(member: MemberView, shown_status: str) -> bool:
+        if has_name is not None and not has_name(member.name):
+            return False
+        if has_status is not None and not has_status(shown_status):
+            return False
+        # A missing tag is matched as an empty one.
+        return all(matches(serf_tags(member).get(key, "")) for key, matches in has_tags.items())
+
     def select(_: None) -> Steps[list[Record]]:
         selected = []
         for member in facade.members.all():
             is_leaving = member.is_local and facade.is_leaving and member.serf_status is not Status.LEFT
             shown = "leaving" if is_leaving else member.serf_status.value
-            if (
-                (has_name is None or has_name(member.name))
-                and (has_status is None or has_status(shown))
-                and all(matches(serf_tags(member).get(key, "")) for key, matches in has_tags.items())
-            ):
+            if is_wanted(member, shown):
                 selected.append(member_record(member, shown))
             yield
         return selected

@@ -77,27 +77,48 @@ class DefinitionRules:
 
     def service(self, given: Mapping[str, Any]) -> dict[str, Any]:
         """Return a service, with all of its checks in `checks`."""
-        if not Fields(given).is_set("port") and (port := _find_port(given)):
-            given = {key: value for key, value in given.items() if fold_key(key) not in ("port", "ports")}
-            given["port"] = port
-            self._warn(f'only port {port} of "ports" is registered: {PORTS.reason}')
-        found = self._known(given, SERVICE_FIELDS, _SERVICE_EXTRAS)
+        found = self._known(self._with_single_port(given), SERVICE_FIELDS, _SERVICE_EXTRAS)
         checks = _blocks("checks", found.pop("checks", []))
-        checks += [check for check in _blocks("check", found.pop("check", [])) if any(check.values())]
+        for check in _blocks("check", found.pop("check", [])):
+            is_empty = not any(check.values())
+            if not is_empty:
+                checks.append(check)
+
         service = {name: _single(name, values) for name, values in found.items()}
         if isinstance(service.get("meta"), dict):
-            service["meta"] = _entries("meta", service["meta"])
-            for key in sorted(service["meta"].keys() & _UNLIKELY_META) if self._is_toml else ():
-                self._warn(f"{key} is read as metadata: to use it as a setting, move it above the first table")
+            service["meta"] = self._meta(service["meta"])
         if isinstance(service.get("weights"), dict):
             service["weights"] = _WEIGHTS | self._flat(service["weights"], _WEIGHTS)
         if isinstance(service.get("tagged_addresses"), dict):
-            service["tagged_addresses"] = {
-                network: self._flat(one, ("address", "port")) if isinstance(one, dict) else one
-                for network, one in _entries("tagged_addresses", service["tagged_addresses"]).items()
-            }
-        service["checks"] = [self._nested_check(check, service.get("id") or service.get("name")) for check in checks]
+            service["tagged_addresses"] = self._tagged_addresses(service["tagged_addresses"])
+        service_id = service.get("id") or service.get("name")
+        service["checks"] = [self._nested_check(check, service_id) for check in checks]
         return service
+
+    def _with_single_port(self, given: Mapping[str, Any]) -> Mapping[str, Any]:
+        """Return the service with one of its `ports` as `port`, unless that is set already."""
+        if Fields(given).is_set("port"):
+            return given
+        port = _find_port(given)
+        if not port:
+            return given
+        self._warn(f'only port {port} of "ports" is registered: {PORTS.reason}')
+        others = {key: value for key, value in given.items() if fold_key(key) not in ("port", "ports")}
+        return {**others, "port": port}
+
+    def _meta(self, given: dict[str, Any]) -> dict[str, Any]:
+        meta = _entries("meta", given)
+        if self._is_toml:
+            # In TOML, a setting that is appended to the file lands in the last table.
+            for key in sorted(meta.keys() & _UNLIKELY_META):
+                self._warn(f"{key} is read as metadata: to use it as a setting, move it above the first table")
+        return meta
+
+    def _tagged_addresses(self, given: dict[str, Any]) -> dict[str, Any]:
+        return {
+            network: self._flat(one, ("address", "port")) if isinstance(one, dict) else one
+            for network, one in _entries("tagged_addresses", given).items()
+        }
 
     def check(self, given: Mapping[str, Any]) -> dict[str, Any]:
         """Return a check that is defined outside of a service."""
@@ -145,25 +166,32 @@ class DefinitionRules:
     def _check_type(self, used: set[str]) -> None:
         """Check that the keys in use select one type of check, and warn about the options of other types."""
         types = [name for name in _OPTIONS if name in used]
-        if "alias_service" in used and "alias_node" in used:
-            types.remove("alias_node")
-        if "docker_container_id" in used and types and types[0] not in _PROGRAMS:
-            types.append("docker_container_id")
-        if types == ["ttl"] and "interval" in used:
+        if {"alias_service", "alias_node"} <= used:
+            types.remove("alias_node")  # together they select one alias check
+        if not types:
+            return
+        check_type = types[0]
+        if "docker_container_id" in used and check_type not in _PROGRAMS:
+            types.append("docker_container_id")  # only a program can run in a container
+        if len(types) > 1:
+            raise InvalidRequest(f"{' and '.join(types)} contradict each other: define a separate check for each")
+        if check_type == "ttl" and "interval" in used:
             raise InvalidRequest(
                 "ttl and interval contradict each other: a TTL check is not run, so remove one of them"
             )
-        if len(types) > 1:
-            raise InvalidRequest(f"{' and '.join(types)} contradict each other: define a separate check for each")
-        if not types:
-            return
-        unused = {name for options in _OPTIONS.values() for name in options} - set(_OPTIONS[types[0]])
-        if types == ["tcp"] and "tcp_use_tls" not in used:
-            unused.update(_TLS)
+        self._warn_about_options(check_type, used)
+
+    def _warn_about_options(self, check_type: str, used: set[str]) -> None:
+        """Warn about the options in use that have no effect on this type of check."""
+        all_options = {name for options in _OPTIONS.values() for name in options}
+        ignored = all_options - set(_OPTIONS[check_type])
+        is_plain_tcp = check_type == "tcp" and "tcp_use_tls" not in used
+        if is_plain_tcp:
+            ignored.update(_TLS)
         if "docker_container_id" not in used:
-            unused.add("shell")
-        for name in sorted(unused & used):
-            self._warn(f'ignored "{name}": it has no effect on this {types[0]} check')
+            ignored.add("shell")  # it applies only inside a container
+        for name in sorted(ignored & used):
+            self._warn(f'ignored "{name}": it has no effect on this {check_type} check')
 
     def _flat(
         self, given: Mapping[str, Any], names: Iterable[str], extras: Iterable[Unsupported] = ()

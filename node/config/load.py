@@ -5,11 +5,11 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from shoal.node.config.config import ALIASES, BY_KEY, RENAMED, SETTINGS, Config, Definitions, merge_aliases
 from shoal.node.config.parse import ConfigError, read_text, reported_at
-from shoal.node.config.schema import MANY, Kind
+from shoal.node.config.schema import MANY, Kind, Setting
 from shoal.node.config.seed_source import split_seeds
 from shoal.node.config.suggestion import describe_unknown
 from shoal.node.config.text import (
@@ -22,6 +22,9 @@ from shoal.node.config.text import (
     unquote,
     unquote_path,
 )
+
+if TYPE_CHECKING:
+    from shoal.node.config.files import ConfigFiles
 
 PREFIX = "SHOAL_"
 CONFIG_VARIABLE = "SHOAL_CONFIG"
@@ -90,25 +93,21 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
     from_flags = _read_flags({key: value for key, value in flags.items() if key not in ("config", "config_dir")})
     variables = _read_environ(environ)
     from_environ = merge_aliases(variables, "in the environment")
-    file, directories = _locate_files(flags, environ)
-    files = None
-    if file or directories:
-        from shoal.node.config.files import ConfigFiles  # slow to import
+    files = _read_files(flags, environ)
+    from_files = files.settings if files else {}
 
-        files = ConfigFiles(file, directories)
+    # The systemd unit's value is only a default, so it is applied last, if nothing else decides.
     is_under_systemd = bool(environ.get("NOTIFY_SOCKET"))
     is_units_stay_out = is_under_systemd and variables.get("stay_out") is True
     if is_units_stay_out:
-        del variables["stay_out"]  # the systemd unit's value is only a default
+        del variables["stay_out"]
         from_environ.pop("stay_out", None)
-    sources = dict.fromkeys(BY_KEY, Source("default"))
-    sources |= {key: Source("file", name) for key, name in files.sources.items()} if files else {}
-    sources |= {RENAMED.get(key, key): Source("variable", (BY_KEY | ALIASES)[key].variable) for key in variables}
-    sources |= {key: Source("flag", BY_KEY[key].flag) for key in from_flags}
-    config = Config.from_read({**(files.settings if files else {}), **from_environ, **from_flags}, environ)
+    sources = _find_sources(files, variables, from_flags)
+    config = Config.from_read({**from_files, **from_environ, **from_flags}, environ)
     if is_units_stay_out and _leaves_stay_out_open(config, sources):
         config = replace(config, stay_out=True)
         sources["stay_out"] = Source("variable", BY_KEY["stay_out"].variable)
+
     if files is not None:
         definitions = files.definitions.finish(scripts_enabled=config.enable_script_checks)
         config = replace(config, definitions=definitions, handlers=files.handlers, files=files.files)
@@ -116,6 +115,31 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
         definitions = replace(config.definitions, warnings=(*doubts, *config.definitions.warnings))
         config = replace(config, definitions=definitions)
     return Loaded(config, sources, files.definitions.files if files else {})
+
+
+def _read_files(flags: Mapping[str, Any], environ: Mapping[str, str]) -> "ConfigFiles | None":
+    """Read the configuration files, or return None if no file or directory is named."""
+    file, directories = _locate_files(flags, environ)
+    if not file and not directories:
+        return None
+    from shoal.node.config.files import ConfigFiles  # slow to import
+
+    return ConfigFiles(file, directories)
+
+
+def _find_sources(files: "ConfigFiles | None", variables: Iterable[str], flags: Iterable[str]) -> dict[str, Source]:
+    """Return the source of each setting. A flag overrides a variable, which overrides a file."""
+    sources = dict.fromkeys(BY_KEY, Source("default"))
+    if files is not None:
+        for key, name in files.sources.items():
+            sources[key] = Source("file", name)
+    settings = BY_KEY | ALIASES
+    for key in variables:
+        current_key = RENAMED.get(key, key)
+        sources[current_key] = Source("variable", settings[key].variable)
+    for key in flags:
+        sources[key] = Source("flag", BY_KEY[key].flag)
+    return sources
 
 
 def _leaves_stay_out_open(config: Config, sources: Mapping[str, Source]) -> bool:
@@ -172,21 +196,38 @@ def _read_environ(environ: Mapping[str, str]) -> dict[str, Any]:
     deprecated = {alias.variable: alias for alias in ALIASES.values()}
     read: dict[str, Any] = {}
     for variable, text in environ.items():
-        if variable.startswith(PREFIX) and SERVICE_LINK.fullmatch(f"{variable}={text}"):
+        is_service_link = variable.startswith(PREFIX) and SERVICE_LINK.fullmatch(f"{variable}={text}")
+        if is_service_link:
             continue
         setting = known.get(variable) or deprecated.get(variable)
         if setting is None:
-            is_ours = variable.startswith(PREFIX) and not variable.startswith(FOREIGN_PREFIXES)
-            is_ours |= variable == "SHOAL_EVENT_HANDLER"  # a likely typo, which the prefix would hide
-            if is_ours and variable not in OTHER_VARIABLES:
+            if _looks_like_setting(variable):
                 raise ConfigError(describe_unknown("variable", variable, known.keys() | OTHER_VARIABLES))
-        elif setting.kind is Kind.HANDLERS and unquote(text):  # quotes, commas and "#" belong to the script
-            read[setting.key] = read_text(setting, tuple(filter(None, map(str.strip, text.split("\n")))), variable)
-        elif unquote(text):
-            if setting.kind is not Kind.TEXT:
-                with reported_at(variable):
-                    reject_comment(text)
-            split = split_seeds if setting.kind is Kind.SEEDS else split_list
-            parts = tuple(split(text)) if setting.kind in MANY else (text,)
-            read[setting.key] = read_text(setting, parts, variable, is_variable=True)
+        elif unquote(text):  # an empty variable counts as unset
+            read[setting.key] = _read_variable(setting, variable, text)
     return read
+
+
+def _looks_like_setting(variable: str) -> bool:
+    """Return whether an unknown variable was probably meant as a setting."""
+    if variable in OTHER_VARIABLES:
+        return False
+    if variable == "SHOAL_EVENT_HANDLER":
+        return True  # a likely typo, which `FOREIGN_PREFIXES` would hide
+    return variable.startswith(PREFIX) and not variable.startswith(FOREIGN_PREFIXES)
+
+
+def _read_variable(setting: Setting, variable: str, text: str) -> Any:
+    if setting.kind is Kind.HANDLERS:
+        # One handler per line: quotes, commas and "#" belong to the script.
+        lines = [line.strip() for line in text.split("\n")]
+        return read_text(setting, tuple(filter(None, lines)), variable)
+
+    if setting.kind is not Kind.TEXT:
+        with reported_at(variable):
+            reject_comment(text)
+    parts: tuple[str, ...] = (text,)
+    if setting.kind in MANY:
+        split = split_seeds if setting.kind is Kind.SEEDS else split_list
+        parts = tuple(split(text))
+    return read_text(setting, parts, variable, is_variable=True)

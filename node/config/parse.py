@@ -178,34 +178,48 @@ def _collect_tags(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
 
 def _explain_shape(setting: Setting, value: Any) -> str:
     """Explain a value of the wrong type, and suggest the correct spelling if that is clear."""
+    kind = setting.kind
+    if kind is Kind.SECRET:
+        return "the value is not a single string"  # a secret is never quoted
+    if kind is Kind.TAGS:
+        return _explain_tags_shape(value)
+
+    accepts_list = kind in MANY or setting.has_several_addresses
+    expects_text = kind in (Kind.NAME, Kind.PLACE, Kind.TEXT, Kind.TLS_VERSION, Kind.PATH)
     match value:
-        case _ if setting.kind is Kind.SECRET:
-            return "the value is not a single string"
-        case dict() if setting.kind is Kind.TAGS:
-            key, wrong = next((k, v) for k, v in value.items() if not (isinstance(k, str) and isinstance(v, str)))
-            advice: dict[type, str] = {
-                dict: "write a key that has a dot in quotes",
-                list: 'join its items, as in "a,b"',
-            }
-            found = f"the tag {quote_value(key)} is {quote_value(wrong)}"
-            return f"{found}, not a string: {advice.get(type(wrong), 'write it in quotes')}"
-        case _ if setting.kind is Kind.TAGS:
-            return f'{quote_value(value)} is not a table: write each tag as tags.KEY = "VALUE"'
-        case list() if setting.kind in MANY or setting.has_several_addresses:
+        case list() if accepts_list:
             wrong = next(part for part in value if not isinstance(part, str))
             return f"{quote_value(wrong)} in the list is not a string: write it in quotes"
-        case str() if setting.kind in MANY:
+        case str() if kind in MANY:
             return f"{quote_value(value)} is not a list: write [{_quote_double(value)}]"
-        case str() if setting.kind is Kind.FLAG and value.lower() in ("true", "false"):
+        case str() if kind is Kind.FLAG and value.lower() in ("true", "false"):
             return f"{quote_value(value)} is a string: write {value.lower()} without quotes"
-        case [str() as only] if setting.kind is not Kind.FLAG:
+        case [str() as only] if kind is not Kind.FLAG:
             return f"{quote_value(value)} is a list, but a single value is expected: write {_quote_double(only)}"
-        case int() | float() if setting.kind in (Kind.NAME, Kind.PLACE, Kind.TEXT, Kind.TLS_VERSION, Kind.PATH):
+        case int() | float() if expects_text:
             return f"{quote_value(value)} is not a string: write it in quotes"
-        case list() | dict():
-            shape = "list" if isinstance(value, list) else "table"
-            return f"{quote_value(value)} is not {setting.kind.value}: it is a {shape}"
-    return f"{quote_value(value)} is not {setting.kind.value}"
+        case list():
+            return f"{quote_value(value)} is not {kind.value}: it is a list"
+        case dict():
+            return f"{quote_value(value)} is not {kind.value}: it is a table"
+    return f"{quote_value(value)} is not {kind.value}"
+
+
+def _explain_tags_shape(tags: Any) -> str:
+    """Explain why a value is not a table of strings."""
+    if not isinstance(tags, dict):
+        return f'{quote_value(tags)} is not a table: write each tag as tags.KEY = "VALUE"'
+
+    def is_valid(key: object, value: object) -> bool:
+        return isinstance(key, str) and isinstance(value, str)
+
+    key, wrong = next(tag for tag in tags.items() if not is_valid(*tag))
+    advice_by_type: dict[type, str] = {
+        dict: "write a key that has a dot in quotes",  # TOML reads a.b as a nested table
+        list: 'join its items, as in "a,b"',
+    }
+    advice = advice_by_type.get(type(wrong), "write it in quotes")
+    return f"the tag {quote_value(key)} is {quote_value(wrong)}, not a string: {advice}"
 
 
 def _quote_double(text: str) -> str:

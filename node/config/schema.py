@@ -4,7 +4,7 @@ Each field of `Config` is annotated with a `Setting`. Parsing, the options of `s
 derived from these annotations.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum
 
@@ -90,20 +90,33 @@ def show_value(kind: Kind, value: object) -> str:
         case bool():
             return str(value).lower()
         case 0 if kind in (Kind.TTL, Kind.GRACE, Kind.COUNT):
-            return "0" if kind is Kind.COUNT else "0s"
+            unit = "" if kind is Kind.COUNT else "s"
+            return f"0{unit}"
         case int() if kind is Kind.SIZE and value % MIB == 0:
             return f"{value // MIB}MiB"
         case float():
-            unit_s, unit = next((one for one in ((HOUR_S, "h"), (MINUTE_S, "m")) if value % one[0] == 0), (1, "s"))
-            return f"{value / unit_s:g}{unit}"
+            return _show_duration(value)
         case Mapping():
-            return ", ".join(f"{key}={text}" for key, text in value.items()) or "none"
+            return _show_list(f"{key}={text}" for key, text in value.items())
         case AddressList() | list() if kind is Kind.LISTENER:
             addresses = value if isinstance(value, list) else each_address(value)
             return ", ".join(map(str, addresses))
         case list() | tuple() if kind in MANY:
-            return ", ".join(value) or "none"
+            return _show_list(value)
     return str(value or "none")
+
+
+def _show_duration(seconds: float) -> str:
+    """Format a duration in the largest unit that divides it."""
+    if seconds % HOUR_S == 0:
+        return f"{seconds / HOUR_S:g}h"
+    if seconds % MINUTE_S == 0:
+        return f"{seconds / MINUTE_S:g}m"
+    return f"{seconds:g}s"
+
+
+def _show_list(items: Iterable[str]) -> str:
+    return ", ".join(items) or "none"
 
 
 @dataclass(frozen=True, slots=True)

@@ -89,33 +89,47 @@ def match_sockets(sockets: Sequence[socket], config: Config) -> Inherited:
     listeners = _listeners(config)
     owners = {one: _find_owner(one, listeners) for one in sockets}
     inherited_ports = set(map(_port_of, sockets))
-    ports = [address.port for listener in listeners.values() for address in each_address(listener)]
-    groups = [(flag, one) for flag, listener in listeners.items() for one in _group_by_port(listener, inherited_ports)]
+    configured_ports = [address.port for listener in listeners.values() for address in each_address(listener)]
+
     endpoints: dict[tuple[Address, SocketKind], Endpoint] = {}
-    for flag, address in groups:
-        if address.port not in inherited_ports:
-            continue
-        shares_port = ports.count(address.port) > 1
-        for kind in _kinds(flag):
-            own = [one for one in sockets if owners[one] == flag and one.type == kind and _port_of(one) == address.port]
-            endpoint = InheritedEndpoint(address, kind, own, f"{flag} ({TRANSPORTS[kind]})", ipv6_only=shares_port)
-            endpoints[address, kind] = endpoint
-            for one in filter(endpoint.exceeds_setting, own):
-                _log.warning(
-                    "the inherited socket %s is wider than %s %s: serving only that address and loopback",
-                    _describe(one),
-                    flag,
-                    show_value(Kind.LISTENER, address),
-                )
+    for flag, listener in listeners.items():
+        owned = [one for one in sockets if owners[one] == flag]
+        for address in _group_by_port(listener, inherited_ports):
+            if address.port not in inherited_ports:
+                continue  # the agent binds this address itself
+            shares_port = configured_ports.count(address.port) > 1
+            for kind in _kinds(flag):
+                endpoints[address, kind] = _make_endpoint(flag, address, kind, owned, ipv6_only=shares_port)
+
     unused = [one for one in sockets if owners[one] is None]
     for one in unused:
-        candidates = (flag for flag in listeners if one.type in _kinds(flag))
-        _log.warning(
-            "not serving the inherited socket %s: %s; configure that address, or remove it from the socket unit",
-            _describe(one),
-            ", ".join(f"{flag} is {show_value(Kind.LISTENER, listeners[flag])}" for flag in candidates),
-        )
+        _warn_unused(one, listeners)
     return Inherited(endpoints, unused)
+
+
+def _make_endpoint(
+    flag: str, address: Address, kind: SocketKind, owned: Sequence[socket], *, ipv6_only: bool
+) -> InheritedEndpoint:
+    """Return the endpoint for those of a listener's sockets that have this port and kind."""
+    matching = [one for one in owned if one.type == kind and _port_of(one) == address.port]
+    endpoint = InheritedEndpoint(address, kind, matching, f"{flag} ({TRANSPORTS[kind]})", ipv6_only=ipv6_only)
+    for one in filter(endpoint.exceeds_setting, matching):
+        _log.warning(
+            "the inherited socket %s is wider than %s %s: serving only that address and loopback",
+            _describe(one),
+            flag,
+            show_value(Kind.LISTENER, address),
+        )
+    return endpoint
+
+
+def _warn_unused(passed: socket, listeners: Mapping[str, Address | None]) -> None:
+    candidates = [flag for flag in listeners if passed.type in _kinds(flag)]
+    _log.warning(
+        "not serving the inherited socket %s: %s; configure that address, or remove it from the socket unit",
+        _describe(passed),
+        ", ".join(f"{flag} is {show_value(Kind.LISTENER, listeners[flag])}" for flag in candidates),
+    )
 
 
 def _listeners(config: Config) -> dict[str, Address | None]:

@@ -54,36 +54,66 @@ def format_summary(history: ExplanationAnswer, width: int) -> list[str]:
     entries = history["entries"]
     if not entries:
         return [*lines, "no events are recorded for this member"]
-    start = len(entries) - 1
-    while start and entries[start - 1]["status"] == history["status"] and entries[start]["change"] != "member-join":
-        start -= 1
-    cause = entries[start]
-    if history["status"] == "failed":  # the agent's own verdict may have come long after the failure
-        cause = next(
-            (one for one in entries if (one["change"], one["incarnation"]) == ("reported", cause["incarnation"])), cause
-        )
-    if start or not history["forgotten"] or cause["change"].startswith("member-"):
-        lines.insert(1, f"  {format_time(cause['time'])}  it {escape(cause['text'] or cause['change'])}")
-    if (probed := _latest_probe(history)) is not None:
+    cause = _format_cause(history)
+    if cause is not None:
+        lines.insert(1, cause)
+    probed = _latest_probe(history)
+    if probed is not None:
         lines += [
             "",
             f"last failed probe, at {format_time(probed['time'])}",
             *_format_evidence(probed, _shorten(probed["paths"])),
         ]
 
-    def height(text: list[str]) -> int:
-        return sum(len(fold(line, width)) for line in text)
+    def fits(text: list[str]) -> bool:
+        return sum(len(fold(line, width)) for line in text) <= SCREEN_LINES
 
-    for count in range(min(len(entries), SCREEN_LINES), -1, -1):
-        events = (
-            ["", "latest events", *(_format_event(one, history["name"]) for one in entries[-count:])] if count else []
-        )
-        footer = f"showing {count} of {len(entries)} events; --all shows each with its evidence"
-        if height([*lines, *events, footer]) <= SCREEN_LINES:
-            break
-    while len(lines) > 1 and height([*lines, *events, footer]) > SCREEN_LINES:
+    # Drop the oldest events first, and then the last lines of the evidence. The verdict always stays.
+    count = min(len(entries), SCREEN_LINES)
+    events = _format_latest_events(history, count)
+    while count > 0 and not fits(lines + events):
+        count -= 1
+        events = _format_latest_events(history, count)
+    while len(lines) > 1 and not fits(lines + events):
         lines.pop()
-    return [*lines, *events, footer]
+    return lines + events
+
+
+def _format_cause(history: ExplanationAnswer) -> str | None:
+    """Return the line for the event that led to the current status, or None if that event may have been forgotten."""
+    entries = history["entries"]
+    start = len(entries) - 1
+    while start > 0:
+        is_join = entries[start]["change"] == "member-join"
+        had_other_status = entries[start - 1]["status"] != history["status"]
+        if is_join or had_other_status:
+            break
+        start -= 1
+    cause = entries[start]
+
+    if history["status"] == "failed":
+        # The agent's own verdict may have come long after the failure, so prefer the first report.
+        for entry in entries:
+            if entry["change"] == "reported" and entry["incarnation"] == cause["incarnation"]:
+                cause = entry
+                break
+
+    may_have_begun_earlier = start == 0 and history["forgotten"]
+    is_status_change = cause["change"].startswith("member-")
+    if may_have_begun_earlier and not is_status_change:
+        return None
+    text = cause["text"] or cause["change"]
+    return f"  {format_time(cause['time'])}  it {escape(text)}"
+
+
+def _format_latest_events(history: ExplanationAnswer, count: int) -> list[str]:
+    """Return the last `count` events, and a footer."""
+    entries = history["entries"]
+    footer = f"showing {count} of {len(entries)} events; --all shows each with its evidence"
+    if count == 0:
+        return [footer]
+    events = [_format_event(entry, history["name"]) for entry in entries[-count:]]
+    return ["", "latest events", *events, footer]
 
 
 def _latest_probe(history: ExplanationAnswer) -> EvidenceAnswer | None:

@@ -85,28 +85,43 @@ def test(event: str, payload: str, only: str | None, member: str, as_json: bool,
 
     kind, name = _read_event(event, payload)
     config, specs = _load(flags)
-    if only is not None and only not in (names := [spec.name for spec in specs]):
-        raise Failure(f"no handler is named {only}; configured handlers: {', '.join(names) or 'none'}")
+    names = [spec.name for spec in specs]
+    if only is not None and only not in names:
+        listed = ", ".join(names) or "none"
+        raise Failure(f"no handler is named {only}; configured handlers: {listed}")
+
     results = []
+    failed = []
     for spec in specs:
-        sample = sample_event(kind, name, payload, member, {key: value for key, value in spec.tags if value})
-        if only not in (None, spec.name) or not spec.selector.count(kind, *sample.names):
+        required_tags = {key: value for key, value in spec.tags if value}
+        sample = sample_event(kind, name, payload, member, required_tags)
+        is_selected = only in (None, spec.name)
+        if not is_selected or not spec.selector.count(kind, *sample.names):
             continue
         if spec.url and kind == "query":
-            continue
+            continue  # only scripts respond to queries
         trial = trio.run(_try, spec, sample, config)
         output = trial.output.decode(errors="replace")
         results.append({"name": spec.name, "ok": trial.ok, "result": trial.summary, "output": output})
+        if not trial.ok:
+            failed.append(spec.name)
         if not as_json:
-            print_text(escape(f"{spec.name}: {'ok' if trial.ok else 'failed'}, {trial.summary}"))
-            for line in trial.output.splitlines():
-                click.echo("  " + "\t".join(map(format_payload, line.split(b"\t"))))
+            _print_trial(spec.name, trial)
+
     if as_json:
         print_json(results)
     if not results:
         raise Failure(f"no handler matches {event}: `shoal handlers list` shows their filters")
-    if failed := [str(result["name"]) for result in results if not result["ok"]]:
+    if failed:
         raise Failure(f"failed: {', '.join(failed)}")
+
+
+def _print_trial(name: str, trial: "Trial") -> None:
+    outcome = "ok" if trial.ok else "failed"
+    print_text(escape(f"{name}: {outcome}, {trial.summary}"))
+    for line in trial.output.splitlines():
+        fields = line.split(b"\t")  # tabs are kept, while other control characters are escaped
+        click.echo("  " + "\t".join(map(format_payload, fields)))
 
 
 async def _try(spec: "HandlerSpec", event: "HandlerEvent", config: Config) -> "Trial":

@@ -48,23 +48,32 @@ def members(
     """
     name = _compile(pattern)
     wanted = dict(tags)
+
+    def is_wanted(row: MemberAnswer) -> bool:
+        if statuses and row["status"] not in statuses:
+            return False
+        if name is not None and not name.fullmatch(row["name"]):
+            return False
+        return wanted.items() <= row["tags"].items()
+
     response = session.client.members()
-    rows = [
-        row
-        for row in response["members"]
-        if (not statuses or row["status"] in statuses)
-        and (name is None or name.fullmatch(row["name"]))
-        and wanted.items() <= row["tags"].items()
-    ]
+    rows = list(filter(is_wanted, response["members"]))
     if response.get("partial"):
         _warn_partial(response)
     if session.as_json:
         print_json(rows)
-        return
+    else:
+        _print_members(rows, detailed=detailed)
+
+
+def _print_members(rows: list[MemberAnswer], *, detailed: bool) -> None:
     now = time.time()
     described = [_describe(row, now) for row in sorted(rows, key=_natural_order)]
     headings = [*(DETAILED_COLUMNS if detailed else COLUMNS)]
-    headings += [heading for heading in OPTIONAL_COLUMNS if any(cells[heading] for cells in described)]
+    for heading in OPTIONAL_COLUMNS:
+        is_used = any(cells[heading] for cells in described)
+        if is_used:
+            headings.append(heading)
     print_table(headings, [[cells[heading] for heading in headings] for cells in described])
 
 

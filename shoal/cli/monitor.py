@@ -115,27 +115,48 @@ def _print_event(event: ServerEvent, width: int, note: str) -> None:
 
 
 def _columns(kind: str, data: dict[str, Any]) -> tuple[str, ...]:
-    def text(key: str) -> str:
-        return escape(str(data.get(key) or ""))
-
-    status = paint_status(str(data.get("status") or "removed"))
     if kind == "user-event":
-        return text("name"), f"from {text('sender')}", _show_payload(data.get("payload"))
+        return _text(data, "name"), f"from {_text(data, 'sender')}", _show_payload(data.get("payload"))
     if kind == "user-lost":
-        return (f"{text('count')} from {text('sender')}",)
+        return (f"{_text(data, 'count')} from {_text(data, 'sender')}",)
     if kind.startswith("service-"):
-        instance = "" if text("service_id") == text("service") else f"id={text('service_id')}"
-        details = (f"{key}={text(key)}" for key in ("address", "port") if text(key))
-        tags = data.get("tags")
-        shown_tags = f"tags={escape(','.join(map(str, tags)))}" if tags and isinstance(tags, list) else ""
-        return text("node"), text("service"), instance, *details, shown_tags
+        return _service_columns(data)
     if kind.startswith("check-"):
-        service = text("service") or text("service_id")  # the name is unknown once the service is gone
-        if isinstance(maintenance := data.get("maintenance"), dict):
-            change = "enabled" if data.get("status") else "disabled"
-            return text("node"), service, f"maintenance {change}", escape(str(maintenance.get("reason") or ""))
-        return text("node"), service, text("check_id"), f"{text('previous') or 'new'} -> {status}"
-    return text("name") or "?", text("address"), status
+        return _check_columns(data)
+    name = _text(data, "name") or "?"
+    return name, _text(data, "address"), _show_status(data)
+
+
+def _service_columns(data: dict[str, Any]) -> tuple[str, ...]:
+    service = _text(data, "service")
+    service_id = _text(data, "service_id")
+    instance = "" if service_id == service else f"id={service_id}"
+    details = [f"{key}={_text(data, key)}" for key in ("address", "port") if _text(data, key)]
+    tags = data.get("tags")
+    shown_tags = ""
+    if tags and isinstance(tags, list):
+        shown_tags = "tags=" + escape(",".join(map(str, tags)))
+    return _text(data, "node"), service, instance, *details, shown_tags
+
+
+def _check_columns(data: dict[str, Any]) -> tuple[str, ...]:
+    node = _text(data, "node")
+    service = _text(data, "service") or _text(data, "service_id")  # the name is unknown once the service is gone
+    maintenance = data.get("maintenance")
+    if isinstance(maintenance, dict):
+        change = "enabled" if data.get("status") else "disabled"  # a removed check has no status
+        return node, service, f"maintenance {change}", _text(maintenance, "reason")
+    previous = _text(data, "previous") or "new"
+    return node, service, _text(data, "check_id"), f"{previous} -> {_show_status(data)}"
+
+
+def _text(data: dict[str, Any], key: str) -> str:
+    """Return a field escaped for the terminal, or an empty string if it is missing."""
+    return escape(str(data.get(key) or ""))
+
+
+def _show_status(data: dict[str, Any]) -> str:
+    return paint_status(str(data.get("status") or "removed"))
 
 
 def _show_payload(encoded: object) -> str:

@@ -15,6 +15,7 @@ from shoal.protocol.license.utc_time import DAY_S, SECOND_MS, parse_utc
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
+    from rich.text import Text
 
 STATUS_STYLES = {
     "alive": "green",
@@ -216,24 +217,40 @@ def build_table(headings: Sequence[str], cells: Sequence[Sequence[str]], width: 
     Prose and lists wrap, but names, IDs and addresses never do, so that they can be copied. If the columns do not fit
     side by side, each row becomes a block with one "heading  value" line per cell.
     """
-    from rich.console import Group
     from rich.table import Table
     from rich.text import Text
 
     rows = [[Text(escape(cell), _style(name, cell)) for name, cell in zip(headings, row, strict=True)] for row in cells]
-    longest = [max((len(one), *(row[column].cell_len for row in rows))) for column, one in enumerate(headings)]
-    wraps = [any(_can_wrap(row[column].plain) for row in rows) for column in range(len(headings))]
-    least = [min(one, WRAPPED_WIDTH_MIN) if wrapped else one for one, wrapped in zip(longest, wraps, strict=True)]
-    if sum(least) + GAP * (len(headings) - 1) > width:
-        labels = [(heading.ljust(max(map(len, headings)) + GAP), "bold") for heading in headings]
-        blocks = [[Text.assemble(*pair, overflow="fold") for pair in zip(labels, row, strict=True)] for row in rows]
-        return Group(*[line for block in blocks for line in (Text(), *block)][1:])
     table = Table(box=None, header_style="bold", pad_edge=False, padding=(0, GAP, 0, 0))
-    for heading, wrapped, width_min in zip(headings, wraps, least, strict=True):
-        table.add_column(heading, overflow="fold", no_wrap=not wrapped, min_width=width_min)
+    width_needed = GAP * (len(headings) - 1)
+    for index, heading in enumerate(headings):
+        column = [row[index] for row in rows]
+        longest = max((len(heading), *(cell.cell_len for cell in column)))
+        wraps = any(_can_wrap(cell.plain) for cell in column)
+        width_min = min(longest, WRAPPED_WIDTH_MIN) if wraps else longest
+        table.add_column(heading, overflow="fold", no_wrap=not wraps, min_width=width_min)
+        width_needed += width_min
+    if width_needed > width:
+        return _build_blocks(headings, rows)
     for row in rows:
         table.add_row(*row)
     return table
+
+
+def _build_blocks(headings: Sequence[str], rows: Sequence[Sequence["Text"]]) -> "RenderableType":
+    """Lay out each row as "heading  value" lines, with an empty line between rows."""
+    from rich.console import Group
+    from rich.text import Text
+
+    label_width = max(map(len, headings), default=0) + GAP
+    lines: list[Text] = []
+    for row in rows:
+        if lines:
+            lines.append(Text())
+        for heading, cell in zip(headings, row, strict=True):
+            label = (heading.ljust(label_width), "bold")
+            lines.append(Text.assemble(label, cell, overflow="fold"))
+    return Group(*lines)
 
 
 def _style(heading: str, cell: str) -> str:

@@ -174,30 +174,43 @@ def delete(
         check_joined_since(members, id, without, may_prompt=answer is None)
     else:
         members = _members_if_readable(session)
-    _warn_about_signers(members, (id, *without))
-    unsaved = []
-    for one in (id, *without):
-        try:
-            if one == id and operator_key is None:
-                _revoke(session, id, may_be_revoked=rotate)
-            else:
-                _set_revoked(session, one, operator_key, revoked=True)
-        except RefusedError as error:
-            if error.code != NOT_STORED or not rotate:
-                raise
-            unsaved.append(str(error))  # a full disk must not spare the others
-    if unsaved:
-        raise Failure(f"{'; '.join(unsaved)}; the cluster key was not replaced: run this command on another member")
-    done = _rotate(session, id, operator_key) if rotate else None
-    session.report(
-        {"deleted": True, **(done or {})}, f"{', '.join((id, *without))} {'are' if without else 'is'} revoked"
-    )
-    if done is not None and not session.as_json:
-        print_rotation(done)
+    ids = (id, *without)
+    _warn_about_signers(members, ids)
+    _revoke_all(session, id, without, operator_key, will_rotate=rotate)
+
+    verb = "are" if without else "is"
+    summary = f"{', '.join(ids)} {verb} revoked"
+    if not rotate:
+        session.report({"deleted": True}, summary)
+        return
+    rotation = _rotate(session, id, operator_key)
+    session.report({"deleted": True, **rotation}, summary)
+    if not session.as_json:
+        print_rotation(rotation)
         print_text(
             "join tokens from before the revocation are revoked on every member that gets this key; "
             "on members that run an older release, use `shoal join-token revoke`"
         )
+
+
+def _revoke_all(
+    session: Session, id: str, others: Sequence[str], operator_key: Path | None, *, will_rotate: bool
+) -> None:
+    """Revoke a peer and `others`. Fail if the agent could not store every revocation."""
+    unsaved = []
+    for one in (id, *others):
+        try:
+            if one == id and operator_key is None:
+                _revoke(session, id, may_be_revoked=will_rotate)
+            else:
+                _set_revoked(session, one, operator_key, revoked=True)
+        except RefusedError as error:
+            if will_rotate and error.code == NOT_STORED:
+                unsaved.append(str(error))  # a full disk must not spare the others
+            else:
+                raise
+    if unsaved:
+        raise Failure(f"{'; '.join(unsaved)}; the cluster key was not replaced: run this command on another member")
 
 
 def _members_if_readable(session: Session) -> Sequence[MemberAnswer]:

@@ -78,30 +78,54 @@ def _check(
         raise _NotReadyError(error) from None
     timeout_s = max(REQUEST_TIMEOUT_MIN_S, min(client.timeout_s, deadline - time.monotonic()))
 
-    def list_members(**filters: str) -> Sequence[MemberAnswer]:
-        listed = client.call("GET", "/v1/cluster/members", filters, timeout_s=timeout_s)
-        return read_tolerantly(listed.json(), MembersAnswer)["members"]
-
-    def is_wanted(name: str) -> bool:
-        return datacenter is None or name.lower() == datacenter.lower()
-
-    alive = None
-    where = "" if datacenter is None else f" in {datacenter}"
     if members is None and service is None:
         client.call("GET", "/readyz", timeout_s=timeout_s)
+
+    alive = None
     if members is not None:
-        alive = sum(is_wanted(member["datacenter"]) for member in list_members(status="alive"))
-        if alive < members:
-            raise _NotReadyError(f"{alive} of {members} members {'is' if alive == 1 else 'are'} alive{where}")
-    if service is None:
-        return alive, []
+        alive = _require_members(client, members, datacenter, timeout_s)
+    passing: list[str] = []
+    if service is not None:
+        passing = _require_instances(client, service, datacenter, timeout_s)
+    return alive, passing
+
+
+def _require_members(client: HttpClient, count: int, datacenter: str | None, timeout_s: float) -> int:
+    """Return the number of alive members, or raise if it is below `count`."""
+    listed = _list_members(client, timeout_s, status="alive")
+    alive = sum(_is_wanted(member["datacenter"], datacenter) for member in listed)
+    if alive < count:
+        verb = "is" if alive == 1 else "are"
+        raise _NotReadyError(f"{alive} of {count} members {verb} alive{_where(datacenter)}")
+    return alive
+
+
+def _require_instances(client: HttpClient, service: str, datacenter: str | None, timeout_s: float) -> list[str]:
+    """Return the datacenter of each passing instance, or raise if there is none."""
     found = client.call("GET", f"/v1/cluster/services/{segment(service)}", {"passing": "true"}, timeout_s=timeout_s)
     instances = read_tolerantly(found.json(), InstancesAnswer)["instances"]
     datacenters = [instance.get("datacenter", "") for instance in instances]
     if datacenter is not None and not all(datacenters):  # an older agent reports datacenters only for members
-        by_id = {member["id"]: member["datacenter"] for member in list_members()}
+        by_id = {member["id"]: member["datacenter"] for member in _list_members(client, timeout_s)}
         datacenters = [by_id[instance["node_id"]] for instance in instances if instance["node_id"] in by_id]
-    if passing := list(filter(is_wanted, datacenters)):
-        return alive, passing
-    elsewhere = f", only in {', '.join(sorted(set(datacenters)))}" if datacenters else ""
-    raise _NotReadyError(f"the service {service!r} has no passing instance{where}{elsewhere}")
+
+    passing = [name for name in datacenters if _is_wanted(name, datacenter)]
+    if passing:
+        return passing
+    message = f"the service {service!r} has no passing instance{_where(datacenter)}"
+    if datacenters:
+        message += f", only in {', '.join(sorted(set(datacenters)))}"
+    raise _NotReadyError(message)
+
+
+def _list_members(client: HttpClient, timeout_s: float, **filters: str) -> Sequence[MemberAnswer]:
+    listed = client.call("GET", "/v1/cluster/members", filters, timeout_s=timeout_s)
+    return read_tolerantly(listed.json(), MembersAnswer)["members"]
+
+
+def _is_wanted(datacenter: str, wanted: str | None) -> bool:
+    return wanted is None or datacenter.lower() == wanted.lower()
+
+
+def _where(datacenter: str | None) -> str:
+    return "" if datacenter is None else f" in {datacenter}"

@@ -1,6 +1,6 @@
 """The instances of a service as an embedding program sees them: listing them, and watching the list."""
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from shoal.api.facade import Facade
@@ -51,18 +51,32 @@ async def list_instances(facade: Facade, name: str, passing: bool = False, tags:
     name, wanted = as_text("the service's name", name), set(as_texts("tags", tags))
     await facade.catalog.sync.require_readable()
     found = []
-    for node, services in facade.catalog.instances(name):
-        view = None if node.is_external or node.is_failed else facade.members.get(MemberId(parse_ulid(node.member_id)))
-        if view is not None and (member := convert_member(view)).is_live:
-            checks = NodeChecks(one for one in facade.catalog.checks_of(node, name) if one.check.id != SERF_HEALTH_ID)
-            found += [
-                Instance(member, one.value, checks.status(one.value)) for one in services if one.value.name == name
-            ]
-    found = [one for one in found if not passing or one.status is CheckStatus.PASSING]
-    found = [one for one in found if wanted.issubset(one.service.tags)]
+    for instance in _live_instances(facade, name):
+        if passing and instance.status is not CheckStatus.PASSING:
+            continue
+        if wanted.issubset(instance.service.tags):
+            found.append(instance)
     if not found and (reason := facade.catalog.sync.cut_off_reason):
         raise CatalogUnavailable(f"{reason}, so it cannot tell whether {name!r} has instances")
     return found
+
+
+def _live_instances(facade: Facade, name: str) -> Iterator[Instance]:
+    for node, services in facade.catalog.instances(name):
+        if node.is_external or node.is_failed:
+            continue
+        view = facade.members.get(MemberId(parse_ulid(node.member_id)))
+        if view is None:
+            continue
+        member = convert_member(view)
+        if not member.is_live:
+            continue
+        # The member's own status already tells whether it is alive.
+        checks = NodeChecks(one for one in facade.catalog.checks_of(node, name) if one.check.id != SERF_HEALTH_ID)
+        for stored in services:
+            service = stored.value
+            if service.name == name:
+                yield Instance(member, service, checks.status(service))
 
 
 class InstanceWatch(AsyncIterator[list[Instance]]):

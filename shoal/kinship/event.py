@@ -150,20 +150,16 @@ class EventConverter:
             return
         subject = change.member
         before, after = self._apply(change)
-        if subject.id not in (before and before.id, after and after.id):
-            if (
-                after is not None
-                and after.is_live
-                and change.kind is ChangeKind.JOIN
-                and subject.address != after.address
-            ):
-                yield NameConflict(convert_member(after), subject.address)
-        elif before is not None and after is not None and before.is_live and before.id != after.id:
-            gone = subject if subject.id == before.id else replace(before, status=Status.LEFT)
-            yield (MemberDead if gone.status is Status.FAILED else MemberLeft)(convert_member(gone))
-            if after.is_live:
-                yield MemberJoined(convert_member(after))
-        elif not subject.is_local:
+        holder_ids = {holder.id for holder in (before, after) if holder is not None}
+        if subject.id not in holder_ids:
+            yield from _convert_namesake(change, after)
+            return
+        if before is not None and after is not None:
+            is_takeover = before.is_live and before.id != after.id
+            if is_takeover:
+                yield from _convert_takeover(subject, before, after)
+                return
+        if not subject.is_local:
             yield from _convert_change(change)
 
     def check_end(self) -> None:
@@ -181,6 +177,29 @@ class EventConverter:
         if namesakes:
             self._by_name[name] = namesakes
         return before, choose_holder(namesakes.values())
+
+
+def _convert_namesake(change: MemberChange, holder: ShoalMember | None) -> Iterator[Event]:
+    """Convert a change of a member that does not hold its name. Only a conflict with the holder is reported."""
+    if holder is None or not holder.is_live:
+        return
+    address = change.member.address
+    joins_from_elsewhere = change.kind is ChangeKind.JOIN and address != holder.address
+    if joins_from_elsewhere:
+        yield NameConflict(convert_member(holder), address)
+
+
+def _convert_takeover(subject: ShoalMember, before: ShoalMember, after: ShoalMember) -> Iterator[Event]:
+    """Convert a change of `subject` that passed a name from the live member `before` to `after`."""
+    if subject.id != before.id:
+        # The old holder was displaced, and has no change of its own.
+        yield MemberLeft(convert_member(replace(before, status=Status.LEFT)))
+    elif subject.status is Status.FAILED:
+        yield MemberDead(convert_member(subject))
+    else:
+        yield MemberLeft(convert_member(subject))
+    if after.is_live:
+        yield MemberJoined(convert_member(after))
 
 
 def _convert_change(change: MemberChange) -> Iterator[Event]:

@@ -140,19 +140,32 @@ class Ring(Generic[C]):
     def _compare(self, held: dict[str, Member], event: object) -> RingChanged | None:
         """Bring `held` up to date and return what changed. Lost events always count as a change."""
         present = self._by_name()
-        both = [(held[name], member) for name, member in present.items() if name in held]
-        restarted = {new.name for old, new in both if old.epoch != new.epoch}
-        change = RingChanged(
-            tuple(member for name, member in present.items() if name not in held or name in restarted),
-            tuple(member for name, member in held.items() if name not in present or name in restarted),
-            tuple(new for old, new in both if (old.state, new.state) == (State.ALIVE, State.SUSPECT)),
-            tuple(new for old, new in both if (old.state, new.state) == (State.SUSPECT, State.ALIVE)),
-            tuple(present.values()),
-        )
+        restarted = set()
+        suspect = []
+        recovered = []
+        for name, new in present.items():
+            old = held.get(name)
+            if old is None:
+                continue
+            if old.epoch != new.epoch:
+                restarted.add(name)
+            transition = (old.state, new.state)
+            if transition == (State.ALIVE, State.SUSPECT):
+                suspect.append(new)
+            elif transition == (State.SUSPECT, State.ALIVE):
+                recovered.append(new)
+
+        # A restarted member counts as both removed and added.
+        remaining = (held.keys() & present.keys()) - restarted
+        added = tuple(member for name, member in present.items() if name not in remaining)
+        removed = tuple(member for name, member in held.items() if name not in remaining)
         held.clear()
         held.update(present)
-        has_changed = change.added or change.removed or change.suspect or change.recovered
-        return change if has_changed or isinstance(event, EventsLost) else None
+
+        has_changed = any((added, removed, suspect, recovered))
+        if has_changed or isinstance(event, EventsLost):
+            return RingChanged(added, removed, tuple(suspect), tuple(recovered), tuple(present.values()))
+        return None
 
 
 @dataclass(slots=True)

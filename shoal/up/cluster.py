@@ -170,7 +170,8 @@ class LocalCluster:
     def stop(self) -> None:
         """Make every node leave. Kill those that remain after the timeout, or on another signal."""
         deadline = time.monotonic() + LEAVE_TIMEOUT_S
-        count = self._signals.count
+        signal_count = self._signals.count
+        # A node whose process has ended may have been restarted by hand, so only its API can stop it.
         manual = [child for child in self.children if child.url and child.ended]
         leaving = [child for child in self.children if not child.ended]
         self._screen.print_line(f"leaving (up to {LEAVE_TIMEOUT_S:g} s); press Ctrl-C again to kill the nodes")
@@ -178,20 +179,31 @@ class LocalCluster:
             child.send_signal(signal.SIGINT)
             child.send_signal(signal.SIGCONT)  # in case the user has stopped it
         list(self._watch.pool.map(lambda child: self._leave_over_http(child, deadline), manual))
+        self._wait_for_exit(leaving, deadline, signal_count)
+        for child in leaving:
+            child.kill()
+        summary = self._summarize_stop(leaving)
+        self._screen.show(self._watch.leaving_rows(), [summary])
+
+    def _wait_for_exit(self, leaving: Sequence[ChildAgent], deadline: float, signal_count: int) -> None:
+        """Show progress until the nodes have exited, the deadline has passed or another signal has arrived."""
         while not all(child.ended for child in leaving):
-            if time.monotonic() >= deadline or self._signals.count != count:
-                break
+            is_overdue = time.monotonic() >= deadline
+            is_interrupted = self._signals.count != signal_count
+            if is_overdue or is_interrupted:
+                return
             self._signals.wait(POLL_S)
             if self._is_due():
                 self._screen.show(self._watch.leaving_rows(), [])
-        for child in leaving:
-            child.kill()
+
+    def _summarize_stop(self, leaving: Sequence[ChildAgent]) -> str:
         killed = [child.name for child in leaving if not self._watch.has_left(child)]
         total = len(leaving) + len(self._watch.left_manually)
-        summary = "the node has left" if total == 1 else f"all {total} nodes have left"
         if killed:
-            summary = f"{total - len(killed)} of {total} nodes have left; stopped without leaving: {', '.join(killed)}"
-        self._screen.show(self._watch.leaving_rows(), [summary])
+            return f"{total - len(killed)} of {total} nodes have left; stopped without leaving: {', '.join(killed)}"
+        if total == 1:
+            return "the node has left"
+        return f"all {total} nodes have left"
 
     def _leave_over_http(self, child: ChildAgent, deadline: float) -> None:
         """Stop a node that the user may have restarted, which is not our child, and wait until it is gone."""

@@ -265,13 +265,20 @@ class Connection:
         self._limit.mark_busy(self)
         self._has_waited = False
         framing = {name for name, _ in request.headers} & {b"content-length", b"transfer-encoding"}
-        is_cacheable = request.method == b"GET" and not framing and not parser.trailing_data[0]
+        is_plain_get = request.method == b"GET" and not framing
+        is_pipelined = bool(parser.trailing_data[0])
+        is_cacheable = is_plain_get and not is_pipelined and 0 < len(head) <= CACHED_HEAD_SIZE_MAX
         exchange = _Exchange(self, request)
-        self.is_ending |= self._is_reserved or len(framing) > 1  # RFC 9112, 6.1
+        has_ambiguous_length = len(framing) > 1  # RFC 9112, 6.1
+        self.is_ending |= self._is_reserved or has_ambiguous_length
+
         if request.http_version not in (b"1.0", b"1.1"):
             return await exchange.fail(_text(505, VERSION.format(version=request.http_version.decode("ascii"))))
-        if self._is_reserved and request.target.partition(b"?")[0] not in SUPERVISED:
-            return await exchange.fail(OVERLOADED)
+        if self._is_reserved:
+            path = request.target.partition(b"?")[0]
+            if path not in SUPERVISED:
+                return await exchange.fail(OVERLOADED)
+
         replays: list[Replay] = []
         scope = make_scope(request, listener.scheme, self._client, self._server, listener.state)
         scope["extensions"][REPLAY] = replays.append
@@ -283,18 +290,26 @@ class Connection:
             return await exchange.fail(_text(500, INTERNAL_ERROR))
         if exchange.body_error is not None:
             return await exchange.fail(_text(*describe(exchange.body_error, request.target, HEAD_SIZE_MAX)))
-        if not exchange.is_complete or parser.our_state is not h11.DONE:
+
+        if not exchange.is_complete or not self._start_next_cycle():
+            return False
+        self._limit.mark_idle(self)
+        # Blocking queries would only churn the cache, because their index changes.
+        if is_cacheable and replays and not self._has_waited:
+            put_bounded(listener.heads, (self._server[0], head), _CachedHead(replays[0]), CACHED_HEADS_MAX)
+        return not self.is_ending
+
+    def _start_next_cycle(self) -> bool:
+        """Prepare the parser for another request. Return False if either side has not finished its message."""
+        parser = self.parser
+        if parser.our_state is not h11.DONE:
             return False
         if parser.their_state is h11.SEND_BODY:  # the app has not read the end of the request
             parser.next_event()
         if parser.their_state is not h11.DONE:
             return False
         parser.start_next_cycle()
-        self._limit.mark_idle(self)
-        # Blocking queries would only churn the cache, because their index changes.
-        if is_cacheable and replays and not self._has_waited and 0 < len(head) <= CACHED_HEAD_SIZE_MAX:
-            put_bounded(listener.heads, (self._server[0], head), _CachedHead(replays[0]), CACHED_HEADS_MAX)
-        return not self.is_ending
+        return True
 
     async def _reject(self, error: h11.RemoteProtocolError, start: bytes) -> None:
         """Explain what is malformed, unless the client has disconnected."""

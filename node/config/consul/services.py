@@ -56,13 +56,22 @@ def _claim_ids(defined: Definitions, taken: set[str], file: Path) -> None:
 
 def _add_tables(tables: list[tuple[str, Definitions]], incomplete: set[str], result: Translation) -> None:
     """Add the tables. A service that would lack a check is commented out, because it would seem healthy."""
-    checks = [check for _, defined in tables for check in defined.checks]
-    forbidden = [] if result.settings.get("enable_script_checks") else [one for one in checks if one.runs_programs]
-    held_back = (incomplete | {check.service_id for check in forbidden}) - {""}
+    forbidden = []
+    if not result.settings.get("enable_script_checks"):
+        for _, defined in tables:
+            forbidden += [check for check in defined.checks if check.runs_programs]
+    held_back = incomplete | {check.service_id for check in forbidden}
+    held_back.discard("")  # the service ID of a node's check
+
     for table, defined in tables:
-        service_ids = {one.id for one in defined.services} | {one.service_id for one in defined.checks}
-        is_held_back = bool(service_ids & held_back) or any(one in forbidden for one in defined.checks)
-        result.tables.append("# " + table.replace("\n", "\n# ") if is_held_back else table)
+        service_ids = {service.id for service in defined.services}
+        service_ids |= {check.service_id for check in defined.checks}
+        has_forbidden_check = any(check in forbidden for check in defined.checks)
+        if has_forbidden_check or service_ids & held_back:
+            result.tables.append("# " + table.replace("\n", "\n# "))
+        else:
+            result.tables.append(table)
+
     if forbidden:
         result.notes.append(
             "check: those that run a program, and their services, are commented out. Uncomment them together with "

@@ -92,17 +92,27 @@ class Dispatcher:
             handler = self._handlers.get(name)
             if handler is not None and handler.spec == spec:
                 continue
-            changes.append(f"handler {name}: {'changed' if handler else 'added'}, {spec.filter}={spec.target}")
-            if handler is not None and isinstance(handler.sink, ScriptSink) and spec.script:
-                handler.spec = handler.sink.spec = spec
-            else:
-                self._stop(name)
-                handler = self._start(spec)
-            if spec.script and spec.selector.names("query") and handler.responder is None:
-                handler.responder = self._facade.messaging.respond()
-                self._nursery.start_soon(self._follow_queries, handler, handler.responder)
+            verb = "added" if handler is None else "changed"
+            changes.append(f"handler {name}: {verb}, {spec.filter}={spec.target}")
+            self._apply(spec)
         self._facade.handler_stats = {name: handler.sink.stats for name, handler in self._handlers.items()}
         return changes
+
+    def _apply(self, spec: HandlerSpec) -> None:
+        """Start a new handler, or switch the one with this name to `spec`."""
+        handler = self._handlers.get(spec.name)
+        if handler is not None and isinstance(handler.sink, ScriptSink) and spec.script:
+            # A script that stays a script is updated in place, so that it keeps its queue.
+            handler.spec = spec
+            handler.sink.spec = spec
+        else:
+            self._stop(spec.name)
+            handler = self._start(spec)
+
+        responds_to_queries = spec.script and spec.selector.names("query")
+        if responds_to_queries and handler.responder is None:
+            handler.responder = self._facade.messaging.respond()
+            self._nursery.start_soon(self._follow_queries, handler, handler.responder)
 
     def _start(self, spec: HandlerSpec) -> _Handler:
         sink: Sink
