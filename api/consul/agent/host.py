@@ -1,6 +1,8 @@
 """/v1/agent/host: the machine's memory, processors, operating system and disk.
 
-The values come from /proc, /etc/os-release and the root file system, and are zero or empty where those are missing.
+The boot time, the processes and the mounts come from psutil. /proc/meminfo and /proc/cpuinfo are read here, because
+psutil omits most of their fields that Consul reports. A value is zero or empty where its source is missing.
+
 Consul requires operator:read for this route. Shoal has no such scope and requires agent:read, as for the metrics.
 """
 
@@ -121,11 +123,12 @@ def _host() -> dict[str, Any]:
     name = release.get("ID", "")
     # Debian's own file has the minor version too
     version = (_read("/etc/debian_version").strip() if name == "debian" else "") or release.get("VERSION_ID", "")
-    uptime_s = int(_decimal(_read("/proc/uptime").partition(" ")[0]))
+    boot_time = _boot_time()
+    uptime_s = int(time.time()) - boot_time if boot_time else 0
     return {
         "hostname": system.node,
         "uptime": uptime_s,
-        "bootTime": int(time.time()) - uptime_s if uptime_s else 0,
+        "bootTime": boot_time,
         "procs": _process_count(),
         "os": system.system.lower(),
         "platform": name,
@@ -163,14 +166,31 @@ def _disk() -> dict[str, Any]:
 
 
 def _file_system() -> str:
-    rows = (line.split() for line in _read("/proc/self/mounts").splitlines())
-    return next((row[2] for row in rows if len(row) > 2 and row[1] == ROOT), "")
+    import psutil  # most agents never need it
+
+    try:
+        mounts = psutil.disk_partitions(all=True)  # a container's root is not a physical device
+    except OSError:
+        return ""
+    return next((mount.fstype for mount in mounts if mount.mountpoint == ROOT), "")
+
+
+def _boot_time() -> int:
+    """Return the Unix time of the boot, or 0 if it is unknown."""
+    import psutil
+
+    try:
+        return int(psutil.boot_time())
+    except (OSError, RuntimeError):  # RuntimeError: /proc/stat has no boot time
+        return 0
 
 
 def _process_count() -> int:
+    import psutil
+
     try:
-        return sum(name.isdigit() for name in os.listdir("/proc"))  # noqa: PTH208  # only the names are needed
-    except OSError:
+        return len(psutil.pids())
+    except (OSError, IndexError):  # IndexError: /proc is an empty directory
         return 0
 
 

@@ -3,6 +3,7 @@
 import os
 from pathlib import Path
 
+import psutil
 import pytest
 
 from shoal.api.consul.agent import host
@@ -66,14 +67,16 @@ def test_host_parses_memory_and_cpu_info(monkeypatch: pytest.MonkeyPatch) -> Non
     assert (cpu["modelName"], cpu["mhz"], cpu["cacheSize"], cpu["flags"]) == ("One: CPU", 2.5, 16, ["a", "b"])
 
 
-def test_host_without_proc_reports_empty_values(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.skipif(not psutil.LINUX, reason="only Linux has /proc")
+@pytest.mark.parametrize("proc", ["missing", "."])
+def test_host_without_proc_reports_empty_values(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, proc: str) -> None:
     monkeypatch.setattr(host, "_read", lambda path: "")
 
     def missing(path: str) -> None:
         raise FileNotFoundError(path)
 
     monkeypatch.setattr(os, "statvfs", missing)
-    monkeypatch.setattr(os, "listdir", missing)
+    monkeypatch.setattr(psutil, "PROCFS_PATH", str(tmp_path / proc))
     found = read_host()
     assert (found["CPU"], found["Memory"]["total"], found["Host"]["procs"], found["Disk"]["total"]) == ([], 0, 0, 0)
     assert set(found["Disk"]) == DISK_KEYS
