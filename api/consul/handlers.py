@@ -3,13 +3,13 @@
 from typing import Final
 
 from shoal.api.http.encoding import encode_json
-from shoal.api.http.request import Query, Request
+from shoal.api.http.request import QueryParameters, Request
 from shoal.api.http.responses import Problem, Response
 
 NODE_NAME_MISSING: Final = "Missing node name"
 
 
-def is_pretty(query: Query) -> bool:
+def is_pretty(query: QueryParameters) -> bool:
     """Return whether to indent JSON. Unlike Nomad, Consul indents even for `pretty=0`."""
     return query.first("pretty") is not None
 

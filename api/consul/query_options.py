@@ -10,7 +10,7 @@ from shoal.api.facade.catalog import CatalogNode, CatalogView
 from shoal.api.filter.filter import Filter, keep_all
 from shoal.api.filter.schema import Schema
 from shoal.api.http.blocking import WAIT_DEFAULT_S, bound_wait_s
-from shoal.api.http.request import Query, parse_go_seconds, parse_index
+from shoal.api.http.request import QueryParameters, parse_go_seconds, parse_index
 from shoal.protocol.error import InvalidRequest
 
 NEAR_SELF: Final = "_agent"
@@ -20,7 +20,7 @@ NEAR_SELF: Final = "_agent"
 class Options:
     """What a request selects, how it is sorted, and how long it may block."""
 
-    query: Query
+    query: QueryParameters
     datacenter: str
     index: int = 0
     """Block until the result's index exceeds this; 0 does not block."""
@@ -39,7 +39,7 @@ class Options:
         return set(self.node_meta) <= node_meta(node).items()
 
 
-def read_options(catalog: CatalogView, schema: Schema | None, query: Query) -> Options:
+def read_options(catalog: CatalogView, schema: Schema | None, query: QueryParameters) -> Options:
     """Read all options. Without a schema, `filter` is ignored.
 
     Raises:
@@ -57,7 +57,7 @@ def read_options(catalog: CatalogView, schema: Schema | None, query: Query) -> O
     )
 
 
-def read_block_options(catalog: CatalogView, query: Query) -> Options:
+def read_block_options(catalog: CatalogView, query: QueryParameters) -> Options:
     """Read only the options that every blocking query has.
 
     Raises:
@@ -72,12 +72,12 @@ def read_block_options(catalog: CatalogView, query: Query) -> Options:
     return Options(query=query, datacenter=datacenter, index=index, wait_s=wait_s, is_pretty=is_pretty(query))
 
 
-def read_datacenter(catalog: CatalogView, query: Query) -> str:
+def read_datacenter(catalog: CatalogView, query: QueryParameters) -> str:
     """Return the requested datacenter, validated by `check_datacenter`."""
     return check_datacenter(catalog, named_datacenter(query))
 
 
-def named_datacenter(query: Query) -> str:
+def named_datacenter(query: QueryParameters) -> str:
     """Return the datacenter that a query names, as `dc` or `datacenter`, or an empty string."""
     return query.first("dc") or query.first("datacenter") or ""
 
@@ -96,7 +96,7 @@ def check_datacenter(catalog: CatalogView, name: str) -> str:
     return wanted
 
 
-def read_wait_s(query: Query) -> float:
+def read_wait_s(query: QueryParameters) -> float:
     """Return how many seconds the request may block.
 
     Raises:

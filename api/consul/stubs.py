@@ -21,7 +21,7 @@ from shoal.api.filter.schema import Schema
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
 from shoal.api.http.pipeline import Handler, Route
-from shoal.api.http.request import Query, Request
+from shoal.api.http.request import QueryParameters, Request
 from shoal.api.http.responses import Problem, Response
 from shoal.api.openapi import parameters
 from shoal.api.openapi.parameters import BLOCKING, CACHED, CHOICE, LISTING
@@ -66,7 +66,7 @@ CONFIG_KINDS: Final = (
 INDEX: Final = {"X-Consul-Index": "1"}
 """Clients read the index of every 404, and fail without it."""
 
-Lookup = Callable[[str, Query], NotFound | None]
+Lookup = Callable[[str, QueryParameters], NotFound | None]
 """Validates a path parameter. It returns None if the result is an empty list."""
 
 
@@ -216,25 +216,25 @@ def _reject(message: str, status: int = 400, summary: str = "") -> Handler:
     return reject
 
 
-def _key(key: str, query: Query) -> NotFound | None:
+def _key(key: str, query: QueryParameters) -> NotFound | None:
     lists_keys = query.first("keys") is not None
     if not key and not lists_keys and query.first("recurse") is None:
         raise InvalidRequest("Missing key name")
     return NotFound() if key or not lists_keys else None
 
 
-def _sessions_of_node(node: str, _query: Query) -> None:
+def _sessions_of_node(node: str, _query: QueryParameters) -> None:
     if not node:
         raise InvalidRequest(NODE_NAME_MISSING)
 
 
-def _session(id: str, _query: Query) -> None:
+def _session(id: str, _query: QueryParameters) -> None:
     if not id:
         raise InvalidRequest("Missing session")
     _check_uuid(id, "failed session lookup")
 
 
-def _config_entry(entry: str, _query: Query) -> NotFound | None:
+def _config_entry(entry: str, _query: QueryParameters) -> NotFound | None:
     kind, slash, name = entry.partition("/")
     if kind and kind not in CONFIG_KINDS:
         raise failed(f"invalid config entry kind: {escape(kind[:QUOTED_LENGTH_MAX])}")
@@ -251,7 +251,7 @@ def _check_uuid(text: str, prefix: str, error: Callable[[str], Exception] = fail
         raise error(f"{prefix}: index error: Invalid UUID") from None
 
 
-def _required(query: Query, name: str, *, is_repeatable: bool = False) -> list[str]:
+def _required(query: QueryParameters, name: str, *, is_repeatable: bool = False) -> list[str]:
     values = query.every(name)
     if not values or (len(values) > 1 and not is_repeatable):
         raise failed(f"required query parameter '{name}' not set")

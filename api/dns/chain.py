@@ -9,7 +9,7 @@ import dns.rdata
 from dns.rcode import Rcode
 from dns.rdatatype import ANY, CNAME
 
-from shoal.api.dns.query import HEADER, Query
+from shoal.api.dns.query import HEADER, DnsQuery
 from shoal.api.dns.records import FIELDS, Answer, Record, encode_record, pointer
 from shoal.api.dns.response import POINTER_MAX, rcode_of
 from shoal.node.runtime.scheduler import Steps, gather
@@ -38,7 +38,7 @@ class Chain:
     The methods that take a reply raise `DNSException` or `struct.error` if it is malformed.
     """
 
-    def __init__(self, query: Query, is_own: Callable[[dns.name.Name], bool]) -> None:
+    def __init__(self, query: DnsQuery, is_own: Callable[[dns.name.Name], bool]) -> None:
         self.name = query.name
         """Where the chain ends, in wire format and lowercase."""
         self._follows_aliases = query.type not in (CNAME, ANY)

@@ -16,7 +16,7 @@ import dns.name
 from dns.rcode import Rcode
 
 from shoal.api.dns.chain import Chain
-from shoal.api.dns.query import HEADER, Edns, Query
+from shoal.api.dns.query import HEADER, DnsQuery, Edns
 from shoal.api.dns.records import Answer, encode_name
 from shoal.api.dns.recursors import Recursors
 from shoal.api.dns.response import COPIED_FLAGS, DNSSEC_OK, RA, encode_opt, is_answer, is_truncated
@@ -35,7 +35,7 @@ class Forwarder:
     """Decides who may use the recursors, and what becomes of their replies."""
 
     def __init__(
-        self, options: Options, recursors: Recursors, read_catalog: Callable[[Query], Awaitable[Answer]]
+        self, options: Options, recursors: Recursors, read_catalog: Callable[[DnsQuery], Awaitable[Answer]]
     ) -> None:
         self._recursors = recursors
         self._read_catalog = read_catalog
@@ -52,7 +52,7 @@ class Forwarder:
             ip = ip.ipv4_mapped or ip
         return ip.is_loopback or any(ip in network for network in self._networks)
 
-    async def respond(self, query: Query, local: Answer, is_tcp: bool, size_max: int) -> bytes | Answer:
+    async def respond(self, query: DnsQuery, local: Answer, is_tcp: bool, size_max: int) -> bytes | Answer:
         """Complete a local answer, or else forward the query. Return a reply to relay, or an answer to pack."""
         chain = Chain(query, self._is_own)
         try:
@@ -64,7 +64,7 @@ class Forwarder:
         # The response code for a local name depends only on that name, even if its target does not exist.
         return replace(answer, rcode=Rcode.NOERROR) if answer.rcode == Rcode.NXDOMAIN else answer
 
-    async def _forward(self, query: Query, chain: Chain, is_tcp: bool, size_max: int) -> bytes | Answer:
+    async def _forward(self, query: DnsQuery, chain: Chain, is_tcp: bool, size_max: int) -> bytes | Answer:
         reply = await self._recursors.resolve(query, is_tcp)
         if reply and is_truncated(reply) and (not self._truncate or self._mentions_domain(reply)):
             reply = await self._recursors.resolve(query, is_tcp=True)
@@ -74,7 +74,7 @@ class Forwarder:
             return await self._complete(query, chain, await self._add_reply(query, chain, reply))
         return reply[:3] + bytes([reply[3] | RA]) + reply[4:]
 
-    async def _complete(self, query: Query, chain: Chain, answer: Answer) -> Answer:
+    async def _complete(self, query: DnsQuery, chain: Chain, answer: Answer) -> Answer:
         """Look up the outside targets of an answer, until its chain ends."""
         for _ in range(CROSSINGS_MAX):
             if not answer.outside_target:
@@ -88,7 +88,7 @@ class Forwarder:
             answer = await self._add_reply(query, chain, reply)
         return Answer(Rcode.SERVFAIL) if answer.outside_target else answer
 
-    async def _add_reply(self, query: Query, chain: Chain, reply: bytes) -> Answer:
+    async def _add_reply(self, query: DnsQuery, chain: Chain, reply: bytes) -> Answer:
         """Add a reply to the chain, and then the catalog's answer if the reply leads there."""
         answer: Answer | None = await run_job(chain.add_reply, reply)
         if answer is not None:
@@ -107,7 +107,7 @@ class Forwarder:
         return any(map(name.is_subdomain, self._domains))
 
 
-def _ask_for(name: bytes, query: Query) -> Query:
+def _ask_for(name: bytes, query: DnsQuery) -> DnsQuery:
     """Return a query for another name, with the same type and DNSSEC flags."""
     flags = query.flags & COPIED_FLAGS
     question = name + query.question[-4:]
@@ -115,4 +115,4 @@ def _ask_for(name: bytes, query: Query) -> Query:
     edns = Edns(EDNS_SIZE, 0, DNSSEC_OK) if wants_signatures else None
     opt = encode_opt(EDNS_SIZE, Rcode.NOERROR, DNSSEC_OK) if wants_signatures else b""
     packet = HEADER.pack(0, flags, 1, 0, 0, bool(opt)) + question + opt
-    return Query(0, flags, question, name, query.type, query.record_class, edns, packet)
+    return DnsQuery(0, flags, question, name, query.type, query.record_class, edns, packet)

@@ -4,7 +4,7 @@ from typing import Final
 
 import trio
 
-from shoal.api.dns.query import Query
+from shoal.api.dns.query import DnsQuery
 from shoal.api.dns.records import Answer, decode_name
 from shoal.api.dns.responder import Responder
 from shoal.api.dns.zone import Options
@@ -21,16 +21,16 @@ class HoldingResponder(Responder):
         super().__init__(facade, options)
         self._hold_until = trio.current_time() + HOLD_S
 
-    def respond_now(self, query: Query, *, is_tcp: bool, client: str = "") -> bytes | None:
+    def respond_now(self, query: DnsQuery, *, is_tcp: bool, client: str = "") -> bytes | None:
         return None if self._is_held(query) else super().respond_now(query, is_tcp=is_tcp, client=client)
 
-    async def _answer(self, query: Query) -> Answer:
+    async def _answer(self, query: DnsQuery) -> Answer:
         if self._is_held(query):
             with trio.move_on_at(self._hold_until):
                 await self._catalog.sync.wait_readable()
         return await super()._answer(query)
 
-    def _is_held(self, query: Query) -> bool:
+    def _is_held(self, query: DnsQuery) -> bool:
         if self._catalog.sync.is_readable or trio.current_time() >= self._hold_until:
             return False
         return bool(query.question and self._zone.domain_of(decode_name(query.name)))

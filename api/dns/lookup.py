@@ -23,7 +23,7 @@ from typing import Final
 import trio
 from dns.rcode import Rcode
 
-from shoal.api.dns.query import Query
+from shoal.api.dns.query import DnsQuery
 from shoal.api.dns.response import has_records, rcode_of
 from shoal.api.dns.upstream import NETWORK_ERRORS, RESEND_S, Attempt, Recursor
 from shoal.node.runtime.scheduler import yield_if_busy
@@ -52,7 +52,7 @@ _log: Final = logging.getLogger("shoal.dns")
 class Lookup:
     """One query, and its attempt at each recursor that has been asked."""
 
-    def __init__(self, query: Query, is_tcp: bool, recursors: Sequence[Recursor]) -> None:
+    def __init__(self, query: DnsQuery, is_tcp: bool, recursors: Sequence[Recursor]) -> None:
         self.query = query
         self.started_at = trio.current_time()
         self.done = trio.Event()

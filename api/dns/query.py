@@ -34,7 +34,7 @@ class Edns(NamedTuple):
     flags: int
 
 
-class Query(NamedTuple):
+class DnsQuery(NamedTuple):
     """A query. If it is malformed, only `id` and `flags` are set."""
 
     id: int
@@ -59,7 +59,7 @@ async def receive_message(stream: trio.SocketStream) -> bytes:
     return bytes(received[2:])
 
 
-def parse_query(packet: bytes) -> Query | None:
+def parse_query(packet: bytes) -> DnsQuery | None:
     """Parse a packet, or return None if it must be ignored: it has no complete header, or is itself a response."""
     if len(packet) < HEADER.size:
         return None
@@ -67,22 +67,22 @@ def parse_query(packet: bytes) -> Query | None:
     if flags & QR:
         return None
     if questions != 1 or len(packet) > QUERY_SIZE_MAX:
-        return Query(id, flags)
+        return DnsQuery(id, flags)
     name_end = _find_name_end(packet)
     end = name_end + _TYPE_AND_CLASS.size
     if not name_end or end > len(packet):
-        return Query(id, flags)
+        return DnsQuery(id, flags)
     edns = _read_opt(packet, end) if additional == 1 else None
     is_plain = not (answers or authorities) and (edns is not None or (not additional and end == len(packet)))
     if not is_plain:
         try:
             message = dns.message.from_wire(packet)
         except (dns.exception.DNSException, NotImplementedError):  # the latter for an unknown TSIG algorithm
-            return Query(id, flags)
+            return DnsQuery(id, flags)
         edns = None if message.edns < 0 else Edns(message.payload, message.edns, message.ednsflags & 0xFFFF)
     name = packet[HEADER.size : name_end].lower()  # no label is long enough for its length to be a capital letter
     type, record_class = _TYPE_AND_CLASS.unpack_from(packet, name_end)
-    return Query(id, flags, packet[HEADER.size : end], name, type, record_class, edns, packet)
+    return DnsQuery(id, flags, packet[HEADER.size : end], name, type, record_class, edns, packet)
 
 
 def _find_name_end(packet: bytes) -> int:

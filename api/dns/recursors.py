@@ -13,7 +13,7 @@ from typing import Final
 import trio
 
 from shoal.api.dns.lookup import Lookup
-from shoal.api.dns.query import HEADER, Query
+from shoal.api.dns.query import HEADER, DnsQuery
 from shoal.api.dns.upstream import create_recursors
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.protocol.address import Address
@@ -40,7 +40,7 @@ class Recursors:
             task_status.started()
             await trio.sleep_forever()
 
-    async def resolve(self, query: Query, is_tcp: bool) -> bytes:
+    async def resolve(self, query: DnsQuery, is_tcp: bool) -> bytes:
         """Return a recursor's reply, with the query's ID and spelling of the name; or nothing after a failure."""
         key = (query.name, query.type, query.record_class, query.flags, query.edns, is_tcp)
         if self._waiting >= WAITING_MAX:
@@ -57,7 +57,7 @@ class Recursors:
         end = HEADER.size + len(query.question)
         return reply and query.packet[:2] + reply[2 : HEADER.size] + query.question + reply[end:]
 
-    async def _lead(self, key: Hashable, query: Query, is_tcp: bool) -> bytes:
+    async def _lead(self, key: Hashable, query: DnsQuery, is_tcp: bool) -> bytes:
         lookup = Lookup(query, is_tcp, [one for one in self._recursors if key not in one.failures])
         self._lookups[key] = lookup
         try:
@@ -70,7 +70,7 @@ class Recursors:
             recursor.failures.record(key, lookup.started_at)
         return lookup.reply
 
-    async def _follow(self, first: Lookup, query: Query, is_tcp: bool) -> bytes:
+    async def _follow(self, first: Lookup, query: DnsQuery, is_tcp: bool) -> bytes:
         await first.done.wait()
         await yield_if_busy()
         end = HEADER.size + len(query.question)

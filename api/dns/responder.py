@@ -14,7 +14,7 @@ from dns.rdataclass import RdataClass
 from dns.rdatatype import RdataType
 
 from shoal.api.dns.forwarder import Forwarder
-from shoal.api.dns.query import OPCODE, Query
+from shoal.api.dns.query import OPCODE, DnsQuery
 from shoal.api.dns.records import Answer, decode_name
 from shoal.api.dns.recursors import Recursors
 from shoal.api.dns.response import AA, RA, RD, TCP_SIZE_MAX, is_truncated, pack_response, rcode_of, udp_size
@@ -63,14 +63,14 @@ class Responder:
         """Host the exchanges with recursors until canceled. If there are any, start this before the first query."""
         await self._recursors.run(task_status)
 
-    def respond_now(self, query: Query, *, is_tcp: bool, client: str = "") -> bytes | None:
+    def respond_now(self, query: DnsQuery, *, is_tcp: bool, client: str = "") -> bytes | None:
         """Return the response if it is an error or is cached; otherwise call `respond`."""
         answer = self._answer_now(query)
         if answer is None or (self._forwarder is not None and self._needs_recursor(query, answer, client)):
             return None
         return self._pack(query, answer, is_tcp, client)
 
-    async def respond(self, query: Query, *, is_tcp: bool, client: str = "") -> bytes:
+    async def respond(self, query: DnsQuery, *, is_tcp: bool, client: str = "") -> bytes:
         """Return the response, reading the catalog or querying a recursor if necessary.
 
         Args:
@@ -85,13 +85,13 @@ class Responder:
         self._count(rcode_of(reply), is_truncated(reply))
         return reply
 
-    async def _answer(self, query: Query) -> Answer:
+    async def _answer(self, query: DnsQuery) -> Answer:
         """Return what the catalog alone says."""
         known = self._answer_now(query)
         answer: Answer = await run_job(self._build, query) if known is None else known
         return answer
 
-    def _answer_now(self, query: Query) -> Answer | None:
+    def _answer_now(self, query: DnsQuery) -> Answer | None:
         if error := _check(query):
             return Answer(error)
         is_readable = self._catalog.sync.is_readable
@@ -104,7 +104,7 @@ class Responder:
     def _may_recurse(self, client: str) -> bool:
         return self._forwarder is not None and bool(client) and self._forwarder.allows(client)
 
-    def _needs_recursor(self, query: Query, answer: Answer, client: str) -> bool:
+    def _needs_recursor(self, query: DnsQuery, answer: Answer, client: str) -> bool:
         """Any client gets its CNAMEs completed, because the catalog chooses those names and the client does not."""
         if not query.flags & RD:
             return False
@@ -115,7 +115,7 @@ class Responder:
         )
         return is_outside and self._may_recurse(client)
 
-    def _pack(self, query: Query, answer: Answer, is_tcp: bool, client: str, *, is_own: bool = True) -> bytes:
+    def _pack(self, query: DnsQuery, answer: Answer, is_tcp: bool, client: str, *, is_own: bool = True) -> bytes:
         size_max = TCP_SIZE_MAX if is_tcp else udp_size(query)
         flags = AA if is_own and answer.rcode in _AUTHORITATIVE else 0
         if self._may_recurse(client):
@@ -128,7 +128,7 @@ class Responder:
         self.stats.responses[_RCODE_NAMES.get(rcode, "SERVFAIL")] += 1
         self.stats.truncated += is_cut
 
-    def _cached(self, query: Query) -> Answer | None:
+    def _cached(self, query: DnsQuery) -> Answer | None:
         key = (query.name, query.type)
         if (entry := self._cache.get(key)) is None:
             return None
@@ -140,7 +140,7 @@ class Responder:
         self._cache.move_to_end(key)
         return entry.answer
 
-    def _build(self, query: Query) -> Steps[Answer]:
+    def _build(self, query: DnsQuery) -> Steps[Answer]:
         if (answer := self._cached(query)) is not None:  # an earlier job in the queue had the same question
             return answer
         self.stats.cache_misses += 1
@@ -161,7 +161,7 @@ class Responder:
             self.stats.cache_size -= self._cache.popitem(last=False)[1].size
 
 
-def _check(query: Query) -> Rcode:
+def _check(query: DnsQuery) -> Rcode:
     """Return the error for a query that is not supported, whatever its name."""
     if query.flags & OPCODE:
         return Rcode.NOTIMP

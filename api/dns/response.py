@@ -6,7 +6,7 @@ from typing import Final
 
 from dns.rcode import Rcode
 
-from shoal.api.dns.query import HEADER, OPCODE, QR, Query
+from shoal.api.dns.query import HEADER, OPCODE, QR, DnsQuery
 from shoal.api.dns.records import Answer, Record, pointer
 
 AA: Final = 0x0400
@@ -30,7 +30,7 @@ _OPT: Final = Struct("!xHHBxHxx")
 _OPT_TYPE: Final = 41
 
 
-def udp_size(query: Query) -> int:
+def udp_size(query: DnsQuery) -> int:
     """Return the size limit of a response over UDP."""
     return UDP_SIZE_MIN if query.edns is None else max(UDP_SIZE_MIN, min(query.edns.payload_size, UDP_SIZE_MAX))
 
@@ -101,7 +101,7 @@ class _Body:
         return label + self._parents.get(parent, parent)
 
 
-def pack_response(query: Query, answer: Answer, size_max: int, *, flags: int, truncate: bool) -> tuple[bytes, bool]:
+def pack_response(query: DnsQuery, answer: Answer, size_max: int, *, flags: int, truncate: bool) -> tuple[bytes, bool]:
     """Return a response with a random selection of the records that fit, and whether any did not.
 
     Args:

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 import trio
 
-from shoal.api.dns.query import QUERY_SIZE_MAX, Query, parse_query, receive_message
+from shoal.api.dns.query import QUERY_SIZE_MAX, DnsQuery, parse_query, receive_message
 from shoal.api.dns.recursors import WAITING_MAX
 from shoal.api.dns.responder import Responder
 from shoal.node.runtime.endpoint import Endpoint, host_of
@@ -157,7 +157,7 @@ class Server:
             else:
                 self._stats.dropped += 1
 
-    async def _respond_later(self, udp: socket.socket, query: Query, control: Control, client: Any) -> None:
+    async def _respond_later(self, udp: socket.socket, query: DnsQuery, control: Control, client: Any) -> None:
         try:
             await yield_if_busy()
             self._send(udp, await self._responder.respond(query, is_tcp=False, client=client[0]), control, client)
@@ -211,7 +211,7 @@ class Server:
         """Send each response when it is ready (RFC 7766), so that a slow lookup does not delay those behind it."""
         sending = trio.Lock()
 
-        async def respond(query: Query) -> None:
+        async def respond(query: DnsQuery) -> None:
             try:
                 response = await self._responder.respond(query, is_tcp=True, client=client)
             finally:

@@ -11,7 +11,7 @@ from typing import Final
 import trio
 
 from shoal.api.dns.failures import FAILING_MAX_S, FailureCache
-from shoal.api.dns.query import HEADER, QR, Query, receive_message
+from shoal.api.dns.query import HEADER, QR, DnsQuery, receive_message
 from shoal.api.dns.response import TCP_SIZE_MAX, is_answer
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.runtime.sockets import family_of, socket_address
@@ -35,7 +35,7 @@ NETWORK_ERRORS: Final = (OSError, EOFError, trio.BrokenResourceError)
 class Attempt:
     """The part of a lookup that concerns one recursor."""
 
-    query: Query
+    query: DnsQuery
     recursor: "Recursor"
     scope: trio.CancelScope
     reply: bytes = b""
@@ -150,7 +150,7 @@ class Recursor:
             raise outcome
         return outcome
 
-    async def _connect_and_ask(self, query: Query) -> bytes:
+    async def _connect_and_ask(self, query: DnsQuery) -> bytes:
         async with self._streams:
             with trio.socket.socket(family_of(self.address.host)) as connection:
                 await connection.connect(socket_address(self.address))
@@ -247,7 +247,7 @@ class _Port:
                 request.wait.cancel()
 
 
-def _match_reply(query: Query, message: bytes) -> bytes:
+def _match_reply(query: DnsQuery, message: bytes) -> bytes:
     """Return a reply if it repeats the question, or else nothing. An error may have no question, and is given one."""
     if len(message) < HEADER.size or not message[2] & QR >> 8:
         return b""

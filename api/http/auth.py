@@ -21,7 +21,7 @@ from shoal.api.http.dashboard_token import TOKEN_SCOPES, is_dashboard_token
 from shoal.api.http.local_client import is_local_program
 from shoal.api.http.operation import Operation, operation_of
 from shoal.api.http.pipeline import GET_HEAD, Handler
-from shoal.api.http.request import Headers, Query, Request, TokenReader
+from shoal.api.http.request import Headers, QueryParameters, Request, TokenReader
 from shoal.api.http.responses import Problem
 
 ANONYMOUS: Final = "anonymous"
@@ -46,7 +46,7 @@ def consul_token(headers: Headers, query: bytes = b"") -> str:
     Raises:
         InvalidRequest: the query cannot be read.
     """
-    token = Query.parse(query).first("token") or consul_header_token(headers)
+    token = QueryParameters.parse(query).first("token") or consul_header_token(headers)
     return "" if token == ANONYMOUS else token
 
 

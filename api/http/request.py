@@ -94,7 +94,7 @@ def find_bad_escape(raw: bytes) -> str:
     return "" if found is None else raw[found.start() : found.start() + _ESCAPE_SIZE].decode("latin-1")
 
 
-class Query:
+class QueryParameters:
     """The query parameters of a request. If one is repeated, its first value counts, except in `every`.
 
     Reading a value that is not valid percent-encoded UTF-8 raises `InvalidRequest`, except in `text`.
@@ -108,7 +108,7 @@ class Query:
         self._dropped = dropped
 
     @classmethod
-    def parse(cls, raw: bytes) -> "Query":
+    def parse(cls, raw: bytes) -> "QueryParameters":
         """Parse a query string. A pair with an invalid escape is dropped, as in Go.
 
         Raises:
@@ -197,7 +197,7 @@ def _unescape(data: bytes) -> str:
     return unquote_to_bytes(data.replace(b"+", b" ")).decode(errors="surrogateescape")
 
 
-_EMPTY: Final = Query({})
+_EMPTY: Final = QueryParameters({})
 
 
 class Headers:
@@ -306,15 +306,15 @@ class Request:
         """Return a redirect target that keeps this request's query."""
         return f"{path}?{self.raw_query.decode('latin-1')}" if self.raw_query else path
 
-    def query(self) -> Query:
+    def query(self) -> QueryParameters:
         """Return the query parameters.
 
         Raises:
             InvalidRequest: there are too many.
         """
-        query: Query | None = self._parsed.get(Query)
+        query: QueryParameters | None = self._parsed.get(QueryParameters)
         if query is None:
-            query = self._parsed[Query] = Query.parse(self.raw_query)
+            query = self._parsed[QueryParameters] = QueryParameters.parse(self.raw_query)
         return query
 
     def headers(self) -> Headers:

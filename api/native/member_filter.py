@@ -6,7 +6,7 @@ from fnmatch import translate
 from typing import Final
 
 from shoal.api.facade.members import MemberView
-from shoal.api.http.request import Query
+from shoal.api.http.request import QueryParameters
 from shoal.api.http.responses import quote_input
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
@@ -19,7 +19,7 @@ NAME_LENGTH_MAX: Final = 160
 _STATUSES: Final = {status.value: status for status in Status}
 
 
-def read_filter(query: Query) -> Callable[[MemberView], bool] | None:
+def read_filter(query: QueryParameters) -> Callable[[MemberView], bool] | None:
     """Return a predicate for the query's filters, or None if it has none.
 
     A member must match any of the `status` values, any `name` pattern (with `*` and `?`), and every `tag` (`key=value`,

@@ -32,7 +32,7 @@ from shoal.api.http.blocking import (
 from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
-from shoal.api.http.request import Query, Request, parse_index
+from shoal.api.http.request import QueryParameters, Request, parse_index
 from shoal.api.http.responses import Problem, Response, quote_input, write_response
 from shoal.api.native.answers import (
     InMaintenanceAnswer,
@@ -290,7 +290,7 @@ def maintenance_answer(check: Check | None) -> InMaintenanceAnswer | None:
     return {"scope": "service" if check.service_id else "node", "reason": maintenance_reason(check.notes)}
 
 
-def _read_wait(query: Query) -> tuple[int, float]:
+def _read_wait(query: QueryParameters) -> tuple[int, float]:
     """Return the index to wait for, 0 for none, and for how many seconds at most.
 
     Raises:

@@ -18,7 +18,7 @@ from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.remote import JOIN_S, join
-from shoal.api.http.request import Query, Request, parse_bool
+from shoal.api.http.request import QueryParameters, Request, parse_bool
 from shoal.api.http.responses import Response, empty_response, with_header, write_response
 from shoal.api.metrics.telemetry import GoMetrics, Telemetry
 from shoal.api.nomad.answers import NomadHalf, NomadHealth, NomadJoin, NomadMembers, NomadSelf, Texts
@@ -178,7 +178,7 @@ class AgentRoutes(Handlers):
         query = self._read_query(request)
         return self._telemetry.response(query.first("format"), query.is_pretty)
 
-    def _read_query(self, request: Request) -> Query:
+    def _read_query(self, request: Request) -> QueryParameters:
         """Return the query after `check_region` has accepted it."""
         query = request.query()
         check_region(self._facade, query)

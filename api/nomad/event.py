@@ -22,7 +22,7 @@ from shoal.api.http.encoding import encode_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
 from shoal.api.http.pipeline import OpenStreams, RequestCounter, wait_unless_closing
-from shoal.api.http.request import Query, Request, parse_field, parse_index
+from shoal.api.http.request import QueryParameters, Request, parse_field, parse_index
 from shoal.api.http.responses import JSON_TYPE, Response, quote_input
 from shoal.api.nomad.answers import NomadEvents
 from shoal.api.nomad.event_buffer import NODE, SERVICE, Batch, Entry, EventBuffer
@@ -62,7 +62,7 @@ class Subscription:
     region: str
 
     @classmethod
-    def read(cls, query: Query) -> "Subscription":
+    def read(cls, query: QueryParameters) -> "Subscription":
         """Read the parameters.
 
         Raises:

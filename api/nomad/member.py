@@ -6,7 +6,7 @@ from shoal.api.facade import Facade
 from shoal.api.facade.facade import OWN_VERSION_KEY
 from shoal.api.facade.members import MemberView
 from shoal.api.http.encoding import JsonList, JsonObject
-from shoal.api.http.request import Query
+from shoal.api.http.request import QueryParameters
 from shoal.api.http.responses import Problem
 from shoal.api.nomad.answers import NomadMember, NomadMembers
 from shoal.api.nomad.config import API_VERSION
@@ -99,7 +99,7 @@ def leader_address(facade: Facade, region: str = "") -> str:
     return "" if address is None else str(address)
 
 
-def check_region(facade: Facade, query: Query) -> None:
+def check_region(facade: Facade, query: QueryParameters) -> None:
     """Validate `region`. Nomad forwards a request to that region's servers; here any node serves every region.
 
     Raises:

@@ -20,7 +20,7 @@ from shoal.api.http.encoding import encode_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.log_stream import LogStreams
 from shoal.api.http.operation import Parameter, operation
-from shoal.api.http.request import Query, Request, parse_bool
+from shoal.api.http.request import QueryParameters, Request, parse_bool
 from shoal.api.http.responses import JSON_TYPE, Response, quote_input
 from shoal.api.nomad.answers import NomadLogFrame
 from shoal.api.nomad.member import check_region, leader_address
@@ -69,7 +69,7 @@ class NomadMonitor(Handlers):
             return self._logs.open(request, follower, b"", heartbeat_s=HEARTBEAT_S)
         return self._logs.open(request, follower, HEARTBEAT, JSON_TYPE, _frame, HEARTBEAT_S)
 
-    def _check_target(self, query: Query) -> None:
+    def _check_target(self, query: QueryParameters) -> None:
         """Reject a request for the log of another node."""
         node_id = query.first("node_id")
         server_id = query.first("server_id")

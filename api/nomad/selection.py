@@ -13,7 +13,7 @@ from typing import Final
 from shoal.api.filter.expression import BadFilter
 from shoal.api.filter.filter import bind_filter, keep_all, read_expression
 from shoal.api.filter.schema import schema_of
-from shoal.api.http.request import Query, parse_index
+from shoal.api.http.request import QueryParameters, parse_index
 from shoal.api.nomad.answers import NomadRegistration
 from shoal.node.runtime.regexp import SlowRegexp
 from shoal.node.runtime.scheduler import Steps, gather, sort
@@ -42,7 +42,7 @@ class Selection:
     """How many to choose, and the key for rendezvous hashing."""
 
     @classmethod
-    def read(cls, query: Query) -> "Selection":
+    def read(cls, query: QueryParameters) -> "Selection":
         """Read `filter`, `per_page`, `next_token` and `choose`.
 
         Raises:

@@ -20,7 +20,7 @@ from shoal.api.http.cache import ResponseCache
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
-from shoal.api.http.request import Query, Request, parse_go_seconds, parse_index
+from shoal.api.http.request import QueryParameters, Request, parse_go_seconds, parse_index
 from shoal.api.http.responses import Response
 from shoal.api.nomad.answers import (
     NomadRegistration,
@@ -106,7 +106,7 @@ class ServiceRoutes(Handlers):
         self._begin(request)
         raise InvalidRequest("missing service name")
 
-    def _tags_in(self, query: Query) -> Steps[TagsByService]:
+    def _tags_in(self, query: QueryParameters) -> Steps[TagsByService]:
         """Return the tags of each service in the requested region."""
         catalog = self._facade.catalog
         excluded = yield from self._ids_in_other_regions(query)
@@ -116,7 +116,7 @@ class ServiceRoutes(Handlers):
         )
         return (yield from TagsByService.of(offers))
 
-    def _registrations(self, name: str, query: Query) -> Steps[Sequence[NomadRegistration]]:
+    def _registrations(self, name: str, query: QueryParameters) -> Steps[Sequence[NomadRegistration]]:
         """Return the instances of exactly this name in the requested region."""
         excluded = yield from self._ids_in_other_regions(query)
         rows = []
@@ -128,7 +128,7 @@ class ServiceRoutes(Handlers):
             yield
         return rows
 
-    def _ids_in_other_regions(self, query: Query) -> Steps[Set[str]]:
+    def _ids_in_other_regions(self, query: QueryParameters) -> Steps[Set[str]]:
         """Return the IDs of the members outside the requested region. External nodes are in every region."""
         region = query.text("region")
         if not region or self._facade.members.overview().leaders.keys() == {region}:
@@ -136,7 +136,7 @@ class ServiceRoutes(Handlers):
         ids = (member.id if member.region != region else "" for member in self._facade.members.all())
         return frozenset((yield from gather(ids, bool)))
 
-    def _begin(self, request: Request) -> Query:
+    def _begin(self, request: Request) -> QueryParameters:
         query = request.query()
         query.check_options()
         require_sync(request, self._facade.catalog)
@@ -206,5 +206,5 @@ def registration(node: CatalogNode, instance: Indexed[Service]) -> NomadRegistra
     }
 
 
-def _is_default_namespace(query: Query) -> bool:
+def _is_default_namespace(query: QueryParameters) -> bool:
     return (query.first("namespace") or NAMESPACE) in (NAMESPACE, NAMESPACE_ANY)

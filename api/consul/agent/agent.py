@@ -26,7 +26,7 @@ from shoal.api.http.log_stream import LogStreams
 from shoal.api.http.operation import operation
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.remote import join
-from shoal.api.http.request import Query, Request, parse_bool
+from shoal.api.http.request import QueryParameters, Request, parse_bool
 from shoal.api.http.responses import TEXT_TYPE, Problem, Response, empty_response, with_header, write_response
 from shoal.api.metrics.runtime import runtime_metrics
 from shoal.api.metrics.telemetry import PROMETHEUS, GoMetrics, Telemetry
@@ -179,7 +179,7 @@ def _accepts_prometheus(request: Request) -> bool:
     return any(media_type.startswith(PROMETHEUS_TYPES) for media_type in accepted)
 
 
-def _is_pruned(request: Request, query: Query) -> bool:
+def _is_pruned(request: Request, query: QueryParameters) -> bool:
     """Return whether to prune: yes for a bare `prune` and for any value that is neither false nor empty.
 
     Consul prunes in those two cases too, but an unset variable in a script should not remove a member.

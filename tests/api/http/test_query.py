@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.api.http.request import INDEX_MAX, PARAMETER_COUNT_MAX, Query, parse_bool, parse_index
+from shoal.api.http.request import INDEX_MAX, PARAMETER_COUNT_MAX, QueryParameters, parse_bool, parse_index
 from shoal.protocol.error import InvalidRequest
 
 
@@ -36,7 +36,7 @@ def test_index_refused(text: str) -> None:
 
 def test_query_repeated_parameter() -> None:
     """Of a repeated parameter `first` returns the first value, `every` all in order."""
-    query = Query.parse(b"address=a%3A1&address=b&address=")
+    query = QueryParameters.parse(b"address=a%3A1&address=b&address=")
     assert query.first("address") == "a:1"
     assert query.every("address") == ["a:1", "b", ""]
     assert query.first("other") is None
@@ -44,7 +44,7 @@ def test_query_repeated_parameter() -> None:
 
 def test_query_not_utf8() -> None:
     """A value that is not UTF-8 is refused where it is read; `text` accepts any bytes."""
-    query = Query.parse(b"node=%ff%fe&note=%ff%fe&ok=1")
+    query = QueryParameters.parse(b"node=%ff%fe&note=%ff%fe&ok=1")
     for ask in (query.first, query.every):
         with pytest.raises(InvalidRequest, match="UTF-8 in query parameter node"):
             ask("node")
@@ -53,7 +53,7 @@ def test_query_not_utf8() -> None:
 
 def test_query_malformed_escape() -> None:
     """A value with a malformed escape is refused where it is read, and empty as text."""
-    query = Query.parse(b"filter=%zz&filter=x&note=a%&%=y&=z&&ok=%31")
+    query = QueryParameters.parse(b"filter=%zz&filter=x&note=a%&%=y&=z&&ok=%31")
     with pytest.raises(InvalidRequest, match="invalid percent escape in query parameter filter"):
         query.first("filter")
     assert (query.text("note"), query.first("ok"), query.first("%")) == ("", "1", None)
@@ -61,9 +61,9 @@ def test_query_malformed_escape() -> None:
 
 def test_query_too_many_parameters() -> None:
     """Too many parameters are refused."""
-    Query.parse(b"&".join([b"a=1"] * PARAMETER_COUNT_MAX))
+    QueryParameters.parse(b"&".join([b"a=1"] * PARAMETER_COUNT_MAX))
     with pytest.raises(InvalidRequest, match="more than"):
-        Query.parse(b"&".join([b"a=1"] * (PARAMETER_COUNT_MAX + 1)))
+        QueryParameters.parse(b"&".join([b"a=1"] * (PARAMETER_COUNT_MAX + 1)))
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ def test_query_too_many_parameters() -> None:
 )
 def test_query_pretty(raw: bytes, expected: bool) -> None:
     """Any value of `pretty` but 0 indents."""
-    assert Query.parse(raw).is_pretty is expected
+    assert QueryParameters.parse(raw).is_pretty is expected
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def test_query_pretty(raw: bytes, expected: bool) -> None:
 def test_query_options_refused(raw: bytes, sentence: str) -> None:
     """Malformed options are refused with Nomad's sentences."""
     with pytest.raises(InvalidRequest, match=sentence):
-        Query.parse(raw).check_options()
+        QueryParameters.parse(raw).check_options()
 
 
 @pytest.mark.parametrize(
@@ -93,13 +93,13 @@ def test_query_options_refused(raw: bytes, sentence: str) -> None:
 )
 def test_query_options_accepted(raw: bytes) -> None:
     """Options that clients send are accepted; unknown parameters are ignored."""
-    Query.parse(raw).check_options()
+    QueryParameters.parse(raw).check_options()
 
 
 @given(st.binary(max_size=300))
 def test_query_any_bytes(raw: bytes) -> None:
     """Any bytes are a query or an InvalidRequest."""
     try:
-        Query.parse(raw).check_options()
+        QueryParameters.parse(raw).check_options()
     except InvalidRequest:
         pass

@@ -10,7 +10,7 @@ import pytest
 
 from shoal.api.facade.facade import ReloadReport
 from shoal.api.http.operation import Operation
-from shoal.api.http.request import Query
+from shoal.api.http.request import QueryParameters
 from shoal.api.http.responses import JSON_TYPE
 from shoal.api.openapi.document import build_document, read_routes
 from shoal.api.openapi.schema import build_schemas
@@ -93,7 +93,9 @@ class Recorder:
         self.fields: set[str] = set()
         self.types: list[Any] = []
         for method in ("first", "every", "text"):
-            monkeypatch.setattr(Query, method, self._noting(getattr(Query, method), self.parameters))
+            monkeypatch.setattr(
+                QueryParameters, method, self._noting(getattr(QueryParameters, method), self.parameters)
+            )
         monkeypatch.setattr(Fields, "_get", self._noting(Fields._get, self.fields))
         decode = msgspec.json.decode
         monkeypatch.setattr(msgspec.json, "decode", lambda data, **how: self._decode(decode, data, how))
