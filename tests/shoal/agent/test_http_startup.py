@@ -69,7 +69,7 @@ def test_import_waits_for_a_sync_a_request_or_the_head_start(sync_s, request_s, 
         imported_at.append(trio.current_time())
 
     async def start():
-        listening = Listening(None, None, None, load_apps, trio.Event())
+        listening = Listening(None, None, None, load_apps, trio.Event(), url="")
         async with trio.open_nursery() as nursery:
             nursery.start_soon(listening.load_apps_after, lambda: trio.sleep(sync_s))
             await trio.sleep(request_s)
