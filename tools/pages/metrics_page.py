@@ -75,6 +75,7 @@ job, or its old targets remain.
 `/v1/cluster/targets?service=web` lists the instances of a [service](services.md), whatever their health. It needs the
 `service:read` scope, and works without `--offer-metrics`. Repeat `service` to list several, and add `tag=v2` to require
 a tag. The metadata keys `scheme` (`http` or `https`) and `metrics_path` of an instance override the job's settings.
+A query in `metrics_path` becomes scrape parameters, whose names may contain only letters, digits and underscores.
 Any `service:write` token can add a target here, so give such a job its Shoal token only under `http_sd_configs`.
 
 Instances without a port are omitted. An instance at a loopback address is listed only for a client on its own host,
