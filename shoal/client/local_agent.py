@@ -31,8 +31,8 @@ def find_certificate(url: str, data_dir: Path | None) -> str | None:
     for directory in candidate_directories(data_dir):
         if found := read_certificate(directory, trusts_owner=_is_service_directory(directory)):
             recorded_url, certificate = found
-            served_at = recorded_url.replace("http://", "https://", 1)  # with --loopback-plaintext, it serves both
-            if url in (served_at, _LOOPBACK.sub("//localhost:", served_at)):
+            tls_url = recorded_url.replace("http://", "https://", 1)  # with --loopback-plaintext, it serves both
+            if url in (recorded_url, tls_url, _LOOPBACK.sub("//localhost:", tls_url)):
                 return certificate
     return None
 
