@@ -67,8 +67,8 @@ TARGET_RATIOS = {
 def command(only: tuple[str, ...], is_alone: bool, is_tiny: bool, as_json: bool) -> int:
     """Measure changes to the catalog beside Consul, and loading it beside release 0.3.0.
 
-    `changes` takes about 4 minutes and needs Consul (`make clients`). `load` takes 6, and `limit`, which restarts an
-    agent beside the largest catalog that is supported, takes 3.
+    Each part takes three to five minutes, and `changes` needs Consul (`make clients`). `limit` restarts an agent
+    beside the largest catalog that is supported.
     """
     machine = this_machine()
     parts = only or PARTS

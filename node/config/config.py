@@ -464,8 +464,7 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
 
     def has_value(self, key: str, value: object) -> bool:
         """Return whether a setting equals a value. Unlike `==`, this compares every address of a listener."""
-        own, other = (each_address(one) if isinstance(one, AddressList) else one for one in (getattr(self, key), value))
-        return own == other
+        return _comparable(getattr(self, key)) == _comparable(value)
 
     @property
     def has_default_bind(self) -> bool:
@@ -535,6 +534,11 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
             and not setting.key.startswith("join_token")  # a running node has no use for one
             and (not setting.is_reloaded or (begins_or_ends_tls and setting.key.startswith("http_tls_")))
         ]
+
+
+def _comparable(value: object) -> object:
+    """Expand a listener with several addresses, which would otherwise equal its first one."""
+    return each_address(value) if isinstance(value, AddressList) else value
 
 
 def _read_declarations() -> Iterator[Setting]:

@@ -122,9 +122,12 @@ class UserEvents:
         return describe(event, *identify(self._driver.engine.membership, event.sender))
 
     def send_queued(self) -> None:
-        """Send the fired events that are waiting for the rate limit."""
-        if self._driver.engine.events.writer.queued_size or self._driver.engine.facts.direct.queued_size:
-            self._driver.perform(self._driver.engine.flush_events(self._driver.now))
+        """Send the fired events and this node's new facts that are waiting for a rate limit."""
+        engine = self._driver.engine
+        has_events = engine.events.writer.queued_size > 0
+        has_facts = engine.facts.direct.queued_size > 0
+        if has_events or has_facts:
+            self._driver.perform(engine.flush_events(self._driver.now))
 
     # --- delivering -----------------------------------------------------------------------------
 

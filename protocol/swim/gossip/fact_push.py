@@ -4,6 +4,8 @@ Gossip sends one datagram per peer and round, and cannot carry a larger fact. A 
 of one owner's facts within a gossip interval therefore syncs with its children in the tree. The tree is a 4-ary heap of
 the live members sorted by ID, starting at the owner. Every member computes the same tree, so each is synced once and
 the depth is log4 n. The subtree of a member that is down or runs an older release gets the facts by periodic syncs.
+
+Facts that their owner has sent to every member (`direct_facts`) are not counted. Pushes wait while a load runs.
 """
 
 from bisect import bisect_left
