@@ -1,30 +1,15 @@
 """Deprecated top-level names of Shoal's packages: `from node import Config`, `python -m simulations`.
 
-In a checkout these are ordinary directories. An installation must not put such common names in site-packages, where
-they would overwrite or shadow other packages. Instead `old-packages.pth` adds an import finder that offers them only
-after every other finder has failed.
+In a checkout these are ordinary directories. In an installation, the finder in `site_hook/` provides them. Either way,
+this module makes their submodules the same objects as Shoal's.
 """
 
 import sys
 from collections.abc import Sequence
 from importlib import import_module
 from importlib.machinery import ModuleSpec
-from importlib.util import find_spec, spec_from_file_location, spec_from_loader
+from importlib.util import find_spec, spec_from_loader
 from types import ModuleType
-from typing import Any
-
-
-def find_last_resort(finder: Any, name: str) -> ModuleSpec | None:
-    """Return the spec of `shoal.<name>` under its top-level name, unless a finder after `finder` has that name.
-
-    Editable installs append their finders to `sys.meta_path`, possibly after ours. Python can also process a .pth file
-    twice; the first copy of our finder then asks the second.
-    """
-    for later in sys.meta_path[sys.meta_path.index(finder) + 1 :]:
-        if hasattr(later, "find_spec") and (spec := later.find_spec(name, None)) is not None:
-            return spec
-    own = find_spec(f"shoal.{name}")
-    return own and spec_from_file_location(name, own.origin)
 
 
 class SharedSubmodules:

@@ -46,7 +46,8 @@ def packages(tmp_path):
     venv.create(tmp_path / "environment", symlinks=True)
     [packages] = tmp_path.glob("environment/lib/python*/site-packages")
     (packages / "shoal").symlink_to(ROOT / "shoal")
-    shutil.copy(ROOT / "shoal" / "old-packages.pth", packages)
+    for name in ("old-packages.pth", "_shoal_old_packages.py"):
+        shutil.copy(ROOT / "shoal" / "site_hook" / name, packages)
     (packages / "needed.pth").write_text(sysconfig.get_path("purelib"))
     return packages
 
@@ -102,11 +103,11 @@ def test_users_own_node_comes_first(packages, tmp_path, location, file):
 
 
 def test_other_programs_import_nothing_of_shoal(packages, tmp_path):
-    """The .pth file loads no module at startup, nor when some other import fails."""
-    code = "import sys\ntry: import missing\nexcept ImportError: print(sorted(sys.modules))"
-    with_hook = python(tmp_path, "-c", code)
+    """The .pth file loads only its own module, at startup and when some other import fails."""
+    code = "import sys\ntry: import missing\nexcept ImportError: print(*sys.modules)"
+    with_hook = set(python(tmp_path, "-c", code).split())
     (packages / "old-packages.pth").unlink()
-    assert with_hook == python(tmp_path, "-c", code) != ""
+    assert with_hook == {"_shoal_old_packages", *python(tmp_path, "-c", code).split()}
 
 
 @pytest.mark.parametrize("own", ["shoal.py", "shoal/__init__.py", None])
@@ -131,6 +132,7 @@ def test_old_program_runs_with_an_editable_install(packages, tmp_path):
     """`make setup` installs this way, and its environment is used from other directories."""
     (packages / "shoal").unlink()
     (packages / "old-packages.pth").unlink()
+    (packages / "_shoal_old_packages.py").unlink()
     options = ("--no-deps", "--no-build-isolation", "--no-index", "--ignore-installed")
     python(tmp_path, "-m", "pip", "install", *options, "--editable", copy_source(tmp_path))
     check_installation(tmp_path)

@@ -37,7 +37,9 @@ def files_in(folder: Path) -> set[str]:
 
 def assert_complete(package: Path) -> None:
     wanted = {f"{folder}/{name}" for folder in FOLDERS for name in files_in(ROOT / folder)}
-    assert files_in(package) == wanted | files_in(ROOT / "shoal") - {"old-packages.pth"}
+    hook = files_in(ROOT / "shoal" / "site_hook")
+    assert files_in(package) == wanted | files_in(ROOT / "shoal") - {f"site_hook/{name}" for name in hook}
+    assert all((package.parent / name).is_file() for name in hook)
 
 
 def test_command_line_runs_in_a_tree_without_links(tmp_path: Path) -> None:
