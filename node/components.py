@@ -1,4 +1,4 @@
-"""Creates, connects and starts the components of a node. `Node` adds the public interface.
+"""Creates, connects and starts the components of a node. `Node` holds them and offers the public interface.
 
 Each component gets what it needs through its constructor, and subscribes to engine effects (`Driver.subscribe`) and
 member events (`EventBus.subscribe`). Storage and the catalog know neither, so `Components._connect` subscribes them.
@@ -95,25 +95,24 @@ class Components:
         self.driver = driver
         self.licensing = licensing
         self.started_at = wall_time()
-        self.is_reloaded = True
-        """Whether the last configuration reload succeeded."""
         self.ended: NodeEnded | None = None
         self.ending = trio.Event()
         self.record_lock = trio.Lock()
         """Held while a change to this node's record is validated and applied: all fields share one size limit."""
-        self._state = state
-        self._changes = 1
+        self.state = state
+        self.change_count = 1
+        """Counts the changes to this node's own state, for `Node.generation`."""
         self._has_started = False
-        self._resolver = Resolver()
+        self.resolver = Resolver()
         first_index = int(self.started_at * 1000)
         membership = driver.engine.membership
         self.event_log = events = EventBus(first_index, driver.clock)
 
         self.catalog = Catalog(membership, first_index, on_change=events.publish)
         self.member_list = MemberList(driver, state)
-        self.completeness = self.catalog_sync = Completeness(driver, self.member_list, self._on_sync_state)
+        self.completeness = Completeness(driver, self.member_list, self._on_sync_state)
         self._split_facts = SplitFacts(membership, driver.publish, self.catalog.handle_fact)
-        self._raw_values = RawValues(membership, driver.publish)
+        self.raw_values = RawValues(membership, driver.publish)
         self._connect()
 
         file = JournalFile(state.data_dir / JOURNAL_NAME, config.name, state.store.is_in_place)
@@ -131,7 +130,7 @@ class Components:
             publish=self._publish_entry,
             aliases=Aliases(self.catalog, membership, self.completeness),
             require_large_values=require_large,
-            require_unused_keys=self._raw_values.require_unused,
+            require_unused_keys=self.raw_values.require_unused,
             on_edit=self._recorder.handle_edit,
         )
         self.external = ExternalRegistry(
@@ -141,18 +140,12 @@ class Components:
             self._live_ids,
             membership.own_id,
             require_large_values=require_large,
-            require_unused_keys=self._raw_values.require_unused,
+            require_unused_keys=self.raw_values.require_unused,
         )
         warn = partial(warn_if_older, driver.engine, services.large_services, self.external.large_nodes)
         events.subscribe(warn, ChangeKind.JOIN, ChangeKind.RESTART)
 
-        self.messaging = messaging = Messaging(driver, state, events, services)
-        self.fire = messaging.fire
-        self.subscribe = messaging.subscribe
-        self.query = messaging.query
-        self.respond = messaging.respond
-        self.send = messaging.send
-        self.messages = messaging.messages
+        self.messaging = Messaging(driver, state, events, services)
         self._create_cluster_operations(config, state, driver, events)
         self._signer = self._create_signer()
 
@@ -165,11 +158,7 @@ class Components:
         return Signer(self.authority.issuer, domains, self.driver, self.caller, self.messaging.responders)
 
     def open_renewal(self) -> "Renewal":
-        """Load or create this host's certificate from the cluster's CA. The listener that serves it runs the result.
-
-        Raises:
-            InvalidRequest: the cluster has no usable CA, or the data directory cannot be written.
-        """
+        """Create the component that renews this host's certificate. Only a TLS listener needs it."""
         if self.authority is None:
             raise InvalidRequest("this cluster has no CA: set http_tls_ca")
         from shoal.node.tls.renewal import Renewal
@@ -177,8 +166,8 @@ class Components:
         return Renewal(
             self.authority.certificate,
             self._signer,
-            self._state.data_dir,
-            self._state.identity,
+            self.state.data_dir,
+            self.state.identity,
             self.driver,
             self.messaging,
             self.event_log,
@@ -190,10 +179,10 @@ class Components:
         self.streams = StreamServer(driver, state.identity, self.join_tokens.secrets, self.join_tokens.redeem)
         self.caller = Caller(driver, self.streams)
         join = renew_keys_on_rejection(config, state, driver, self.caller.join)
-        self.dialer = self.dialler = Dialer(self.resolve, join, self.caller.is_own_address)
+        self.dialer = Dialer(self.resolve, join, self.caller.is_own_address)
         self.presence = Presence(driver, state, config, self.dialer, self.completeness, self.streams.refusals)
         self.seeds = self.presence.seeds
-        self._tags = Tags(driver, state, self.record_lock)
+        self.tags = Tags(driver, state, self.record_lock)
         self.address_watch = AddressWatch(driver, config.advertise, self.record_lock)
         self._former_address = FormerAddress(driver, state)
         self.peer_names = PeerNames(driver, events, state, self.record_lock)
@@ -204,9 +193,9 @@ class Components:
         )
 
     async def start_engine(self, incarnation: int, *, has_redeemed_token: bool = False) -> None:
-        """Restore the stored state, and start the engine once its incarnation is reserved. `open_node` calls this."""
+        """Restore the stored state, and start the engine once its incarnation is reserved."""
         config = self.config
-        state = self._state
+        state = self.state
         driver = self.driver
         engine = self.driver.engine
         await restore_services(self.services, config)
@@ -239,13 +228,13 @@ class Components:
         self.presence.start_catalog_sync()
         driver.keys.update_engine(driver.now)
 
-    async def run_components(
+    async def run(
         self, nursery: trio.Nursery, stream_listener: trio.SocketListener, journal_nursery: trio.Nursery
     ) -> None:
-        """Start the components' tasks. `open_node` calls this. The journal stops after the others."""
-        nursery.start_soon(self._state.run)
-        nursery.start_soon(self._state.files.run)
-        nursery.start_soon(self._state.tokens.run)
+        """Start the components' tasks. The journal stops after the others."""
+        nursery.start_soon(self.state.run)
+        nursery.start_soon(self.state.files.run)
+        nursery.start_soon(self.state.tokens.run)
         nursery.start_soon(self.services.run)
         nursery.start_soon(self.catalog.run, lambda: self.completeness.is_readable, self.history.wait_for_capacity)
         nursery.start_soon(self.completeness.run)
@@ -275,7 +264,7 @@ class Components:
 
     def _publish_entry(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
         if self._has_started:  # the services are restored first, and then published all at once
-            self._raw_values.release(key)
+            self.raw_values.release(key)
             self._split_facts.publish(key, value, metadata)
 
     def _connect(self) -> None:
@@ -287,7 +276,7 @@ class Components:
         log_effects(self.driver)
 
         on_effect(self._persist, *get_args(PersistEffect))
-        on_effect(lambda _: self._state.put_keyring(self.driver.keyring), KeyChangeReceived)
+        on_effect(lambda _: self.state.put_keyring(self.driver.keyring), KeyChangeReceived)
         on_effect(self._on_others_dropped, OthersDropped)
         on_effect(self._on_cloned, Cloned)
         on_event(lambda _: self.streams.refusals.clear(), ChangeKind.JOIN)
@@ -303,17 +292,17 @@ class Components:
             self.catalog.nodes.handle_change(effect.change)
 
     def _persist(self, effect: PersistEffect) -> None:
-        self._changes += 1
-        self._state.put(effect)
+        self.change_count += 1
+        self.state.put(effect)
 
     def _on_others_dropped(self, _: OthersDropped) -> None:
-        self._changes += 1
+        self.change_count += 1
         self.catalog.rebuild()
         self.event_log.cut(wall_time())
 
     def _on_sync_state(self) -> None:
         """Invalidate cached responses and wake blocking queries: the known-leader header may have changed."""
-        self._changes += 1
+        self.change_count += 1
         self.catalog.topics.touch_all()
         self.presence.update_readiness()
 
@@ -325,15 +314,11 @@ class Components:
         return wall_time() - (self.driver.now - at)
 
     async def resolve(self, text: str) -> list[Address]:
-        """Resolve "host", "host:port" or "[IPv6]:port". The default port is 7946, whichever port this node uses.
-
-        Raises:
-            InvalidRequest: if the text is malformed or the name cannot be resolved.
-        """
-        return await self._resolver.resolve(text, DEFAULT_GOSSIP_PORT)
+        """Resolve a gossip address or DNS name, whose port is optional."""
+        return await self.resolver.resolve(text, DEFAULT_GOSSIP_PORT)
 
     def end(self, reason: str) -> None:
-        """Stop the node without leaving. The `open_node` block raises `NodeEnded` with `reason` as its message."""
+        """Set `ending`, and keep the first reason as the error in `ended`."""
         if self.ended is None:
             self.ended = NodeEnded(reason)
         self.ending.set()

@@ -5,10 +5,11 @@
         async for batch in node.changes():
             ...
 
-The logic lives in the components, which `components` creates and connects.
+The logic lives in the node's components, which `Components` creates and connects.
 """
 
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -21,6 +22,8 @@ from shoal.node.arguments import (
     as_texts,
 )
 from shoal.node.cluster.attempt import Attempt
+from shoal.node.cluster.dialer import Dialer
+from shoal.node.cluster.license import ClusterLicense
 from shoal.node.cluster.presence import JOIN_TIMEOUT_S
 from shoal.node.components import Components
 from shoal.node.components import NodeEnded as NodeEnded  # noqa: PLC0414
@@ -28,43 +31,120 @@ from shoal.node.config.config import Config
 from shoal.node.config.inherited import inherit_settings
 from shoal.node.deprecation import warn_deprecated
 from shoal.node.events.bus import EventBus
-from shoal.node.events.event import ChangeBatch, parse_kinds
+from shoal.node.events.event import ChangeBatch, UserEvent, parse_kinds
+from shoal.node.messaging.asking import RunningQuery
+from shoal.node.messaging.direct import SEND_TIMEOUT_S, Inbox
+from shoal.node.messaging.responding import Responder
+from shoal.node.messaging.subscription import Subscription
 from shoal.node.process import log
+from shoal.node.storage.state import State
 from shoal.node.storage.tokens import TokenStore
+from shoal.node.tls.authority import Authority
+from shoal.node.transport.driver import Driver
+from shoal.node.view.completeness import Completeness
 from shoal.protocol.address import Address
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import format_ulid
 
+if TYPE_CHECKING:
+    from shoal.node.tls.renewal import Renewal
+
 LIVE_AFTER_S = 5.0
 """How long the engine's timer may be overdue before `/livez` fails."""
 
 
-class Node(Components):
+class Node:
     """A running cluster member. Use `open_node` to create one.
 
     Synchronous methods read from memory and never block. When an async method returns, its changes are on disk. Like
     other Trio objects, a node is not thread-safe.
 
     Attributes:
-        config: The node's `Config`.
         started_at: The Unix time at which the node started.
         services: Registers and deregisters this node's services and checks.
         catalog: The services and checks of the whole cluster.
         event_log: The event bus. Most programs use `changes` instead.
         history: The journal on disk, which `shoal history` reads.
-        fire, subscribe: Fire and receive user events. These and the next four are the methods of `messaging`.
-        query, respond: Ask members, and answer their queries.
-        send, messages: Send and receive direct messages.
         ending: A `trio.Event` that is set once the node has left for good or cannot continue.
-        ended: The `NodeEnded` error if the node cannot continue, otherwise None.
     """
+
+    def __init__(
+        self,
+        config: Config,
+        state: State,
+        driver: Driver,
+        licensing: ClusterLicense,
+        authority: Authority | None = None,
+    ) -> None:
+        components = Components(config, state, driver, licensing, authority)
+        self._components = components
+        self._state = state
+        self.is_reloaded = True
+        """Whether the last configuration reload succeeded."""
+        self.started_at = components.started_at
+        self.ending = components.ending
+        self.record_lock = components.record_lock
+
+        # The components that programs, the agent and the APIs use directly.
+        self.driver = driver
+        self.event_log = components.event_log
+        self.history = components.history
+        self.member_list = components.member_list
+        self.completeness = components.completeness
+        self.catalog = components.catalog
+        self.services = components.services
+        self.external = components.external
+        self.messaging = components.messaging
+        self.presence = components.presence
+        self.seeds = components.seeds
+        self.dialer = components.dialer
+        self.caller = components.caller
+        self.streams = components.streams
+        self.inviter = components.inviter
+        self.address_watch = components.address_watch
+        self.peer_names = components.peer_names
+        self.keyring = components.keyring
+        self.join_tokens = components.join_tokens
+        self.cluster_tokens = components.cluster_tokens
+        self.revoker = components.revoker
+        self.licensing = licensing
+        self.authority = authority
+
+    # --- configuration and startup --------------------------------------------------------------
+
+    @property
+    def config(self) -> Config:
+        """The node's settings. A reload replaces them."""
+        return self._components.config
+
+    @config.setter
+    def config(self, config: Config) -> None:
+        self._components.config = config
 
     def inherit(self, config: Config) -> Config:
         """Return a configuration with the settings added that this node received for its join token."""
         inheritance = self._state.inheritance
         return config if inheritance is None else inherit_settings(config, inheritance.settings)
+
+    async def start_engine(self, incarnation: int, *, has_redeemed_token: bool = False) -> None:
+        """Restore the stored state, and start the engine. `open_node` calls this for you."""
+        await self._components.start_engine(incarnation, has_redeemed_token=has_redeemed_token)
+
+    async def run_components(
+        self, nursery: trio.Nursery, stream_listener: trio.SocketListener, journal_nursery: trio.Nursery
+    ) -> None:
+        """Start the node's tasks. `open_node` calls this for you."""
+        await self._components.run(nursery, stream_listener, journal_nursery)
+
+    def open_renewal(self) -> "Renewal":
+        """Load or create this host's certificate from the cluster's CA. The listener that serves it runs the result.
+
+        Raises:
+            InvalidRequest: the cluster has no usable CA, or the data directory cannot be written.
+        """
+        return self._components.open_renewal()
 
     # --- members and events ---------------------------------------------------------------------
 
@@ -91,7 +171,8 @@ class Node(Components):
     @property
     def generation(self) -> int:
         """A counter that increases whenever the member list or this node's own state changes."""
-        return self._changes + self.event_log.member_count + self.driver.engine.membership.generation
+        own_changes = self._components.change_count
+        return own_changes + self.event_log.member_count + self.driver.engine.membership.generation
 
     def members(self, *statuses: str | Iterable[str]) -> list[Member]:
         """Return the members, including this node, oldest ID first.
@@ -129,6 +210,10 @@ class Node(Components):
     async def wait_members_changed(self) -> None:
         """Wait for the next change to the member list, including changes that are not reported as events."""
         await self.event_log.wait_members_changed()
+
+    def unix_time(self, at: float) -> float:
+        """Convert a time on the engine's monotonic clock, such as `Member.since`, to Unix time."""
+        return self._components.unix_time(at)
 
     # --- health ---------------------------------------------------------------------------------
 
@@ -222,6 +307,14 @@ class Node(Components):
         if joined := [text for text, one in zip(addresses, attempts, strict=True) if one.joined and not one.was_live]:
             self.history.record_action("join", self.config.name, f"joined through {', '.join(joined)}", is_routine=True)
         return attempts
+
+    async def resolve(self, text: str) -> list[Address]:
+        """Resolve "host", "host:port" or "[IPv6]:port". The default port is 7946, whichever port this node uses.
+
+        Raises:
+            InvalidRequest: if the text is malformed or the name cannot be resolved.
+        """
+        return await self._components.resolve(text)
 
     @property
     def stored_seeds(self) -> list[str]:
@@ -328,7 +421,7 @@ class Node(Components):
 
     def tags(self) -> dict[str, str]:
         """Return this node's tags, except the reserved `region` and `dc`."""
-        return self._tags.current()
+        return self._components.tags.current()
 
     async def set_tags(self, changed: Mapping[str, str] | None = None, deleted: Iterable[str] = ()) -> dict[str, str]:
         """Change this node's tags. The change is gossiped to all members and survives restarts.
@@ -347,7 +440,7 @@ class Node(Components):
         """
         changed, deleted = as_tags(changed), as_texts("deleted", deleted)
         before = self.tags()
-        await self._tags.change(changed, deleted)
+        await self._components.tags.change(changed, deleted)
         tags = self.tags()
         if keys := ", ".join(key for key in sorted({*changed, *deleted}) if before.get(key) != tags.get(key)):
             self.history.record_action("tags-change", self.config.name, f"had tags changed: {keys}", is_routine=True)
@@ -364,7 +457,7 @@ class Node(Components):
         Raises:
             InvalidRequest: if a limit is exceeded.
         """
-        return self._tags.prepare_reload(configured, is_reload=is_reload)
+        return self._components.tags.prepare_reload(configured, is_reload=is_reload)
 
     def publish(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
         """Gossip a value to all members under one of this node's keys. A value of None deletes the key.
@@ -372,9 +465,132 @@ class Node(Components):
         Raises:
             InvalidRequest: if the node uses the key itself, or a limit is exceeded. Nothing is changed.
         """
-        self._raw_values.publish(key, value, metadata)
+        self._components.raw_values.publish(key, value, metadata)
+
+    # --- events, queries and direct messages ----------------------------------------------------
+
+    async def fire(
+        self,
+        name: str,
+        payload: bytes = b"",
+        *,
+        nodes: Iterable[str] | None = None,
+        tags: Mapping[str, str] | None = None,
+        service: str | None = None,
+        service_tag: str | None = None,
+        node: str | None = None,
+        coalesce: bool = False,
+        wait_s: float | None = None,
+    ) -> UserEvent:
+        """Fire an event to all members, including this one. Returns once it is queued.
+
+        A member shows the event to its readers only if it matches every filter. Patterns are regular expressions in
+        Go's syntax, and are not anchored.
+
+        Args:
+            name: The event's name.
+            payload: Up to 8 KiB.
+            nodes: Exact member names or IDs.
+            tags: A pattern for the value of each tag. A missing tag counts as empty.
+            service: A pattern for the ID or name of one of the member's services.
+            service_tag: A pattern for a tag of that service.
+            node: A pattern for the member's name.
+            coalesce: Let receivers hold the event for up to three seconds, and drop it if a later one has its name.
+            wait_s: How long to wait under backpressure. By default, wait until there is capacity.
+
+        Raises:
+            InvalidRequest: if a limit is exceeded or a pattern is invalid.
+            Backpressure: if there is still no capacity after `wait_s`. The event was not fired.
+        """
+        return await self.messaging.fire(
+            name,
+            payload,
+            nodes=nodes,
+            tags=tags,
+            service=service,
+            service_tag=service_tag,
+            node=node,
+            coalesce=coalesce,
+            wait_s=wait_s,
+        )
+
+    def subscribe(self, name: str | None = None, *, replay: bool = False) -> Subscription:
+        """Return an async iterator of `UserEvent` and `EventsLost` that starts at this call.
+
+        In the first minute after a restart, the first subscription to each name starts at the restart instead, so that
+        it gets the events that the node has caught up on.
+
+        Args:
+            name: Only events with exactly this name. By default, all events.
+            replay: Also yield the events that the node or the cluster still holds, even from before the join.
+        """
+        return self.messaging.subscribe(name, replay=replay)
+
+    def query(
+        self,
+        name: str,
+        payload: bytes = b"",
+        *,
+        nodes: Iterable[str] | None = None,
+        tags: Mapping[str, str] | None = None,
+        timeout: float | None = None,
+    ) -> RunningQuery:
+        """Ask the alive and suspect members, including this one. The query starts at this call.
+
+        Args:
+            name: The query's name.
+            payload: Up to 8 KiB.
+            nodes: Ask only the members with these exact names or IDs.
+            tags: Ask only the members whose tags match these patterns, as in `fire`.
+            timeout: Seconds. The default grows with the cluster: 3.2 s for up to nine members on a LAN.
+
+        Returns:
+            An async iterator of `QueryAck` and `QueryResponse`. It ends with a `QuerySummary` as soon as every member
+            has finished, or at the timeout.
+
+        Raises:
+            InvalidRequest: if a limit is exceeded or a pattern is invalid.
+            TooManyQueries: if too many queries are open.
+        """
+        return self.messaging.query(name, payload, nodes=nodes, tags=tags, timeout=timeout)
+
+    def respond(self, name: str | None = None) -> Responder:
+        """Receive the queries with this name, or all queries, until the returned responder is closed.
+
+            with node.respond("load") as queries:
+                async for query in queries:
+                    query.respond(b"0.42")
+
+        Raises:
+            TooManyQueries: if the node has too many responders.
+        """
+        return self.messaging.respond(name)
+
+    async def send(self, member: str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:  # noqa: ASYNC109
+        """Send up to 64 KiB to one member, given by name or ID. Returns once the message is in that member's inbox.
+
+        Raises:
+            InvalidRequest: if the payload is too large.
+            UnknownMember: if no live member has that name or ID.
+            UnsupportedMember: if the member runs a version without direct messages.
+            SendFailed: if the member did not acknowledge the message within `timeout` seconds, or its inbox is full.
+        """
+        await self.messaging.send(member, payload, timeout=timeout)
+
+    def messages(self) -> Inbox:
+        """Return the node's inbox, an async iterator of `Message`. Each message goes to one reader."""
+        return self.messaging.messages()
 
     # --- ending ---------------------------------------------------------------------------------
+
+    def end(self, reason: str) -> None:
+        """Stop the node without leaving. The `open_node` block raises `NodeEnded` with `reason` as its message."""
+        self._components.end(reason)
+
+    @property
+    def ended(self) -> NodeEnded | None:
+        """The error if the node cannot continue, otherwise None."""
+        return self._components.ended
 
     async def wait_ended(self) -> None:
         """Wait until the node has left for good or cannot continue.
@@ -420,3 +636,13 @@ class Node(Components):
         """Deprecated name for `record_lock`."""
         warn_deprecated("Node.record_turn", "Node.record_lock")
         return self.record_lock
+
+    @property
+    def catalog_sync(self) -> Completeness:
+        """Deprecated name for `completeness`."""
+        return self.completeness
+
+    @property
+    def dialler(self) -> Dialer:
+        """Deprecated name for `dialer`."""
+        return self.dialer

@@ -3,7 +3,7 @@
 from shoal.node.messaging.asking import RunningQuery
 from shoal.node.messaging.direct import Inbox, InboxEntry
 from shoal.node.messaging.filters import compile_pattern
-from shoal.node.messaging.responding import RESERVED_QUERY_PREFIX, Query, Responder
+from shoal.node.messaging.responding import RESERVED_QUERY_PREFIX, PendingQuery, Responder
 from shoal.node.messaging.subscription import Subscription
 from shoal.node.messaging.values import (
     Message,
@@ -15,6 +15,6 @@ from shoal.node.messaging.values import (
 from shoal.protocol.wire.user_event import EVENT_PAYLOAD_SIZE_MAX
 
 __all__ = [
-    "EVENT_PAYLOAD_SIZE_MAX", "RESERVED_QUERY_PREFIX", "Inbox", "InboxEntry", "Message", "Query", "QueryAck",
+    "EVENT_PAYLOAD_SIZE_MAX", "RESERVED_QUERY_PREFIX", "Inbox", "InboxEntry", "Message", "PendingQuery", "QueryAck",
     "QueryResponse", "QuerySummary", "Responder", "RunningQuery", "Subscription", "UserEvent", "compile_pattern",
 ]  # fmt: skip

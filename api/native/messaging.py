@@ -17,7 +17,7 @@ from shoal.api.facade.messaging import (
     Inbox,
     InboxEntry,
     Message,
-    Query,
+    PendingQuery,
     QueryAck,
     QueryResponse,
     QuerySummary,
@@ -220,7 +220,7 @@ class MessagingRoutes(Handlers):
             raise Problem(404, "NOT_FOUND", "no recently acknowledged message has this ID")
         return json_response(request, answers.AcceptedAnswer(ok=True))
 
-    def _find_query(self, text: str) -> Query:
+    def _find_query(self, text: str) -> PendingQuery:
         query = self._facade.messaging.pending_query(_read_id(text))
         if query is None:
             raise Problem(404, "NOT_FOUND", "no open query has this ID: it may have timed out or been answered")
@@ -318,7 +318,7 @@ def _progress_answer(item: QueryAck | QueryResponse | QuerySummary) -> answers.Q
     return {"event": "ack", "member": item.member, "member_id": item.member_id}
 
 
-def _query_answer(query: Query) -> answers.QueryAnswer:
+def _query_answer(query: PendingQuery) -> answers.QueryAnswer:
     return {
         "event": "query",
         "id": query.id,

@@ -10,7 +10,7 @@ from typing import Final
 import trio
 
 from shoal.api.facade import Facade
-from shoal.api.facade.messaging import Query, Responder, Subscription, UserEvent
+from shoal.api.facade.messaging import PendingQuery, Responder, Subscription, UserEvent
 from shoal.api.facade.serf_events import MemberFeed, parse_selector
 from shoal.api.serf.cluster import Rejected, member_record
 from shoal.api.serf.connection import Connection, Disconnect
@@ -27,10 +27,10 @@ class PendingQueries:
     """The queries that one connection has been shown, numbered from 1."""
 
     def __init__(self) -> None:
-        self._queries: dict[int, Query] = {}
+        self._queries: dict[int, PendingQuery] = {}
         self._last_id = 0
 
-    def add(self, query: Query) -> int:
+    def add(self, query: PendingQuery) -> int:
         """Remember a query, and return its number."""
         while self._queries:
             id, oldest = next(iter(self._queries.items()))
@@ -143,5 +143,5 @@ class EventStream:
         await self._connection.send(self._seq, record)
 
 
-def _content(item: UserEvent | Query) -> Record:
+def _content(item: UserEvent | PendingQuery) -> Record:
     return {"LTime": item.ltime, "Name": item.name, "Payload": item.payload or None}

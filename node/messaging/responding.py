@@ -18,7 +18,7 @@ PENDING_MAX = 1_024
 """Unfinished queries per responder. Further ones are left to expire, so that their askers see a timeout."""
 
 
-class Query:
+class PendingQuery:
     """A query that one responder has received.
 
     Attributes:
@@ -30,7 +30,7 @@ class Query:
         ltime: The query's Lamport time.
     """
 
-    def __init__(self, owner: "Responders", id: int, received: QueryReceived, siblings: list["Query"]) -> None:
+    def __init__(self, owner: "Responders", id: int, received: QueryReceived, siblings: list["PendingQuery"]) -> None:
         self.id = id
         self.name = received.name
         self.payload = received.payload
@@ -74,13 +74,13 @@ class Query:
                 self._owner.finish(self._received, None)
 
 
-class Responder(Mailbox[Query]):
+class Responder(Mailbox[PendingQuery]):
     """An async iterator of queries. Closing it, or leaving its `with` block, declines those that are still open."""
 
     def __init__(self, owner: "Responders", name: str | None) -> None:
         super().__init__()
         self.name = name
-        self.pending: dict[int, Query] = {}
+        self.pending: dict[int, PendingQuery] = {}
         """The queries offered to this responder that may still be open, by ID."""
         self._owner = owner
 
@@ -91,12 +91,12 @@ class Responder(Mailbox[Query]):
             self._items = type(self._items)(query for query in self._items if query.is_open)
         return len(self.pending) < PENDING_MAX
 
-    def offer(self, query: Query) -> None:
+    def offer(self, query: PendingQuery) -> None:
         """Queue a query for the reader."""
         self.pending[query.id] = query
         self._put(query)
 
-    async def __anext__(self) -> Query:
+    async def __anext__(self) -> PendingQuery:
         while not (query := await super().__anext__()).remaining_s:
             pass
         return query
@@ -143,11 +143,15 @@ class Responders:
         responders = [responder for responder in self.responders if responder.name in names]
         if not responders:
             self.finish(received, None)
-        copies: list[Query] = []
+        copies: list[PendingQuery] = []
         for responder in responders:
             self._last_id += 1
-            copies.append(query := Query(self, self._last_id, received, copies))
+            copies.append(query := PendingQuery(self, self._last_id, received, copies))
             if responder.has_capacity():
                 responder.offer(query)
             else:
                 self.overflow_count += 1
+
+
+Query = PendingQuery
+"""The public name, as in `shoal.Query`."""

@@ -13,7 +13,7 @@ from shoal.api.native.answers import MessageAnswer
 from shoal.client.exchange import DEFAULT_URL, Params
 from shoal.client.http import SEND_TIMEOUT_S, Client
 from shoal.client.inbox import InboxReader
-from shoal.client.stream import Query, ReceivedQuery, Stream, payload_fields
+from shoal.client.stream import ReceivedQuery, Stream, SyncQuery, payload_fields
 from shoal.client.typed import ClusterEvent, ClusterEvents, E_co, MemberEvent
 
 P = ParamSpec("P")
@@ -140,7 +140,7 @@ class _AsyncMessages(AsyncStream[MessageAnswer]):
 
 
 class AsyncQuery(ReceivedQuery):
-    """The async version of `Query`."""
+    """The async version of `SyncQuery`."""
 
     async def respond(self, payload: bytes = b"") -> None:
         """Send a response of up to 64 KiB."""
@@ -224,7 +224,7 @@ class AsyncClient:
 
         def connect() -> Stream[AsyncQuery]:
             queries = self.client.respond(name)
-            copies = (AsyncQuery(*(getattr(query, one.name) for one in fields(Query))) for query in queries)
+            copies = (AsyncQuery(*(getattr(query, one.name) for one in fields(SyncQuery))) for query in queries)
             return Stream(copies, queries.close)
 
         return AsyncStream(connect)

@@ -28,7 +28,7 @@ from shoal.client.inbox import MESSAGES_PATH, InboxReader
 from shoal.client.local_agent import client_from_environ
 from shoal.client.response import Response
 from shoal.client.service_watch import watch_instances
-from shoal.client.stream import QUERIES_PATH, Query, Stream, open_stream, payload_fields
+from shoal.client.stream import QUERIES_PATH, Stream, SyncQuery, open_stream, payload_fields
 from shoal.client.typed import (
     ClusterEvent,
     ClusterEvents,
@@ -475,7 +475,7 @@ class Client(HttpClient):
         }
         return open_stream(self, QUERIES_PATH, partial(query_progress, self.url), body=body)
 
-    def respond(self, name: str | None = None) -> Stream[Query]:
+    def respond(self, name: str | None = None) -> Stream[SyncQuery]:
         """Register as a responder, and iterate over the queries for the agent's node, reconnecting as needed.
 
             with client.respond("load") as queries:
@@ -486,7 +486,7 @@ class Client(HttpClient):
         """
         feed = EventFeed(self, path=QUERIES_PATH, params=_name_filter(name)).open()
         fields = ({key: value for key, value in item.items() if key != "event"} for item in typed_events(feed))
-        return Stream((Query(**one, _client=self) for one in fields), feed.close)
+        return Stream((SyncQuery(**one, _client=self) for one in fields), feed.close)
 
     def send_message(self, member: str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:
         """Deprecated name for `send`."""

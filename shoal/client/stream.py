@@ -78,7 +78,7 @@ class ReceivedQuery:
         self._client.call("POST", f"{QUERIES_PATH}/{self.id}/{verb}", body=body)
 
 
-class Query(ReceivedQuery):
+class SyncQuery(ReceivedQuery):
     """A query from `Client.respond`. Its methods raise RefusedError (404) once it has been answered or timed out."""
 
     def respond(self, payload: bytes = b"") -> None:
@@ -93,3 +93,7 @@ class Query(ReceivedQuery):
 def payload_fields(payload: bytes | str) -> dict[str, object]:
     """Return the request fields for a payload. A string sent as `payload` would be mistaken for base64."""
     return {"text" if isinstance(payload, str) else "payload": payload}
+
+
+Query = SyncQuery
+"""The public name, as in `shoal.client.Query`."""

@@ -304,12 +304,12 @@ class Cluster(BaseCluster):
         """
         return Stream(open_query(self._engine, name, payload, nodes, tags, timeout))
 
-    def respond(self, name: str | None = None) -> "Stream[Query]":
+    def respond(self, name: str | None = None) -> "Stream[AsyncioQuery]":
         """Register as a responder to all queries, or those with one name, and return an iterator over them.
 
         Use it in a `with` block: until it is closed, askers wait for it to respond or decline.
         """
-        return Stream(open_responder(self._engine, name, Query))
+        return Stream(open_responder(self._engine, name, AsyncioQuery))
 
     async def send(self, member: Member | str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:  # noqa: ASYNC109
         """Send up to 64 KiB to a member, given as itself, by name or by ID. Returns when its node has acknowledged it.
@@ -377,7 +377,7 @@ class Stream(BaseStream[T], AsyncIterator[T]):
         return item
 
 
-class Query(BaseQuery):
+class AsyncioQuery(BaseQuery):
     """A query for this node to respond to or decline."""
 
     async def respond(self, payload: bytes) -> None:
@@ -403,3 +403,7 @@ def _make_waker(news: asyncio.Event) -> Callable[[], None]:
             loop.call_soon_threadsafe(news.set)
 
     return wake
+
+
+Query = AsyncioQuery
+"""The public name, as in `shoal.aio.Query`."""

@@ -336,17 +336,17 @@ class Cluster(BaseCluster):
         return Stream(open_query(self._engine, name, payload, nodes, tags, timeout).wait_open())
 
     @overload
-    def respond(self, name: str | None = None, *, timeout: None = None) -> "Stream[Query]": ...
+    def respond(self, name: str | None = None, *, timeout: None = None) -> "Stream[ThreadQuery]": ...
     @overload
-    def respond(self, name: str | None = None, *, timeout: float) -> "Stream[Query | None]": ...
-    def respond(self, name: str | None = None, *, timeout: float | None = None) -> "Stream[Query | None]":
+    def respond(self, name: str | None = None, *, timeout: float) -> "Stream[ThreadQuery | None]": ...
+    def respond(self, name: str | None = None, *, timeout: float | None = None) -> "Stream[ThreadQuery | None]":
         """Register as a responder to all queries, or those with one name, and return an iterator over them.
 
         Use it in a `with` block: until it is closed, askers wait for it to respond or decline.
         `timeout` works as in `watch`.
         """
         timeout = _read_timeout(timeout)  # before there is a responder that askers would wait for
-        return Stream(open_responder(self._engine, name, Query), timeout)
+        return Stream(open_responder(self._engine, name, ThreadQuery), timeout)
 
     def send(self, member: Member | str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:
         """Send up to 64 KiB to a member, given as itself, by name or by ID. Returns when its node has acknowledged it.
@@ -435,7 +435,7 @@ class Stream(BaseStream[T_co], Iterator[T_co]):
         return cast(T_co, item)  # with a timeout, T_co includes None
 
 
-class Query(BaseQuery):
+class ThreadQuery(BaseQuery):
     """A query for this node to respond to or decline."""
 
     def respond(self, payload: bytes) -> None:
@@ -462,3 +462,7 @@ def _deadline(timeout_s: float | None) -> float | None:
 
 def _wait(news: threading.Event, deadline: float | None) -> bool:
     return news.wait(None if deadline is None else max(0.0, deadline - time.monotonic()))
+
+
+Query = ThreadQuery
+"""The public name, as in `shoal.blocking.Query`."""

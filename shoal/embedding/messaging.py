@@ -5,7 +5,7 @@ from typing import TypeVar
 
 from shoal.embedding.engine_thread import EngineThread
 from shoal.embedding.feed import Feed, Source
-from shoal.node.messaging.responding import Query as NodeQuery
+from shoal.node.messaging.responding import PendingQuery
 from shoal.node.messaging.values import (
     EventsLost,
     Message,
@@ -21,7 +21,7 @@ Q = TypeVar("Q", bound="BaseQuery")
 class BaseQuery:
     """A query that another member, or this one, has sent."""
 
-    def __init__(self, engine: EngineThread, query: NodeQuery) -> None:
+    def __init__(self, engine: EngineThread, query: PendingQuery) -> None:
         self._engine = engine
         self._query = query
         self.name: str = query.name
@@ -58,7 +58,7 @@ def open_inbox(engine: EngineThread) -> Feed[Message]:
     return Feed(engine, open_source)
 
 
-def open_responder(engine: EngineThread, name: str | None, wrap: Callable[[EngineThread, NodeQuery], Q]) -> Feed[Q]:
+def open_responder(engine: EngineThread, name: str | None, wrap: Callable[[EngineThread, PendingQuery], Q]) -> Feed[Q]:
     """Register a responder."""
 
     def open_source() -> Source[Q]:

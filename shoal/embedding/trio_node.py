@@ -122,9 +122,6 @@ class Node(BaseNode):
         config: The node's `Config`.
         http_url: The URL of the HTTP API and the dashboard, or None without `serve_http`.
         services: The registry of this node's services and checks, for what `register` does not cover.
-        fire, subscribe: Fire and receive user events.
-        query, respond: Ask members, and answer their queries.
-        send, messages: Send and receive direct messages.
     """
 
     services: "Services"  # type: ignore[assignment]  # it delegates to the registry that it replaces
@@ -134,7 +131,6 @@ class Node(BaseNode):
         self.facade = Facade(self)
         self.facade.cluster = _StayingCluster(self)
         self.services = Services(self.facade.services, self.facade)
-        self.send = self._send
         self.http_url: str | None = None
         self._nursery: trio.Nursery | None = None
         self._view: MembersView | None = None
@@ -186,6 +182,23 @@ class Node(BaseNode):
         if (node is _OMITTED) == (member is _OMITTED):
             raise TypeError("force_leave() takes one member")
         return await super().force_leave(identify(member if node is _OMITTED else node), prune=prune)
+
+    async def send(
+        self,
+        member: Member | Snapshot | str,
+        payload: bytes,
+        *,
+        timeout: float = SEND_TIMEOUT_S,  # noqa: ASYNC109
+    ) -> None:
+        """Send up to 64 KiB to a member, given as itself, by name or by ID. Returns once it is in that member's inbox.
+
+        Raises:
+            InvalidRequest: if the payload is too large.
+            UnknownMember: if no live member has that name or ID.
+            UnsupportedMember: if the member runs a version without direct messages.
+            SendFailed: if the member did not acknowledge the message within `timeout` seconds, or its inbox is full.
+        """
+        await super().send(identify(member), payload, timeout=timeout)
 
     async def wait(
         self,
@@ -403,16 +416,6 @@ class Node(BaseNode):
         self._nursery = None
         if self._view is not None:
             self._view.end()
-
-    async def _send(
-        self,
-        member: Member | Snapshot | str,
-        payload: bytes,
-        *,
-        timeout: float = SEND_TIMEOUT_S,  # noqa: ASYNC109
-    ) -> None:
-        """Send up to 64 KiB to a member, given as itself, by name or by ID. Raises as `Messaging.send`."""
-        await self.messaging.send(identify(member), payload, timeout=timeout)
 
 
 class Services:

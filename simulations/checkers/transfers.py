@@ -10,7 +10,7 @@ from shoal.protocol.swim.values.delivery import (
 from shoal.protocol.ulid import MemberId
 from shoal.simulations.checkers.checker import Checker, Report
 from shoal.simulations.world import Step, World
-from shoal.simulations.world.messaging import Query, Request
+from shoal.simulations.world.messaging import Request, TrackedQuery
 
 LATE_S = 0.1
 """How long after its timeout a request may end, which allows for clock drift."""
@@ -87,13 +87,15 @@ class QueriesExact(RequestChecker):
                     self._check_response(step, query, effect, responded)
                     just_responded.add((effect.id, effect.member))
 
-    def _check_response(self, step: Step, query: Query, effect: QueryResponded, responded: set[MemberId]) -> None:
+    def _check_response(
+        self, step: Step, query: TrackedQuery, effect: QueryResponded, responded: set[MemberId]
+    ) -> None:
         if query.answers.get(effect.member) != effect.payload:
             self.violate(step.at, step.node, "reported a response that the member did not give")
         elif effect.member in responded or query.ended_at is not None:
             self.violate(step.at, step.node, "reported a response twice, or after the query had ended")
 
-    def _check_summary(self, step: Step, query: Query, effect: QueryEnded, responded: set[MemberId]) -> None:
+    def _check_summary(self, step: Step, query: TrackedQuery, effect: QueryEnded, responded: set[MemberId]) -> None:
         self.check_ended(step, query)
         named, missing = sorted((*effect.declined, *effect.unfinished)), sorted(set(query.targets) - responded)
         if named != missing:

@@ -78,7 +78,7 @@ class DirectMessage(Request):
 
 
 @dataclass(slots=True)
-class Query(Request):
+class TrackedQuery(Request):
     """A query, with the behavior of its responders."""
 
     response_size: int = PAYLOAD_SIZE_MIN
@@ -118,7 +118,7 @@ class Messaging:
         self.fired: dict[RunKey, list[FiredEvent]] = {}
         """The events of each run, in order: event number n is at index n - 1."""
         self.messages: dict[RequestKey, DirectMessage] = {}
-        self.queries: dict[RequestKey, Query] = {}
+        self.queries: dict[RequestKey, TrackedQuery] = {}
         self.by_payload: dict[bytes, Request] = {}
         self.delivered: Counter[tuple[int, MemberId]] = Counter()
         """The number of events that were delivered, by the reader's index and the sender."""
@@ -165,11 +165,11 @@ class Messaging:
         response_size: int = PAYLOAD_SIZE_MIN,
         declining: frozenset[MemberId] = frozenset(),
         silent: frozenset[MemberId] = frozenset(),
-    ) -> Query:
+    ) -> TrackedQuery:
         """Start a query. Each target responds as soon as it receives it, unless it is `declining` or `silent`."""
         world, payload = self._world, self._payload(PAYLOAD_SIZE_MIN)
         id, effects = node.engine.start_query(node.now(world.now), targets, "uptime", payload, timeout_s)
-        query = Query(node, node.life, tuple(targets), payload, world.now, timeout_s)
+        query = TrackedQuery(node, node.life, tuple(targets), payload, world.now, timeout_s)
         query.response_size, query.declining, query.silent = response_size, declining, silent
         self.by_payload[payload] = self.queries[node.id, node.life, id] = query
         world.perform(node, "query", effects)
@@ -201,7 +201,7 @@ class Messaging:
             case MessageEnded() if message := self.messages.get((node.id, node.life, effect.id)):
                 message.ended_at, message.is_acknowledged = self._world.now, effect.error is None
                 self.counts["messages_acked" if message.is_acknowledged else "messages_failed"] += 1
-            case QueryReceived() if isinstance(asked := self.by_payload.get(effect.payload), Query):
+            case QueryReceived() if isinstance(asked := self.by_payload.get(effect.payload), TrackedQuery):
                 if node.id not in asked.silent:
                     self._world.deliver(node, 0.0, self._answer, (node, effect, asked))
             case QueryResponded() if query := self.queries.get((node.id, node.life, effect.id)):
@@ -220,7 +220,7 @@ class Messaging:
         if 0 < first.number <= len(fired):
             self.slowest_s[key] = max(self.slowest_s.get(key, 0.0), self._world.now - fired[first.number - 1].at)
 
-    def _answer(self, arrival: tuple[Node, QueryReceived, Query]) -> None:
+    def _answer(self, arrival: tuple[Node, QueryReceived, TrackedQuery]) -> None:
         node, received, query = arrival
         answer = query.answers[node.id] = None if node.id in query.declining else self._payload(query.response_size)
         effects = node.engine.respond(node.now(self._world.now), received.asker, received.id, answer)

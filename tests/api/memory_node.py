@@ -285,7 +285,7 @@ class MemoryNode(Facade):
         states._wait_for = lambda *_: states._write_batch()  # no task runs the writer
         self._now = node.driver.now
         node.driver.clock = node.event_log._clock = lambda: self._now
-        node._resolver.resolve = _resolve  # type: ignore[method-assign]
+        node._components.resolver.resolve = _resolve  # type: ignore[method-assign]
         node.caller._call = self._answer_dial  # type: ignore[method-assign]
         del node.driver._handlers[Dial]
         self._end_leaves_at_once()

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from shoal.api.facade.members import MemberView
 from shoal.node.events.event import CheckChange, ServiceChange
-from shoal.node.messaging.responding import Query
+from shoal.node.messaging.responding import PendingQuery
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class HandlerEvent:
     """The member that fired the event or sent the query, or the node of a service or check."""
     sender_id: str = ""
     change: ServiceChange | CheckChange | None = None
-    query: Query | None = None
+    query: PendingQuery | None = None
 
     @property
     def names(self) -> tuple[str, ...]:

@@ -21,7 +21,7 @@ from shoal.api.facade.serf_events import serf_tags
 from shoal.node.config.config import Config
 from shoal.node.config.handlers import HandlerSpec
 from shoal.node.config.selector import SERF_MEMBER_KINDS
-from shoal.node.messaging.responding import Query
+from shoal.node.messaging.responding import PendingQuery
 from shoal.node.process.program import Policy, run_program
 from shoal.node.services.checks.result import Tail
 from shoal.node.services.checks.script import read_tail
@@ -175,7 +175,7 @@ class ScriptSink:
         elif not (self._queue and self._queue[0].event is event):  # a filter that matches twice runs the script twice
             event.query.decline()
 
-    def _respond(self, query: Query, output: bytes) -> None:
+    def _respond(self, query: PendingQuery, output: bytes) -> None:
         if not query.remaining_s:
             _log.warning("handler %s finished after query %s had expired", self.spec.name, query.name)
         elif query.is_open:  # otherwise another handler was faster

@@ -77,7 +77,7 @@ async def test_requests_are_measured_by_route() -> None:
         await waiting.send(f"GET /v1/cluster/services?index={index} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
         with trio.fail_after(10):
             while "shoal_http_waiting_requests 1.0" not in (text := (await client.fetch("GET", "/metrics")).text):
-                view.node._changes += 1
+                view.node._components.change_count += 1
         assert "shoal_http_event_streams 1.0" in text
         await waiting.stream.aclose()
         await stream.stream.aclose()

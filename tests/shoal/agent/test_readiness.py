@@ -46,7 +46,7 @@ class SeedAndMember:
         for member in node.members():
             if member.id != node.local.id:
                 node.membership.drop(member)
-        node._changes += 1
+        node._components.change_count += 1
 
     async def _join(self, address: Address) -> Attempt:
         return await self._waiting.receive()
@@ -71,7 +71,7 @@ class SeedAndMember:
         member = self.node.membership.get(self._other.identity.id)
         if member is not None:
             self.node.membership.mark_failed(self.node.driver.now, member)
-            self.node._changes += 1
+            self.node._components.change_count += 1
 
     def go(self) -> None:
         """Apply the other member's leave."""
