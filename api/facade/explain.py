@@ -35,7 +35,7 @@ _TEXTS = {
     "evicted": "was evicted: it will be marked as left instead of failed",
     "superseded": "was replaced by a new member with the same name",
     "refuted": "refuted a report about its status",
-    REPORTED: "stopped responding at about this time, according to other members: this node did not witness it",
+    REPORTED: "stopped responding at about this time, according to other members: this node did not observe it",
     MISSING: "has not responded since this node started: when it failed is unknown, because this node was not running",
 }
 

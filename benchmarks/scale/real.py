@@ -55,7 +55,7 @@ class RealCluster:
         self._start(nodes)
 
     @property
-    def witness(self) -> AgentProcess:
+    def observer(self) -> AgentProcess:
         """The agent with HTTP."""
         return self.cluster.agents[0]
 
@@ -72,7 +72,7 @@ class RealCluster:
             for _ in range(min(BATCH if agents else 1, nodes - len(agents))):
                 self.cluster.spawn(has_http=not agents)
             self._wait_all("listening", lambda agent: bool(agent.logged("listening")), START_TIMEOUT_S, nodes)
-        self.witness.wait_listening()
+        self.observer.wait_listening()
         others = len(agents) - 1
         took_s = self._wait_all("aware of each other", lambda agent: _joined_count(agent) >= others, KNOWN_MAX_S, nodes)
         self._progress.report(f"converged {took_s:.1f} s after the last start")
@@ -103,13 +103,13 @@ class RealCluster:
             time.sleep(POLL_S)
 
     def change_tags(self, value: str) -> float:
-        """Change a tag on the witness, and return the Unix time just before the request.
+        """Change a tag on the observer, and return the Unix time just before the request.
 
         Raises:
             ClientError: the request failed.
         """
         since = _log_time()
-        self.witness.client().send("PUT", "/v1/cluster/tags", body={"set": {"turn": value}})
+        self.observer.client().send("PUT", "/v1/cluster/tags", body={"set": {"turn": value}})
         return since
 
     def false_times(self, event: str) -> list[float]:
@@ -164,7 +164,7 @@ def _idle(cluster: RealCluster, for_s: float, progress: Progress, *, is_counted:
     """Measure the idle cluster. Reading a process's counters adds nothing to its usage."""
     progress.report(f"idle for {for_s:g} s")
     quiet = cluster.cluster.agents[1:]
-    read = partial(read_carried, quiet[0].pid) if is_counted else partial(_read_own, cluster.witness)
+    read = partial(read_carried, quiet[0].pid) if is_counted else partial(_read_own, cluster.observer)
     sent_at, sent = time.monotonic(), read()
     cpu = [share * 1e3 for share in _cpu_shares(quiet, for_s)]
     passed_s, sent_after = time.monotonic() - sent_at, read()

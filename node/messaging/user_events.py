@@ -127,7 +127,7 @@ class UserEvents:
         has_events = engine.events.writer.queued_size > 0
         has_facts = engine.facts.direct.queued_size > 0
         if has_events or has_facts:
-            self._driver.perform(engine.flush_events(self._driver.now))
+            self._driver.perform(engine.flush_queued(self._driver.now))
 
     # --- delivering -----------------------------------------------------------------------------
 

@@ -377,7 +377,7 @@ class Engine(Components):
         self.check_stall(now)
         return self.events.fire(now, name, payload, filter, coalesce=coalesce), self.context.drain()
 
-    def flush_events(self, now: float) -> list[Effect]:
+    def flush_queued(self, now: float) -> list[Effect]:
         """Send the queued events and facts regardless of rate limits, because this node is about to stop."""
         self.events.writer.flush(now)
         self.facts.direct.flush(now)

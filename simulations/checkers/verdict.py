@@ -321,8 +321,8 @@ def _cites_silence(evidence: Evidence | None) -> bool:
     """Return whether evidence cites an unanswered dial, and a nack if there was a relay to ask."""
     results = {(path.kind, path.result) for path in evidence.paths} if evidence else set()
     relayed = {result for kind, result in results if kind is PathKind.RELAY}
-    is_witnessed = not relayed or (PathResult.NACK in relayed and PathResult.ACK not in relayed)
-    return (PathKind.STREAM, PathResult.SILENCE) in results and is_witnessed
+    relays_agree = not relayed or (PathResult.NACK in relayed and PathResult.ACK not in relayed)
+    return (PathKind.STREAM, PathResult.SILENCE) in results and relays_agree
 
 
 def _honors_announcement(node: Node, id: MemberId) -> bool:

@@ -10,9 +10,9 @@ from tests.support.polling import wait_until
 pytestmark = pytest.mark.end_to_end
 
 
-def test_failure_survives_restarts_with_and_without_a_witness(tmp_path):
+def test_failure_survives_restarts_with_and_without_another_member(tmp_path):
     with running_cluster(tmp_path, 3) as cluster:
-        observer, witness, victim = cluster.agents
+        observer, bystander, victim = cluster.agents
 
         def times():
             entries = observer.get("/v1/cluster/explain/n3")["entries"]
@@ -30,11 +30,11 @@ def test_failure_survives_restarts_with_and_without_a_witness(tmp_path):
         assert len(observer.history("member-failed")) == 1
 
         observer.kill()
-        witness.kill()
+        bystander.kill()
         observer.start()
         wait_until("n2 is listed as failed", lambda: observer.sees("n2", "failed"))
         assert times() == original
         assert victim.gossip in observer.shoal("explain", "n3").stdout
         observer.shoal("force-leave", "n3")
-        witness.start()
+        bystander.start()
         wait_until("n2 is back", lambda: observer.statuses() == {"n1": "alive", "n2": "alive", "n3": "left"})

@@ -43,7 +43,7 @@ class Model:
 
     chance: Random
     agent: AgentProcess
-    witness: AgentProcess
+    peer: AgentProcess
     """Another node, which is never killed: it must not keep what it knew of the killed node's former life."""
     services: dict[str, Cell] = field(default_factory=lambda: {id: Cell() for id in SERVICES})
     """Port and tags of each service; None where there is none."""
@@ -135,7 +135,7 @@ class Model:
         self.states = [state]
         wanted = {id: (row["Port"], tuple(row["Tags"])) for id, row in services.items()}
         wanted_checks = {id: (row["Status"], row["Notes"]) for id, row in checks.items()}
-        for agent in (self.agent, self.witness):
+        for agent in (self.agent, self.peer):
             wait_until(
                 f"{agent.name} shows what n1 has: {wanted} {wanted_checks}",
                 partial(_shows, agent, (wanted, wanted_checks)),
@@ -180,7 +180,7 @@ def _play_round(model: Model) -> None:
     for thread in threads:
         thread.join()
     assert not failures, failures
-    model.agent.start(join=[model.witness.gossip])
+    model.agent.start(join=[model.peer.gossip])
     model.check()
 
 

@@ -96,14 +96,14 @@ async def test_learning_the_same_again_changes_nothing(how):
     assert (age_h(view, "n3"), events(view, 3)) == (0, ["member-join", "member-suspect", "member-failed"])
 
 
-@pytest.mark.parametrize("is_witnessed", [False, True])
-async def test_restart_of_a_peer_keeps_its_time_only_if_witnessed(monkeypatch, is_witnessed):
+@pytest.mark.parametrize("is_observed", [False, True])
+async def test_restart_of_a_peer_keeps_its_time_only_if_observed(monkeypatch, is_observed):
     cluster = MemoryNode(2)
     view = await restart(cluster)
-    if is_witnessed:
+    if is_observed:
         sync(view, cluster)
     restart_peer(view, monkeypatch)
-    assert age_h(view, "n2") == is_witnessed
+    assert age_h(view, "n2") == is_observed
 
 
 @pytest.mark.parametrize("alone_s", [0, 10])

@@ -37,7 +37,7 @@ from tests.protocol.wire.sample import author
 from tests.support.effort import examples, long_cases
 
 MEMBERS = [author(number) for number in range(10, 15)]
-WITNESS = author(9)
+ACCUSER = author(9)
 NAMES = ("a", "a", "A", "b", "x", "me")
 """Few, so that members compete for them. `x` is also an external node, and `me` is the node under test."""
 IDS = ("s1", "s2")
@@ -86,7 +86,7 @@ class Rig:
     def receive(self, *statements):
         """Deliver statements in one datagram."""
         driver = self.node.driver
-        driver.perform(driver.engine.handle_packet(driver.now, WITNESS.id, Packet((), tuple(map(Claim, statements)))))
+        driver.perform(driver.engine.handle_packet(driver.now, ACCUSER.id, Packet((), tuple(map(Claim, statements)))))
 
     def receive_failed(self, *statements):
         """Deliver statements whose last is an accusation that has just outlived the suspicion timeout."""
@@ -94,7 +94,7 @@ class Rig:
         driver = self.node.driver
         age_s = ceil(configured_timeout_s(driver.engine.context.settings, 1, is_host_silent=False))
         packet = Packet((), (*map(Claim, others), Claim(accusation, age_s)))
-        driver.perform(driver.engine.handle_packet(driver.now, WITNESS.id, packet))
+        driver.perform(driver.engine.handle_packet(driver.now, ACCUSER.id, packet))
 
     def wait(self, duration_s):
         """Serve the engine's timers. Nobody answers probes, so members become suspect, fail and are reaped."""
@@ -107,7 +107,7 @@ class Rig:
 
     def fail(self, who):
         """Let a member fail."""
-        self.receive(WITNESS.accuse(who.id, self.node.membership.get(who.id).record.incarnation))
+        self.receive(ACCUSER.accuse(who.id, self.node.membership.get(who.id).record.incarnation))
         while self.node.membership.is_live(who.id):
             self.wait(1.0)
 
@@ -161,13 +161,13 @@ class History:
                 lambda: [self._record(who)],
                 lambda: [self._record(who), self._fact(who), self._fact(who)],
                 lambda: [self._record(who, has_left=True)],
-                lambda: [self._record(who), WITNESS.accuse(who.id, self.incarnations[who])],
+                lambda: [self._record(who), ACCUSER.accuse(who.id, self.incarnations[who])],
                 lambda: [self._record(who, incarnation)],
                 lambda: [self._fact(who), self._fact(who)],
                 lambda: [self._fact(who)] if rng.random() < 0.7 else [sign_watermark(who, next(self.versions))],
-                lambda: [WITNESS.accuse(who.id, incarnation)],
-                lambda: [WITNESS.evict(who.id, incarnation, prune=rng.random() < 0.5)],
-                lambda: [WITNESS.revoke(who.id, next(self.versions), revoked=rng.random() < 0.3)],
+                lambda: [ACCUSER.accuse(who.id, incarnation)],
+                lambda: [ACCUSER.evict(who.id, incarnation, prune=rng.random() < 0.5)],
+                lambda: [ACCUSER.revoke(who.id, next(self.versions), revoked=rng.random() < 0.3)],
             )
         )()
 
@@ -225,7 +225,7 @@ class History:
             case 5:
                 await services.deregister_service("s1")
             case 6:
-                self.rig.receive(WITNESS.accuse(node.local.id, node.engine.local.incarnation))
+                self.rig.receive(ACCUSER.accuse(node.local.id, node.engine.local.incarnation))
             case _:
                 await services.update_ttl("c", rng.choice(list(CheckStatus)), f"output {next(self.versions)}")
 
@@ -309,23 +309,23 @@ def second_record_of_a_failed_member(rig):
 def name_freed_by_reaping(rig):
     rig.receive(record(B, 1, "a", has_left=True))
     rig.wait(REAP_AFTER_S - 0.5)
-    rig.receive_failed(record(A, 1, "a"), WITNESS.accuse(A.id, 1))
+    rig.receive_failed(record(A, 1, "a"), ACCUSER.accuse(A.id, 1))
     return lambda: rig.wait(1.0)
 
 
 def name_freed_by_a_left_member(rig):
-    rig.receive_failed(record(B, 1, "a", has_left=True), record(A, 1, "a"), WITNESS.accuse(A.id, 1))
+    rig.receive_failed(record(B, 1, "a", has_left=True), record(A, 1, "a"), ACCUSER.accuse(A.id, 1))
     return lambda: rig.receive(record(B, 2, "b", has_left=True))
 
 
 def name_taken_by_a_left_member(rig):
-    rig.receive_failed(record(A, 1, "a"), WITNESS.accuse(A.id, 1))
+    rig.receive_failed(record(A, 1, "a"), ACCUSER.accuse(A.id, 1))
     return lambda: rig.receive(record(B, 1, "a", has_left=True))
 
 
 def eviction_of_a_member_first_seen_as_accused(rig):
-    rig.receive_failed(record(A, 1, "a"), WITNESS.accuse(A.id))
-    return lambda: rig.receive(WITNESS.evict(A.id))
+    rig.receive_failed(record(A, 1, "a"), ACCUSER.accuse(A.id))
+    return lambda: rig.receive(ACCUSER.evict(A.id))
 
 
 SILENT_CHANGES = (
