@@ -11,9 +11,9 @@ import click
 from shoal.benchmarks.compare.command import read_peers
 from shoal.benchmarks.progress import Progress
 from shoal.benchmarks.report.pages import CHART_FILE, PAGES, write_pages
-from shoal.benchmarks.report.parts import PARTS, PartFailed
+from shoal.benchmarks.report.parts import PARTS, PUBLISHED, UNPUBLISHED, PartFailed
 from shoal.benchmarks.report.results import RESULTS_FILE, Results, read_results, write_results
-from shoal.benchmarks.report.tables import missed_targets
+from shoal.benchmarks.report.tables import build_tables, missed_targets
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.machine import ROOT, this_machine
 from shoal.simulations.processes.child import signals_interrupt
@@ -36,10 +36,11 @@ def command(only: tuple[str, ...], render: bool, is_tiny: bool) -> int:
 
     Each part is saved to docs/performance.json as soon as it finishes. If a part fails, the others still run and the
     exit code is 1; repeat the failed part with --only. Missed targets are printed, but do not change the exit code.
+    A part that no page shows runs only with --only, and prints its table.
     """
     if render and only:
         raise click.UsageError("--render measures nothing, so it cannot be combined with --only")
-    names = [] if render else list(dict.fromkeys(only or PARTS))
+    names = [] if render else list(dict.fromkeys(only or PUBLISHED))
     try:
         results = read_results(ROOT)
         if peers := ",".join(PARTS[name].peers for name in names if PARTS[name].peers):
@@ -49,15 +50,22 @@ def command(only: tuple[str, ...], render: bool, is_tiny: bool) -> int:
             failed = _measure(root, results, names, is_tiny=is_tiny)
         if missing := [name for name, part in PARTS.items() if name not in results and not part.is_optional]:
             raise InvalidRequest(f"{RESULTS_FILE} is incomplete; run again with {_only(missing)}")
-        write_pages(root, results)
+        write_pages(root, _published(results))
     except (InvalidRequest, OSError) as error:
         raise click.ClickException(str(error)) from None
+    for name, table in build_tables(results).items():
+        if name in UNPUBLISHED:
+            click.echo(table.render(name))
     for miss in missed_targets(results):
         click.echo(f"Missed in {miss}")
     click.echo(f"Updated {', '.join((*PAGES, CHART_FILE))} in {root}.")
     if failed:
         raise click.ClickException(f"failed parts keep their previous results; run again with {_only(failed)}")
     return 0
+
+
+def _published(results: Results) -> Results:
+    return {name: part for name, part in results.items() if name in PUBLISHED}
 
 
 def _only(names: Sequence[str]) -> str:
@@ -82,10 +90,12 @@ def _copy_outputs() -> Path:
 
 
 def _measure(root: Path, results: Results, names: Sequence[str], *, is_tiny: bool) -> list[str]:
-    """Measure each part and save it in `results` and on disk. Return the names of the parts that failed."""
-    machine, failed = this_machine(ignoring=OUTPUTS), []
+    """Measure each part into `results`, and save the published ones. Return the names of the parts that failed."""
+    machine = this_machine(ignoring=OUTPUTS)
+    failed = []
     for number, name in enumerate(names, 1):
-        progress, began = Progress(f"part {number} of {len(names)}, {name}"), monotonic()
+        progress = Progress(f"part {number} of {len(names)}, {name}")
+        began = monotonic()
         progress.report("started")
         try:
             results[name] = PARTS[name].measure(machine, is_tiny=is_tiny)
@@ -93,6 +103,6 @@ def _measure(root: Path, results: Results, names: Sequence[str], *, is_tiny: boo
             progress.report(f"failed: {error}")
             failed.append(name)
         else:
-            write_results(root, results)
-            progress.report(f"saved after {duration(monotonic() - began)}")
+            write_results(root, _published(results))
+            progress.report(f"finished after {duration(monotonic() - began)}")
     return failed

@@ -154,13 +154,18 @@ PARTS = {
     "startup": Part("startup", "", _read_figures, is_optional=True),
     "messaging": Part("compare --only events", "", _read_comparison, peers="serf", is_optional=True),
     "scale": Part("scale", "--nodes 200 --simulated 1000", _read_scale),
-    "routes": Part("http --only routes", "--rounds 1 --connections 16 --connections 256", _read_routes),
-    "load": Part("http --only alarm", "--alarm-s 10", _read_alarms),
+    "routes": Part(
+        "http --only routes", "--rounds 1 --connections 16 --connections 256", _read_routes, is_optional=True
+    ),
+    "load": Part("http --only alarm", "--alarm-s 10", _read_alarms, is_optional=True),
     "discovery": Part("discovery --only changes --only load", "", _read_figures, is_optional=True),
     "limit": Part("discovery --only limit", "", _read_figures, is_optional=True),
     "dns": Part("dns", "", _read_figures, is_optional=True),
     "status": Part("status", "--members 100", _read_figures, is_optional=True),
     "journal": Part("journal", "", _read_figures, is_optional=True),
-    "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
+    "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro, is_optional=True),
 }
+UNPUBLISHED = ("hogs", "watch", "routes", "load", "status", "journal", "micro")
+"""Parts for developers. They run only when named, and their tables are printed instead of saved."""
+PUBLISHED = tuple(name for name in PARTS if name not in UNPUBLISHED)
 """Sized so that all of them together take about an hour on two cores."""

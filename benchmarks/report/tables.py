@@ -4,17 +4,15 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from textwrap import fill
 
 from shoal.benchmarks import journal, startup
 from shoal.benchmarks.compare.row import FAULTS, ROWS, Row
 from shoal.benchmarks.discovery import command as discovery
 from shoal.benchmarks.dns import measure as dns
-from shoal.benchmarks.report.parts import NODE_COUNT, PARTS, PRODUCTS
+from shoal.benchmarks.report.parts import PRODUCTS
 from shoal.benchmarks.report.results import PartResult, Reading, Results
 from shoal.simulations.report.wording import figure
 
-LINE_WIDTH = 120
 ABSENT = "-"
 
 # Each row is the key of a reading, its label and its unit.
@@ -89,16 +87,6 @@ MICRO = (  # the keys are patterns, because the names of these figures contain t
     (r"sync: (\S+) members, (\d+) differences: bytes", r"Sync \1 members, \2 differences", "B"),
     ("merge: memory of a member, .*", "Memory per known member", "B"),
 )
-HEADLINES = (
-    ("events", "kill_last", "Time until all nodes detect a `kill -9`", "s"),
-    ("events", "no_grace_last", "The same, Shoal with `--restart-grace 0`", "s"),
-    ("faults", "host_last", "Time until all nodes detect a dead host (1 of 100)", "s"),
-    ("faults", "rack_last", "Time until all nodes detect a dead rack (25 of 100)", "s"),
-    ("events", "leave_last", "Time until all nodes see a graceful leave", "s"),
-    ("idle", "cpu", "Idle CPU per node", "ms/s"),
-    ("idle", "pss_off", "Memory per node (PSS), HTTP off", "MiB"),
-    ("idle", "pss_http", "Memory per node (PSS), HTTP on", "MiB"),
-)
 LOADS = {"none": "No load", "one": "One node loaded", "all": "All nodes loaded", "readers": "Event streams"}
 TARGETS = {
     "shoal: kill_suspect": 0.05,
@@ -116,7 +104,6 @@ COMPARED = {row.our_key: row for row in ROWS}
 COMPARED_32 = {key: replace(row, at_most={}) for key, row in COMPARED.items()}
 """The target ratios of the faults are set for 100 nodes. Their absolute targets apply at any size."""
 COMPARED_160 = COMPARED | {"rack_last": replace(COMPARED["rack_last"], at_most={"serf": 1.0})}
-NOT_MEASURED = "Run `python -m benchmarks report --only {}` to measure this table.\n"
 
 Rows = Sequence[tuple[str, str, str]]
 
@@ -147,7 +134,7 @@ class Table:
 
     def render(self, name: str) -> str:
         """Return the table, followed by the name of its part and the command that measured it."""
-        return f"{_markdown(self.head, self.rows)}\nPart `{name}`: `{self.part.command}`\n"
+        return f"{markdown_table(self.head, self.rows)}\nPart `{name}`: `{self.part.command}`\n"
 
 
 def format_reading(reading: Reading | None, unit: str) -> str:
@@ -161,7 +148,8 @@ def _with_unit(number: str, unit: str) -> str:
     return f"{number}{unit}" if unit[:1] in ("", "/") else f"{number} {unit}"
 
 
-def _markdown(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+def markdown_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """Format a table whose cells are text already."""
     lines = [f"| {' | '.join(cells)} |\n" for cells in (head, *rows)]
     return "".join([lines[0], f"{'|---' * len(head)}|\n", *lines[1:]])
 
@@ -242,7 +230,8 @@ def _dns(part: PartResult) -> Table:
 
 
 def _discovery(part: PartResult, rows: Rows) -> Table:
-    titles = {"shoal": "Shoal", "consul": "Consul", discovery.RELEASE: "Shoal 0.3.0"}
+    """List Shoal and Consul. The figures of the older release only set the targets."""
+    titles = {"shoal": "Shoal", "consul": "Consul"}
     return _by_group(part, {group: titles[group] for group in titles if group in part.groups()}, rows)
 
 
@@ -270,42 +259,8 @@ def _micro(part: PartResult) -> Table:
     return table
 
 
-def _headlines(results: Results) -> str:
-    versions = results["idle"].tools
-    products = [f"{title} {versions.get(title, '')}".strip() for title in PRODUCTS.values()]
-    rows = [
-        [label, *(format_reading(results[part].readings.get(f"{name}: {key}"), unit) for name in PRODUCTS)]
-        for part, key, label, unit in HEADLINES
-        if part in results and f"shoal: {key}" in results[part].readings
-    ]
-    return _markdown([f"{NODE_COUNT} nodes unless noted, encrypted, `lan` profile", *products], rows)
-
-
-def _memory(results: Results) -> str:
-    memory = format_reading(results["startup"].readings.get("shoal: memory") if "startup" in results else None, "MiB")
-    return (
-        f"An agent that has served the dashboard, `/metrics` and Consul's API uses {memory} of resident memory (RSS).\n"
-    )
-
-
-def _environment(results: Results) -> str:
-    """Name the machine: once if all parts share it, and otherwise for each part."""
-    places: dict[str, list[str]] = {}
-    for name, part in results.items():
-        places.setdefault(f"on {part.machine}", []).append(f"`{name}`")
-    tools = dict.fromkeys(" ".join(tool).strip() for part in results.values() for tool in part.tools.items())
-    if len(places) == 1:
-        lines = [f"All tables were measured {next(iter(places))}."]
-    else:
-        lines = [f"{', '.join(names)}: measured {place}." for place, names in places.items()]
-    return _bullets([*lines, f"Other programs: {', '.join(tools)}."])
-
-
-def _bullets(lines: Iterable[str]) -> str:
-    return "".join(f"{fill(line, LINE_WIDTH, initial_indent='* ', subsequent_indent='  ')}\n" for line in lines)
-
-
-def _tables(results: Results) -> dict[str, Table]:
+def build_tables(results: Results) -> dict[str, Table]:
+    """Return the table of every part that has been measured, by the part's name."""
     makers: dict[str, Callable[[PartResult], Table]] = {
         "start": partial(_comparison, rows=START),
         "events": partial(_comparison, rows=EVENTS),
@@ -330,15 +285,6 @@ def _tables(results: Results) -> dict[str, Table]:
     return {name: make(results[name]) for name, make in makers.items() if name in results}
 
 
-def render_blocks(results: Results) -> dict[str, str]:
-    """Return the text of every generated block, by the name in its marker."""
-    return (
-        {name: NOT_MEASURED.format(name) for name in PARTS}
-        | {name: table.render(name) for name, table in _tables(results).items()}
-        | {"headlines": _headlines(results), "memory": _memory(results), "environment": _environment(results)}
-    )
-
-
 def missed_targets(results: Results) -> list[str]:
     """Return one line per missed target, beginning with the name of its part."""
-    return [f"{name}: {miss}" for name, table in _tables(results).items() for miss in table.misses]
+    return [f"{name}: {miss}" for name, table in build_tables(results).items() for miss in table.misses]

@@ -2,9 +2,9 @@
 
 import pytest
 
+from shoal.benchmarks.report.pages import render_blocks
 from shoal.benchmarks.report.parts import PARTS
 from shoal.benchmarks.report.results import read_results
-from shoal.benchmarks.report.tables import render_blocks
 from shoal.simulations.machine import ROOT, this_machine
 from tests.clients.client_process import find_program
 

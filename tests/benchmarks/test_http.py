@@ -87,7 +87,7 @@ def test_comparison_is_by_round() -> None:
     assert "/v1/agent/members, 1,000 members" in format_comparisons([one])
 
 
-def test_full_scale_is_that_of_performance_md() -> None:
+def test_full_scale_covers_the_routes_and_connection_counts() -> None:
     """Members of 100 and of 1,000, health and self, under 1, 16 and 256 connections."""
     full = RouteScale.full()
     assert [one.title for one in full.routes] == [

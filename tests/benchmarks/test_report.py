@@ -8,9 +8,10 @@ import pytest
 from shoal.benchmarks.command import main
 from shoal.benchmarks.report import command, parts
 from shoal.benchmarks.report.chart import describe_chart
-from shoal.benchmarks.report.pages import BLOCK, CHART_FILE, PAGES, render_page
+from shoal.benchmarks.report.pages import BLOCK, CHART_FILE, PAGES, render_blocks, render_page
 from shoal.benchmarks.report.results import RESULTS_FILE, PartResult, Reading, read_results
-from shoal.benchmarks.report.tables import missed_targets, render_blocks
+from shoal.benchmarks.report.summary import SUMMARY, render_summary
+from shoal.benchmarks.report.tables import missed_targets
 from shoal.simulations.machine import ROOT
 
 PING = "a ping, answered by a sealed ack"
@@ -115,18 +116,53 @@ def test_failed_part_keeps_its_results_while_the_others_are_saved(checkout, monk
         if "scale" in words:  # it ended before the crash was detected
             point = {"nodes": 200, "source": "real", "median": 1, "low": 1, "high": 1, "at_most": None}
             return {"curves": {"cpu": {"points": [point]}}}
-        return {"subjects": {"receive": [{"name": PING, "median": 77.7, "low": 70, "high": 80, "at_most": 45}]}}
+        return {"figures": [{"name": "shoal: A 3", "median": 77.7, "low": 70, "high": 80, "at_most": 45}]}
 
     monkeypatch.setattr(parts, "_run", run)
     before = read_results(checkout)
-    assert main(["report", "--only", "scale", "--only", "micro"]) == 1
+    assert main(["report", "--only", "scale", "--only", "dns"]) == 1
     printed = capsys.readouterr()
     assert "--only scale" in printed.err
-    assert "Missed in micro: Receive a ping" in printed.out
+    assert "Missed in dns: CPU per A query" in printed.out
     after = read_results(checkout)
-    assert after.pop("micro").readings == {f"receive: {PING}": Reading(77.7, 70, 80, 45)}
-    assert after == {name: part for name, part in before.items() if name != "micro"}
-    assert "| 77.7 µs |" in (checkout / PAGES[0]).read_text()
+    assert after.pop("dns").readings == {"shoal: A 3": Reading(77.7, 70, 80, 45)}
+    assert after == {name: part for name, part in before.items() if name != "dns"}
+    assert "| 77.7 µs (70.0 to 80.0) |" in (checkout / PAGES[0]).read_text()
+
+
+@pytest.mark.slow
+def test_unpublished_part_is_printed_and_not_saved(checkout, monkeypatch, capsys):
+    figure = {"name": PING, "median": 77.7, "low": 70, "high": 80, "at_most": 45}
+    monkeypatch.setattr(parts, "_run", lambda _: {"subjects": {"receive": [figure]}})
+    before = read_results(checkout)
+    assert main(["report", "--only", "micro"]) == 0
+    printed = capsys.readouterr().out
+    assert "| 77.7 µs |" in printed
+    assert "Missed in micro: Receive a ping" in printed
+    assert read_results(checkout) == before
+    assert (checkout / PAGES[0]).read_text() == (ROOT / PAGES[0]).read_text()
+
+
+@pytest.mark.parametrize(
+    ("part", "key", "other", "ours", "theirs", "ending"),
+    [
+        ("idle", "cpu", "serf", 1, 3, "| 1.00 ms/s | 3.00 ms/s | - | Shoal |"),
+        ("idle", "cpu", "serf", 3, 1, "| 3.00 ms/s | 1.00 ms/s | - | Serf |"),
+        ("idle", "cpu", "serf", 1, 1.1, "| Level |"),
+        ("faults", "freeze_failed", "serf", 0, 0, "| Level |"),
+        ("faults", "freeze_failed", "serf", 0, 1, "| Shoal |"),
+        ("discovery", "read health", "consul", 100, 300, "| 100/s | - | 300/s | Consul |"),
+        ("discovery", "read health", "consul", 300, 100, "| Shoal |"),
+    ],
+)
+def test_summary_names_the_better_product(part, key, other, ours, theirs, ending):
+    readings = {f"shoal: {key}": Reading(ours), f"{other}: {key}": Reading(theirs)}
+    [row] = render_summary({part: PartResult("command", "machine", "commit", {}, readings)}).splitlines()[2:]
+    assert row.endswith(ending)
+
+
+def test_every_row_of_the_summary_is_measured():
+    assert len(render_summary(read_results(ROOT)).splitlines()[2:]) == len(SUMMARY)
 
 
 def test_damaged_results_are_reported_and_left_alone(checkout, capsys):
