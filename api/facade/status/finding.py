@@ -87,8 +87,11 @@ ADVICE: Final[dict[str, str]] = {
     Kind.TOKEN_EXPIRING: "Replace it with `shoal token create`, and remove the old one with `shoal token revoke`.",
     Kind.LICENSE_EXPIRING: "Run `shoal license apply FILE` with the renewed license on every member.",
 }
-EXITED_ADVICE: Final = "Its process exited: see its log and start it again, or run `shoal force-leave {member}`."
-"""For failed members whose hosts refused the connection, and so were up and reachable."""
+EXITED_ADVICE: Final = (
+    "The gossip port refuses connections, so the process has probably exited: "
+    "see its log and start it again, or run `shoal force-leave {member}`."
+)
+"""For failed members whose hosts refused the connection. A firewall that rejects connections looks the same."""
 UNKNOWN_ADVICE: Final = "Run `shoal status` on that member, which has a newer version."
 
 
