@@ -102,7 +102,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has had more than one cluster key for an hour"
-          runbook: "A key rotation is unfinished. `shoal keys list` shows how many members have the new key. Once all do, activate it with `shoal keys use` and remove the old one with `shoal keys retire`."
+          runbook: "A key rotation is unfinished. `shoal keys list` shows how many members have the new key. Once all do, activate it with `shoal keys use` and remove the old one with `shoal keys retire`. On a cluster from `shoal init`, both need `--operator-key`."
       - alert: ShoalLicenseExpires
         expr: min by (job, cluster) (shoal_license_expires_seconds) < 14 * 86400
         labels: {severity: warning}

@@ -39,6 +39,8 @@ def keys() -> None:
       shoal keys list          (repeat until every member has the new key)
       shoal keys use ID
       shoal keys retire OLD_ID
+
+    On a cluster from `shoal init`, add --operator-key operator.key to each change.
     """
 
 
