@@ -25,6 +25,7 @@ from shoal.node.config.handlers import HandlerSpec
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.name_index import SUFFIX_LENGTH
+from shoal.protocol.ulid import MemberId, parse_ulid
 
 ALERT_NAME = "ShoalMemberFailed"
 ISOLATED_ALERT_NAME = "ShoalNodeIsolated"
@@ -115,7 +116,9 @@ class AlertCourier(Courier):
             if event.kind == "member-reap":
                 self._resolve(member.id)
             elif not self._facade.is_leaving:  # its own leave empties this node's list, and resolves nothing
-                self._update(member)
+                # The event may be outdated: a member that has just been accused joins before it is suspected.
+                current = self._facade.members.get(MemberId(parse_ulid(member.id)))
+                self._update(current or member)
                 if member.name in self._unlisted_names:
                     self._queued.set()
 

@@ -353,6 +353,26 @@ async def test_an_alert_is_raised_and_resolved(receiver, tmp_path, kind, status)
     assert (is_firing(raised), is_firing(resolved), resolved["labels"]) == (True, False, raised["labels"])
 
 
+@pytest.mark.parametrize("status", [Status.SUSPECT, Status.FAILED])
+async def test_a_join_does_not_resolve_the_alert_of_a_member_that_is_not_alive(receiver, tmp_path, status):
+    """A restarted agent learns of a member that has just been accused as a join, followed by a suspicion."""
+    node = MemoryNode(data_dir=tmp_path)
+    node.set_status(2, Status.FAILED)
+    async with running(alert_sink(receiver, node)):
+        [raised] = await receiver.next_json()
+    restarted = MemoryNode(data_dir=tmp_path)
+    joined = restarted.members.named("n2")
+    restarted.set_status(2, status)
+    async with running(alert_sink(receiver, restarted)) as sink:
+        await receiver.next()
+        sink.offer(HandlerEvent("member-join", 1, 1e9, (joined,)))
+        restarted.set_status(3, Status.FAILED)
+        sink.offer(HandlerEvent("member-failed", 2, 1e9, (restarted.members.named("n3"),)))
+        [alert] = [one for one in await receiver.next_json() if one["labels"]["member"] == "n2"]
+    assert is_firing(alert)
+    assert alert["startsAt"] == raised["startsAt"]
+
+
 async def test_an_isolated_node_raises_one_alert_about_itself(receiver, tmp_path):
     node = MemoryNode(data_dir=tmp_path)
     lose(node, 2)
