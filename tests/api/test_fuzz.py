@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from tests.api.http_client import ADMIN, HttpResponse, fetch
@@ -14,6 +14,7 @@ from tests.support.effort import examples
 pytestmark = pytest.mark.slow
 
 SENTENCE_LENGTH_MAX = 400
+ROTATE = "/v1/cluster/keys/rotate"
 
 _segments = st.one_of(
     st.sampled_from(["n2", "n2.global", "%00", "%ff", "%2F", "..", ".", "%", "%zz", "%F0%9F%90%9F", "0000000b", "~"]),
@@ -79,12 +80,15 @@ def _check(answer: HttpResponse) -> None:
     body=_bodies,
     is_admin=st.booleans(),
 )
+@example(rule=ROTATE, segment="", method="POST", query="", headers={}, body=b"", is_admin=True)
 async def test_fuzz_known_routes(
     rule: str, segment: str, method: str, query: str, headers: dict[str, str], body: bytes, is_admin: bool
 ) -> None:
     """No method, query, header or body causes an internal error on a known route."""
     path = concrete(rule, segment)
-    _check(await fetch(MemoryNode(), method, f"{path}?{query}", {**headers, **(ADMIN if is_admin else {})}, body))
+    # A rotation waits for the other members until a deadline, and a MemoryNode's clock stands still.
+    node = MemoryNode(1 if rule == ROTATE else 3)
+    _check(await fetch(node, method, f"{path}?{query}", {**headers, **(ADMIN if is_admin else {})}, body))
 
 
 @settings(max_examples=examples(50), deadline=None)
