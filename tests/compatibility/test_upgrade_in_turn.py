@@ -20,6 +20,14 @@ def test_members_stay_healthy_throughout_a_rolling_upgrade(released, tmp_path):
     def all_have_event(name):
         return all(agent.client().user_events(name)["events"] for agent in agents)
 
+    def is_healthy(agent):
+        return agent.ask("GET", "/v1/agent/health").status == 200
+
+    def is_ready_among_healthy(restarted):
+        """A node lists the members a moment before it has their services, and only then is it ready."""
+        assert [one.name for one in agents if one is not restarted and not is_healthy(one)] == []
+        return is_healthy(restarted)
+
     try:
         for number in range(1, 6):
             cluster.make(f"n{number}").command = released
@@ -32,11 +40,8 @@ def test_members_stay_healthy_throughout_a_rolling_upgrade(released, tmp_path):
                 assert agent.wait_end() == 0
                 agent.start()
                 cluster.wait_all_alive()
-                hold_for(
-                    1,
-                    "all are healthy",
-                    lambda: all(one.ask("GET", "/v1/agent/health").status == 200 for one in agents),
-                )
+                wait_until("the restarted node has synced", lambda agent=agent: is_ready_among_healthy(agent), 5)
+                hold_for(1, "all are healthy", lambda: all(map(is_healthy, agents)))
             agent.client().fire(agent.name)
             wait_until("both versions receive an event", lambda name=agent.name: all_have_event(name))
             assert [one.drops("malformed") for one in agents] == [0] * 5
