@@ -4,9 +4,11 @@ import json
 import re
 import shlex
 import sys
+from contextlib import suppress
 
 import pytest
 
+from shoal.simulations.processes.agent_process import ExpectationFailed
 from tests.end_to_end.serf.serf_cluster import running_agents
 from tests.support.polling import wait_until
 
@@ -33,8 +35,10 @@ MESSAGES = {
 class Session:
     """Causes one event at a time, and keeps what the handler on n1 received for each."""
 
-    def __init__(self, agents):
+    def __init__(self, agents, attempts):
         self.runs, self._file = {}, agents.directory / "runs"
+        self._agents = agents
+        self._attempts = attempts
         self._position = 0
         self._file.touch()
         script = agents.directory / "record.py"
@@ -50,10 +54,8 @@ class Session:
         agents.serf("n1", "tags", "-set", "new=1", "-delete", "role")
         self.record("member-update n1")
         for name, payload in MESSAGES.items():
-            agents.serf("n2", "event", "-coalesce=false", name, payload)
-            self.record(f"user {name}")
-            agents.serf("n2", "query", "-timeout=1s", name, payload)
-            self.record(f"query {name}")
+            self.send(f"user {name}", "event", "-coalesce=false", name, payload)
+            self.send(f"query {name}", "query", "-timeout=1s", name, payload)
         agents.serf("n2", "leave")
         self.record("member-leave n2")
         agents.processes["n3"].kill()
@@ -63,31 +65,45 @@ class Session:
         agents.serf("n1", "force-leave", "-prune", "n3")
         self.record("member-reap n3")
 
-    def record(self, label):
+    def send(self, label, *command):
+        """Send an event or a query from n2, and record its run. Repeat it if there are attempts left."""
+        for _ in range(self._attempts - 1):
+            self._agents.serf("n2", *command)
+            with suppress(ExpectationFailed):
+                self.record(label, 3)
+                return
+        self._agents.serf("n2", *command)
+        self.record(label)
+
+    def record(self, label, timeout_s=30):
         """Wait for the next run for an event. The label is its kind, followed by the member's or the event's name."""
-        kind, name = label.split()[:2]
-        wait_until(label, lambda: self._find_run(kind, name), 30)
+        kind, name = label.split(maxsplit=1)
+        if kind.startswith("member"):
+            name = name.split()[0]
+        wait_until(label, lambda: self._find_run(kind, name), timeout_s)
         self._position, environ, stdin = self._find_run(kind, name)
         for key in environ.keys() & {"SERF_USER_LTIME", "SERF_QUERY_LTIME"}:  # the clocks start at different values
             environ[key] = int(environ[key]) > 0
         self.runs[label] = environ, stdin
 
     def _find_run(self, kind, name):
-        """Skip other kinds and other members, because Serf repeats old updates with later member events."""
+        """Skip other kinds and other names, because Serf repeats old updates with later member events."""
         runs = self._file.read_text().split("\n")[self._position : -1]
         for position, (environ, stdin) in enumerate(map(json.loads, runs), self._position + 1):
             if environ["SERF_EVENT"] != kind:
                 continue
             if not kind.startswith("member"):
-                return position, environ, stdin
-            if line := re.search(rf"(?m)^({name}\t.*\t)(.*)\n", stdin):
+                if name == environ["SERF_USER_EVENT" if kind == "user" else "SERF_QUERY_NAME"]:
+                    return position, environ, stdin
+            elif line := re.search(rf"(?m)^({name}\t.*\t)(.*)\n", stdin):
                 return position, environ, (line[1], sorted(line[2].split(",")))  # Serf's tags are in random order
         return None
 
 
 def record_session(product, directory):
+    """Serf's gossip sometimes misses a member, so it gets several attempts. Shoal must deliver the first."""
     with running_agents(product, directory) as agents:
-        return Session(agents).runs
+        return Session(agents, attempts=5 if product == "serf" else 1).runs
 
 
 def test_handler_input_is_the_same(tmp_path):
