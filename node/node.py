@@ -639,10 +639,10 @@ class Node:
 
     @property
     def catalog_sync(self) -> Completeness:
-        """Deprecated name for `completeness`."""
+        """An alias of `completeness`."""
         return self.completeness
 
     @property
     def dialler(self) -> Dialer:
-        """Deprecated name for `dialer`."""
+        """An alias of `dialer`."""
         return self.dialer

@@ -48,7 +48,7 @@ def command(only: tuple[str, ...], render: bool, is_tiny: bool) -> int:
         root = _copy_outputs() if is_tiny else ROOT
         with signals_interrupt():
             failed = _measure(root, results, names, is_tiny=is_tiny)
-        if missing := [name for name, part in PARTS.items() if name not in results and not part.is_optional]:
+        if missing := [name for name in PUBLISHED if name not in results and not PARTS[name].is_optional]:
             raise InvalidRequest(f"{RESULTS_FILE} is incomplete; run again with {_only(missing)}")
         write_pages(root, _published(results))
     except (InvalidRequest, OSError) as error:

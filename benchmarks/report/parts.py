@@ -35,7 +35,7 @@ class Part:
     peers: str = ""
     """The products that must be installed, separated by commas."""
     is_optional: bool = False
-    """Whether the pages can be rendered before it has been measured."""
+    """Whether the pages that show it can be rendered before it has been measured."""
 
     def measure(self, machine: Machine, *, is_tiny: bool) -> PartResult:
         """Run the benchmark in a process of its own. Its progress goes to stderr.
@@ -147,23 +147,19 @@ PARTS = {
         "compare --only rack --repetitions 1", "--nodes 160", _read_comparison, peers="serf", is_optional=True
     ),
     "idle": Part("compare --only idle --repetitions 1", f"--nodes {NODE_COUNT}", _read_comparison, peers=USUAL_PEERS),
-    "hogs": Part("compare --peers= --hog-s 30", "", _read_comparison, is_optional=True),
-    "watch": Part(
-        "compare --peers= --only watch --repetitions 1", f"--nodes {NODE_COUNT}", _read_comparison, is_optional=True
-    ),
+    "hogs": Part("compare --peers= --hog-s 30", "", _read_comparison),
+    "watch": Part("compare --peers= --only watch --repetitions 1", f"--nodes {NODE_COUNT}", _read_comparison),
     "startup": Part("startup", "", _read_figures, is_optional=True),
     "messaging": Part("compare --only events", "", _read_comparison, peers="serf", is_optional=True),
     "scale": Part("scale", "--nodes 200 --simulated 1000", _read_scale),
-    "routes": Part(
-        "http --only routes", "--rounds 1 --connections 16 --connections 256", _read_routes, is_optional=True
-    ),
-    "load": Part("http --only alarm", "--alarm-s 10", _read_alarms, is_optional=True),
+    "routes": Part("http --only routes", "--rounds 1 --connections 16 --connections 256", _read_routes),
+    "load": Part("http --only alarm", "--alarm-s 10", _read_alarms),
     "discovery": Part("discovery --only changes --only load", "", _read_figures, is_optional=True),
     "limit": Part("discovery --only limit", "", _read_figures, is_optional=True),
     "dns": Part("dns", "", _read_figures, is_optional=True),
-    "status": Part("status", "--members 100", _read_figures, is_optional=True),
-    "journal": Part("journal", "", _read_figures, is_optional=True),
-    "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro, is_optional=True),
+    "status": Part("status", "--members 100", _read_figures),
+    "journal": Part("journal", "", _read_figures),
+    "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
 }
 UNPUBLISHED = ("hogs", "watch", "routes", "load", "status", "journal", "micro")
 """Parts for developers. They run only when named, and their tables are printed instead of saved."""

@@ -10,7 +10,7 @@ from shoal.benchmarks.report.tables import format_reading, markdown_table
 
 LINE_WIDTH = 120
 LEVEL_RATIO = 1.15
-"""Two runs of one product can differ by this much, so a smaller difference names no winner."""
+"""Figures within this ratio are reported as level, because several rows come from a single run."""
 
 
 class Comparison(NamedTuple):
@@ -33,14 +33,16 @@ SUMMARY = (
     Comparison("faults", "partition_heal", "A partition of 100 nodes heals", "s"),
     Comparison("faults", "freeze_failed", "False verdicts among 100 nodes that are starved of CPU", ""),
     Comparison("messaging", "event_last", "An event reaches all of 10 nodes", "s"),
-    Comparison("messaging", "burst_delivered", "Share of a burst of 5,000 events delivered", "%", True),
+    Comparison(
+        "messaging", "burst_delivered", "Share of a burst of 5,000 events delivered", "%", is_higher_better=True
+    ),
     Comparison("idle", "cpu", "Idle CPU per node", "ms/s"),
     Comparison("idle", "rss_http", "Memory per node (RSS), with Shoal's HTTP on", "MiB"),
     Comparison("start", "start_exec", "20 agents launch on one machine", "s"),
     Comparison("discovery", "register", "4,000 registrations reach all of 20 agents", "s"),
     Comparison("discovery", "change cpu", "The cluster's CPU time per change of a check's status", "ms"),
     Comparison("discovery", "watch", "A status change reaches a watcher", "ms"),
-    Comparison("discovery", "read health", "Reads of a service with 200 instances", "/s", True),
+    Comparison("discovery", "read health", "Reads of a service with 200 instances", "/s", is_higher_better=True),
     Comparison("dns", "A 3", "CPU per DNS query for a service", "µs"),
     Comparison("dns", "forward", "CPU per forwarded DNS query", "µs"),
 )
@@ -69,7 +71,8 @@ def render_summary(results: Results) -> str:
         if ours is None or not measured:
             continue
         cells = [format_reading(reading, row.unit) for reading in (ours, *others.values())]
-        rows.append([row.label, *cells, _name_winner(row, ours, *measured[0])])
+        other, theirs = measured[0]
+        rows.append([row.label, *cells, _name_winner(row, ours, other, theirs)])
     return markdown_table(["", "Shoal", *OTHERS.values(), "Better"], rows)
 
 

@@ -140,7 +140,7 @@ class _AsyncMessages(AsyncStream[MessageAnswer]):
 
 
 class AsyncQuery(ReceivedQuery):
-    """The async version of `SyncQuery`."""
+    """The async version of `Query`."""
 
     async def respond(self, payload: bytes = b"") -> None:
         """Send a response of up to 64 KiB."""
