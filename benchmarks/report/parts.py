@@ -164,4 +164,4 @@ PARTS = {
 UNPUBLISHED = ("hogs", "watch", "routes", "load", "status", "journal", "micro")
 """Parts for developers. They run only when named, and their tables are printed instead of saved."""
 PUBLISHED = tuple(name for name in PARTS if name not in UNPUBLISHED)
-"""Sized so that all of them together take about an hour on two cores."""
+"""The parts on the performance page, which run by default."""

@@ -48,7 +48,8 @@ export function failureOf(member, explanation) {
   if (member?.status !== "failed") return null;
   const verdict = explanation?.entries?.findLast((entry) => entry.status === "failed");
   const why = verdict ? `It ${localizeTimes(verdict.text)}.` : "";
-  // A member that was already gone when this node started has no known time of failure. Only the verdict tells.
+  // A member that was already gone when this node started has no known time of failure.
+  // Only the verdict identifies that case, so without one the time is an upper bound.
   let relation = "by";
   if (verdict) relation = verdict.change === MISSING ? "before" : "at";
   return { when: `${member.name} failed ${relation} ${timestamp(member.since)}.`, why };

@@ -116,8 +116,9 @@ class AlertCourier(Courier):
             if event.kind == "member-reap":
                 self._resolve(member.id)
             elif not self._facade.is_leaving:  # its own leave empties this node's list, and resolves nothing
-                # The event may be outdated: a member that has just been accused joins before it is suspected.
-                current = self._facade.members.get(MemberId(parse_ulid(member.id)))
+                # Prefer the current status: a restarted node reports an accused member's join before its suspicion.
+                member_id = MemberId(parse_ulid(member.id))
+                current = self._facade.members.get(member_id)
                 self._update(current or member)
                 if member.name in self._unlisted_names:
                     self._queued.set()
