@@ -35,7 +35,18 @@ import trio
 Section = dict[str, Any]
 
 TIMEOUT_S = 60.0
-MODULES = ("shoal", "shoal.aio", "shoal.blocking", "shoal.ring", "shoal.client", "shoal.kinship", "node")
+MODULES = (
+    "shoal",
+    "shoal.aio",
+    "shoal.blocking",
+    "shoal.ring",
+    "shoal.client",
+    "shoal.kinship",
+    "shoal.testing",
+    "node",
+)
+HANDED_OUT = ("Node", "Nodes", "AsyncNodes")
+"""Classes that only Shoal constructs."""
 PROTOCOL_METHODS = ("__aenter__", "__aiter__", "__contains__", "__enter__", "__getitem__", "__iter__", "__len__")
 NODE_ATTRIBUTES = ("config", "started_at", "ended", "ending", "services", "catalog", "event_log", "journal")
 """Instance attributes of a Node that programs use. The others connect its internal parts."""
@@ -239,16 +250,21 @@ def members(name: str, owner: Any) -> Iterator[tuple[str, Any]]:
 def record_python() -> Section:
     """Return the names that the public modules export, and the attributes of what a running node hands out."""
     found: Section = {}
-    for module in (import_module(name) for name in MODULES if Path(sys.path[0], name.partition(".")[0]).is_dir()):
+    for module in map(import_module, filter(_is_in_checkout, MODULES)):
         for key in getattr(module, "__all__", ()):
             name, value = f"{module.__name__}.{key}", getattr(module, key)
-            is_built_by_users = callable(value) and key != "Node" and not isinstance(value, enum.EnumType)
+            is_built_by_users = callable(value) and key not in HANDED_OUT and not isinstance(value, enum.EnumType)
             found[name] = signature(value) if is_built_by_users else "attribute"
             if inspect.isclass(value):
                 found |= dict(members(name, value))
                 found |= {f"{name} is a {base.__name__}": "base" for base in value.__mro__[1:] if _is_error(base)}
     documented = {name: detail for name, detail in found.items() if not UNDOCUMENTED.search(name)}
     return documented | trio.run(_record_running_node)
+
+
+def _is_in_checkout(module: str) -> bool:
+    path = Path(sys.path[0], *module.split("."))
+    return path.is_dir() or path.with_suffix(".py").is_file()
 
 
 def _is_error(cls: type) -> bool:

@@ -1,4 +1,4 @@
-"""The data of a released cluster member opens whole. `write_member` describes the archive."""
+"""The data of a released cluster member opens whole. `write_member` and `write_tls` describe the archives."""
 
 import socket
 import sys
@@ -8,7 +8,7 @@ from contextlib import ExitStack, closing, contextmanager
 import pytest
 
 from shoal.node.storage.store import Store
-from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
+from shoal.simulations.processes.agent_process import OFF, AgentProcess, run_shoal
 from tests.compatibility.archives import unpack, without_new_fields
 from tests.compatibility.write_member import (
     ADDRESSES,
@@ -20,11 +20,13 @@ from tests.compatibility.write_member import (
     peer_states,
     tokens,
 )
+from tests.compatibility.write_tls import served_certificate
 from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
 DOWNTIME_S = 60
+RENEWAL_DUE_S = 16 * 86_400
 SHOAL_IN_THE_PAST = """
 import time
 time_ns = time.time_ns
@@ -101,7 +103,7 @@ def check_join_tokens_are_redeemed(agent, secrets):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["602bdcf9", "e2c9dfd5"])
+@pytest.mark.parametrize("release", ["602bdcf9", "e2c9dfd5", "625f3f83"])
 def test_agent_serves_what_the_released_member_stored(tmp_path, release, source):
     """Everything survives this start and the next. By the agent's clock, the archive is always a minute old."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
@@ -124,7 +126,7 @@ def test_agent_serves_what_the_released_member_stored(tmp_path, release, source)
 
 
 @pytest.mark.smoke
-@pytest.mark.parametrize("release", ["e2c9dfd5"])
+@pytest.mark.parametrize("release", ["e2c9dfd5", "625f3f83"])
 def test_spooled_entries_join_the_journal_once(tmp_path, release):
     """They follow the entries of the database, and a second start does not repeat them."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
@@ -144,7 +146,7 @@ def test_spooled_entries_join_the_journal_once(tmp_path, release):
             agent.kill()
 
 
-@pytest.mark.parametrize("release", ["e2c9dfd5"])
+@pytest.mark.parametrize("release", ["e2c9dfd5", "625f3f83"])
 def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
     """Without `state.db`, only `inherited.json` has the region and requires a token."""
     agent = AgentProcess("n1", tmp_path, (), bind=ADDRESSES["n1"])
@@ -162,9 +164,55 @@ def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["e2c9dfd5"])
+@pytest.mark.parametrize("release", ["e2c9dfd5", "625f3f83"])
 def test_peer_states_are_restored(tmp_path, release, source):
     agent = AgentProcess("n1", tmp_path, ())
     expected = unpack(f"{release}-member", source, agent, tmp_path)
     with closing(Store.open(agent.data_dir)) as store:
         assert peer_states(store) == expected["peer_states"] != {}
+
+
+@pytest.fixture
+def tls_cluster(tmp_path, release, source):
+    """Yield the signer and the other host of a `write_tls` archive, not yet started, and `expected.json`."""
+    config = tmp_path / "etc/shoal.toml"
+    no_listeners = ("--consul-http", OFF, "--dns", OFF)
+    signer = AgentProcess("issuer", tmp_path, ("--config", str(config), "--profile", "local", *no_listeners))
+    host = AgentProcess("n1", tmp_path, no_listeners, bind=ADDRESSES["n1"])
+    expected = unpack(f"{release}-tls", source, host, tmp_path)
+    config.write_text(config.read_text().replace(expected["etc"], str(config.parent)))
+    with silent_peers():
+        try:
+            yield signer, host, expected
+        finally:
+            signer.kill()
+            host.kill()
+
+
+@pytest.mark.parametrize("source", ["data directory"])
+@pytest.mark.parametrize("release", ["625f3f83"])
+def test_stored_certificates_are_served(tls_cluster, tmp_path):
+    """The host starts first, so it has no signer to ask."""
+    signer, host, expected = tls_cluster
+    ca_file = tmp_path / "etc/ca.pem"
+    for agent in (host, signer):
+        set_clock_back(agent, expected["killed_at"])
+        agent.start()
+        assert served_certificate(agent.url, ca_file) == expected["certificates"][agent.name] != ""
+        assert run_shoal("keys", "ca", "--data-dir", str(agent.data_dir)).stdout == ca_file.read_text()
+
+
+@pytest.mark.parametrize("source", ["data directory", "backup"])
+@pytest.mark.parametrize("release", ["625f3f83"])
+def test_stored_ca_renews_the_certificates(tls_cluster, tmp_path):
+    signer, host, expected = tls_cluster
+
+    def is_renewed(agent):
+        served = served_certificate(agent.url, tmp_path / "etc/ca.pem")
+        return served not in ("", expected["certificates"][agent.name])
+
+    for agent in (host, signer):
+        set_clock_back(agent, expected["killed_at"] + RENEWAL_DUE_S)
+    host.start()
+    signer.start(join=[host.gossip])
+    wait_until("both have a new certificate", lambda: is_renewed(signer) and is_renewed(host), 60)
