@@ -2,6 +2,7 @@
 
 * Joining and leaving: `presence`, then `seeds` (automatic retries), `dialer` (one join) and `attempt` (its result).
   `seed_list` resolves the seeds that come from a file or from SRV records, and `discovery` finds them by mDNS.
+  `seed_rejections` and `founding` keep new nodes that a seed rejects from starting a second cluster.
   `former_address` finds members that have exchanged addresses.
 * This node's record: `tags` and `display_names`. `older_members` warns about members that cannot see large values.
 * Admitting and removing peers: `invitation` (with `arrivals` and `identity_lookup`), `revoker` and `operator_key`.

@@ -152,14 +152,17 @@ class Dialer:
             pause_s *= 2
         return attempt
 
-    async def try_name(self, name: str, addresses: Sequence[Address]) -> Attempt:
-        """Join through the first address of a name that admits this node."""
+    async def try_name(
+        self, name: str, addresses: Sequence[Address], on_result: Callable[[Address, Attempt], None] = lambda *_: None
+    ) -> Attempt:
+        """Join through the first address of a name that admits this node. `on_result` gets each result at once."""
         attempts: list[Attempt] = []
         chosen = self.choose(addresses)
 
         async def run(address: Address, ended: trio.Event) -> None:
             attempts.append(attempt := await self.join(address))
             ended.set()
+            on_result(address, attempt)
             if attempt.is_self:
                 put_bounded(self._echoed, address, None, ADDRESSES_MAX)
             if attempt.joined:

@@ -15,6 +15,7 @@ import trio
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.dialer import Dialer
 from shoal.node.cluster.discovery import Discovery
+from shoal.node.cluster.founding import Founding
 from shoal.node.cluster.seed_list import resolve_source
 from shoal.node.cluster.seeds import Seeds
 from shoal.node.config.config import Config
@@ -24,8 +25,10 @@ from shoal.node.transport.contact_refusals import ContactRefusals
 from shoal.node.transport.driver import Driver
 from shoal.node.view.completeness import STOPPING, Completeness
 from shoal.protocol.address import Address
+from shoal.protocol.refusal import IN_CLEAR, Refusal
 from shoal.protocol.swim.effects import Expelled, LeaveEnded, PersistPresence, RestartAnnounced, SteppedDown, Synced
-from shoal.protocol.swim.peer_table import FirstSync
+from shoal.protocol.swim.peer_table import PRESENT, SILENT, FirstSync
+from shoal.protocol.ulid import MemberId
 
 JOIN_TIMEOUT_S = 10.0
 JOINS_AT_ONCE_MAX = 8
@@ -64,10 +67,12 @@ class Presence:
             self._live_addresses,
             lambda: len(self._membership) > 1,
             self._resolve_seed,
-            self._on_only_own_seeds,
+            self._on_first,
             lambda: self.discovery.restart() if self.discovery else None,
             lambda: self._was_ready,
+            self.update_readiness,
         )
+        self._founding = Founding(driver, self.seeds, completeness)
         self.discovery: Discovery | None = None
         if config.discover is not None:
             self.discovery = Discovery(
@@ -94,7 +99,7 @@ class Presence:
     @property
     def join_failure(self) -> str:
         """Why neither the seeds nor the former peers have led to a cluster, or an empty string."""
-        return _join_reasons(self.seeds.unjoined_reason, self._rejection)
+        return _join_reasons(self.seeds.unjoined_reason or self._founding.obstacle, self._rejection)
 
     @property
     def _rejection(self) -> str:
@@ -105,7 +110,8 @@ class Presence:
         """The `join_failure` if it keeps this node from being ready. A restarted node does not need silent seeds."""
         if self._was_ready:
             return ""
-        needs_seeds = self._peers.first_sync is FirstSync.JOINING or not self._completeness.is_readable
+        is_joining = self._peers.first_sync is FirstSync.JOINING or self._peers.is_provisional
+        needs_seeds = is_joining or not self._completeness.is_readable
         return self.join_failure if needs_seeds or self.seeds.is_rejected else self._rejection
 
     @property
@@ -117,6 +123,7 @@ class Presence:
 
     def update_readiness(self) -> None:
         """Close the latch if the node is ready. Call this whenever its view changes."""
+        self._founding.update()
         self._was_ready = self._was_ready or not (self.away_reason or self.unready_reason)
 
     def choose_seeds(self) -> tuple[str, ...]:
@@ -127,14 +134,24 @@ class Presence:
     def start_catalog_sync(self) -> None:
         """Delay cluster-wide reads until the first sync, unless this node is meant to be alone."""
         is_out = self.away_reason or self.seeds.is_paused
-        expects_cluster = self.choose_seeds() or self.discovery or self._seeks_former_members
+        expects_cluster = self.choose_seeds() or self.discovery or self._has_former_peers
+        self.seeds.rejections.ignored = self._harmless_refusals()
         if expects_cluster and not is_out and not self._completeness.is_restored:
-            self._start_joining()
+            self._start_joining(is_provisional=bool(self.choose_seeds()))
         self.update_readiness()
 
-    def _start_joining(self) -> None:
+    def _harmless_refusals(self) -> frozenset[Refusal]:
+        """Return the rejections that do not keep this node from being a cluster, because it has been in one before."""
+        is_lone_founder = self._state.is_founder and not self._has_former_peers
+        if self._completeness.is_restored or is_lone_founder:
+            return IN_CLEAR | {Refusal.LEFT}
+        # If all members have left, one of them must be able to return first.
+        return frozenset({Refusal.LEFT} if self._state.left or self.knows_anybody else ())
+
+    def _start_joining(self, *, is_provisional: bool) -> None:
         self._was_ready = False
-        self._completeness.start(FirstSync.JOINING)
+        self._engine.context.book.prioritize(self._state.left_behind or ())
+        self._completeness.start(FirstSync.JOINING, is_provisional=is_provisional)
         if not (self.choose_seeds() or self.discovery):
             self._completeness.stop_joining(seeks_former_members=True)
 
@@ -179,8 +196,9 @@ class Presence:
             _log.info("announced a restart: members expect this node back within %d s", announced_s)
 
     @property
-    def _seeks_former_members(self) -> bool:
-        return self.knows_anybody and not self._engine.reconnector.waits
+    def _has_former_peers(self) -> bool:
+        """Whether members may still be running. The address book also has those that failed long ago."""
+        return self.knows_anybody and self._state.left_behind != []
 
     def _live_addresses(self) -> frozenset[Address]:
         own_id = self._membership.own_id
@@ -192,9 +210,13 @@ class Presence:
             return await resolve_source(source, self._dialer.resolve)
         return await self._dialer.resolve(seed)
 
+    def _on_first(self) -> None:
+        self._state.put_founder()
+        self._on_only_own_seeds()
+
     def _on_only_own_seeds(self) -> None:
         if not (self.discovery and self.discovery.is_searching):
-            self._completeness.stop_joining(seeks_former_members=self._seeks_former_members)
+            self._completeness.stop_joining(seeks_former_members=self._has_former_peers)
 
     def _on_nobody_discovered(self) -> None:
         if not self.seeds.seeds or self.seeds.is_first:
@@ -206,10 +228,18 @@ class Presence:
 
     def _on_presence(self, effect: PersistPresence) -> None:
         if effect.left:
+            self._state.put_left_behind(self._left_behind())
             self._stay_alone()
         else:
             self.seeds.resume()
-            self._start_joining()
+            self._start_joining(is_provisional=self._peers.is_provisional)
+
+    def _left_behind(self) -> list[MemberId] | None:
+        """Return the peers that may be running as this node leaves, or None if any contact may be."""
+        if peers := self._peers.ids(*PRESENT, SILENT):
+            return peers
+        was_not_back = self._peers.first_sync is FirstSync.JOINING or self._engine.reconnector.waits
+        return self._state.left_behind if was_not_back else []
 
     def _on_excluded(self, effect: Expelled | SteppedDown) -> None:
         self._stay_alone()

@@ -5,7 +5,7 @@ settled once each of its addresses belongs to a member or was tried recently. Ch
 of a cluster that formed around different ones.
 
 A new node whose seeds include itself is the first member if the others fail: it starts the cluster, and keeps trying
-them. Only an authenticated rejection prevents that, because it shows that the cluster exists.
+them. A rejection prevents that, because it shows that a cluster exists (see `seed_rejections`).
 
 An authenticated rejection that would only repeat, such as a wrong cluster or license, is final for that seed. A name
 conflict or a full cluster becomes final after 30 s. If every seed's rejection is final, a node that knows no member
@@ -19,11 +19,13 @@ three such rejections from every seed.
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Container, Sequence
+from math import inf
 
 import trio
 
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.dialer import CLEAR_REFUSALS_MAX, RETRY_FIRST_S, Dialer
+from shoal.node.cluster.seed_rejections import SeedRejections
 from shoal.node.config.seed_source import mask_seed
 from shoal.node.process.periodic import until_due_s
 from shoal.protocol.address import Address
@@ -62,6 +64,7 @@ class Seeds:
         on_first: Callable[[], None] = lambda: None,
         on_pause_change: Callable[[], None] = lambda: None,
         was_ready: Callable[[], bool] = lambda: False,
+        on_progress: Callable[[], None] = lambda: None,
     ) -> None:
         """`live_addresses` returns the addresses of the other live members. `resolve` defaults to the dialer's."""
         self._dialer = dialer
@@ -73,6 +76,11 @@ class Seeds:
         self._on_first = on_first
         """Called when this node turns out to be the first member."""
         self._was_ready = was_ready
+        self._on_progress = on_progress
+        """Called when `rejections` or `has_tried_all` may have changed."""
+        self.rejections = SeedRejections(live_addresses)
+        self.has_tried_all = False
+        """Whether every address of the seeds has responded, or has had its time to."""
         self.is_first = False
         """Whether the seeds include this node and the others have failed, so that it has started the cluster."""
         self._on_pause_change = on_pause_change
@@ -116,6 +124,8 @@ class Seeds:
         if not self.seeds or self.joined or self.is_first:
             return ""
         reasons = [attempt.reason for attempt in self._refused.values()]
+        if not reasons and self.rejections.reason:  # by one address of a name, or by a seed that is now silent
+            return f"not joined yet: {self.rejections.reason}"
         shown = reasons[:REASONS_SHOWN_MAX]
         if len(reasons) > len(shown):
             shown.append(f"and {len(reasons) - len(shown)} more rejections")
@@ -140,6 +150,7 @@ class Seeds:
         self._addresses.clear()
         self._only_self.clear()
         self._forget_refusals()
+        self._on_progress()
         self._changed.set()
         self._changed = trio.Event()
 
@@ -158,6 +169,8 @@ class Seeds:
             self._on_pause_change()
 
     def _forget_refusals(self) -> None:
+        self.has_tried_all = not self.seeds
+        self.rejections.retain(())
         self._refused.clear()
         self._final.clear()
         self._clear_counts.clear()
@@ -170,6 +183,8 @@ class Seeds:
             JoinRefused: every seed refused for good, and no member is known.
         """
         self.started.set()
+        if is_interactive:  # a person has probably chosen the wrong key file
+            self.rejections.ignored -= IN_CLEAR
         pause_s = RETRY_FIRST_S
         while True:
             changed = self._changed
@@ -177,7 +192,7 @@ class Seeds:
                 await changed.wait()
                 continue
             known = frozenset(self._final)
-            is_settled = await self._round(is_interactive=is_interactive) and changed is self._changed
+            is_settled = await self._round() and changed is self._changed
             if self._is_refused_by_all(is_interactive=is_interactive):
                 reasons = [self._refused[seed].reason for seed in self.seeds if seed in self._refused]
                 raise JoinRefused("; ".join(dict.fromkeys(reasons)))
@@ -206,7 +221,7 @@ class Seeds:
         ends = (at + PASSING_REFUSALS_S - now for seed, at in self._first_refused_at.items() if seed not in self._final)
         return min((left_s for left_s in ends if left_s > 0), default=RETRY_LONGEST_S)
 
-    async def _round(self, *, is_interactive: bool) -> bool:
+    async def _round(self) -> bool:
         """Try each seed that is not settled; return whether all are."""
         results: dict[str, bool] = {}
         has_ended = trio.Event()
@@ -224,19 +239,26 @@ class Seeds:
         with trio.CancelScope() as self._attempts:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(settle_all)
-                with trio.move_on_after(FIRST_MEMBER_WAIT_S):
+                with trio.move_on_after(FIRST_MEMBER_WAIT_S) as wait:
                     await has_ended.wait()
-                self._start_cluster_if_first(is_interactive=is_interactive)
+                self._conclude_round(has_timed_out=wait.cancelled_caught)
         return all(results.values())
 
-    def _start_cluster_if_first(self, *, is_interactive: bool) -> None:
-        if self.is_first or self.is_paused or self.joined:
+    def _conclude_round(self, *, has_timed_out: bool) -> None:
+        if self.is_paused:
             return
-        refusals = {attempt.refusal for attempt in self._refused.values()} - {Refusal.LEFT}
-        if not is_interactive:  # anyone can forge these, but a person has probably chosen the wrong key file
-            refusals -= IN_CLEAR
-        includes_self = any(self._dialer.is_self(one) for found in self._addresses.values() for one in found)
-        if includes_self and not refusals:
+        addresses = {address for found in self._addresses.values() for address in found}
+        self.rejections.retain(addresses)
+        if not self.has_tried_all:  # a round stops at the first address of a name that admits this node
+            members = self._live_addresses()
+            unknown = [address for address in addresses if address not in members]
+            self.has_tried_all = has_timed_out or not self._dialer.not_tried_for(inf, unknown)
+        if any(map(self._dialer.is_self, addresses)):
+            self._start_cluster_if_first()
+        self._on_progress()
+
+    def _start_cluster_if_first(self) -> None:
+        if not (self.is_first or self.joined or self.rejections.reason):
             self.is_first = True
             _log.info("found only this node at %s: waiting for others to join", ", ".join(map(mask_seed, self.seeds)))
             self._on_first()
@@ -259,12 +281,16 @@ class Seeds:
             unknown = self._dialer.not_tried_for(WATCH_INTERVAL_S, unknown)
             if not unknown:
                 return True
-        attempt = await self._dialer.try_name(mask_seed(seed), unknown)
+        attempt = await self._dialer.try_name(mask_seed(seed), unknown, self._on_result)
         if seed not in self.seeds:  # the seeds were replaced meanwhile
             return True
         if not has_member and not self._record_result(seed, attempt):
             return False
         return not self._dialer.not_tried_for(WATCH_INTERVAL_S, unknown)
+
+    def _on_result(self, address: Address, attempt: Attempt) -> None:
+        self.rejections.record(address, attempt)
+        self._on_progress()
 
     def _record_result(self, seed: str, attempt: Attempt) -> bool:
         """Record the result for a seed. Returns False if it should be retried soon."""

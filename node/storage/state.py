@@ -69,6 +69,9 @@ class State:
         own = store.load_own()
         self.reserve = own.reserve
         self.left = own.left
+        self.left_behind = store.load_left_behind()
+        """The peers that this node had when it last left, or None if they are unknown."""
+        self.is_founder = store.load_is_founder()
         self.tag_changes: dict[str, str | None] = dict(own.tag_changes)
         self._configured_tags = store.load_configured_tags()
         self.contacts = store.load_contacts()
@@ -129,6 +132,8 @@ class State:
                 self.store.put_contact(contact, wall_time())
                 is_urgent = self._endpoints.get(contact.id) != (contact.name, contact.address)
                 self._endpoints[contact.id] = (contact.name, contact.address)
+                if self.left_behind == []:  # this node is no longer alone
+                    self.put_left_behind(None)
             case ForgetContact(id):
                 self.store.put_deletion("contacts", id)
                 self._endpoints.pop(id, None)
@@ -147,6 +152,19 @@ class State:
         """Queue changes to the stored member list. None deletes a member or the clock."""
         self.store.put_members(clock, members)
         self.write_soon()
+
+    def put_left_behind(self, peers: list[MemberId] | None) -> None:
+        """Queue the peers that this node has as it leaves."""
+        self.left_behind = peers
+        self.store.put_meta("left_behind", None if peers is None else msgspec.json.encode(peers))
+        self.write_soon()
+
+    def put_founder(self) -> None:
+        """Queue that this node has started its cluster as the first of its seeds."""
+        if not self.is_founder:
+            self.is_founder = True
+            self.store.put_meta("founder", self.is_founder)
+            self.write_soon()
 
     def put_keyring(self, keyring: Keyring) -> None:
         """Queue a write of the keyring, with whatever content it has by then."""
@@ -426,7 +444,7 @@ async def _drop_cluster(store: Store, stored: Keyring, given: Keyring, given_fil
     The old key file is set aside, unless the given one has replaced it. A crash could otherwise leave it next to the
     new keyring.
     """
-    await store.save_meta({"left": False, "inheritance": b""})
+    await store.save_meta({"left": False, "founder": False, "inheritance": b""})
     former = store.path.parent / KEY_FILE_NAME
     if given_file is None or file_number(given_file) != file_number(former):
         remove_secret(former, keeps_copy=True)

@@ -33,7 +33,7 @@ TRIM_EVERY = 1_024
 
 MetaKey = Literal[
     "reserve", "left", "joined_ms", "lone", "dismissed", "tags", "configured_tags", "display_name", "license",
-    "inheritance", "member_clock", "address",
+    "inheritance", "member_clock", "address", "founder", "left_behind",
 ]  # fmt: skip
 RunKey = tuple[MemberId, int]
 """A sender of user events, and one start of its process."""
@@ -233,6 +233,14 @@ class Store(Database):
                     members[id] = msgspec.msgpack.decode(value, type=StoredMember)
         dismissed = self._load_meta("dismissed", bytes) or b""
         return clock, with_states(members, {MemberId(dismissed[at : at + 16]) for at in range(0, len(dismissed), 16)})
+
+    def load_is_founder(self) -> bool:
+        """Read whether this node has started its cluster as the first of its seeds."""
+        return self._load_meta("founder", int) == 1
+
+    def load_left_behind(self) -> list[MemberId] | None:
+        """Read the peers that this node had when it last left, or None if they are unknown."""
+        return self._load_json("left_behind", list[MemberId])
 
     def load_seeds(self) -> list[str]:
         """Read the addresses that this node joined through, in their order."""

@@ -111,6 +111,8 @@ class Completeness:
     @property
     def unready_reason(self) -> str:
         """Why a starting node is not ready yet. Doubt is no reason, since its clients may be cut off too."""
+        if self._peers.is_provisional:
+            return NOT_SYNCED
         first_sync = self._peers.first_sync
         has_peers = self._membership.live_count > 1
         if self.view is not View.WAITING:
@@ -174,10 +176,17 @@ class Completeness:
 
     # --- inputs ---------------------------------------------------------------------------------
 
-    def start(self, first_sync: FirstSync) -> None:
+    def start(self, first_sync: FirstSync, *, is_provisional: bool = False) -> None:
         """Change what the node expects: it is about to join a cluster, or is alone by design."""
         self._peers.start(self._driver.now, {}, first_sync)
+        self._peers.is_provisional = is_provisional
         self._on_members_changed(MembersChanged(None))
+
+    def establish(self) -> None:
+        """Accept the peers of a provisional node as its cluster."""
+        self._peers.is_provisional = False
+        self._members.store([member.id for member in self._membership if member.id != self._context.own_id])
+        self._update()
 
     def stop_joining(self, *, seeks_former_members: bool) -> None:
         """Stop expecting a cluster, because no seed leads to one. Former members get as long as in a large loss."""
@@ -368,10 +377,13 @@ class Completeness:
             self._members.store(self._peers.ids(SILENT))  # the first verdicts may have preceded the doubt
 
     def _summarize(self) -> tuple[object, ...]:
-        return self.view, self._peers.first_sync, self._peers.doubted_count, self._doubt, self._is_stopping
+        peers = self._peers
+        return self.view, peers.first_sync, peers.is_provisional, peers.doubted_count, self._doubt, self._is_stopping
 
     @property
     def _doubt(self) -> Doubt:
+        if self._peers.is_provisional:
+            return Doubt.AWAITING
         if self._peers.doubts_own_loss:
             return Doubt.LARGE_LOSS
         return Doubt.AWAITING if self._peers.doubted_count else Doubt.NONE

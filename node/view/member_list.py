@@ -130,14 +130,9 @@ class MemberList:
         """Remember the stored members, and start the `PeerTable` with their states. Damaged rows are discarded."""
         now = self._driver.now
         clock, rows = self._state.pop_members()
-        settings = self._context.settings
         stopped_at = 0.0 if clock is None else clock.at
         down_s = 0.0 if clock is None else clock.age_s()
         self._offset_s = stopped_at + down_s - now
-
-        # A member that was live gets the time to be probed, and then a whole suspicion timeout.
-        probing_s = (1 + ALONE_PACE * len(self._context.book)) * settings.probe_interval_s
-        self._respond_by = now + probing_s + configured_timeout_s(settings, len(rows) + 1, is_host_silent=False)
         self._expire_at = now
 
         is_member = not (self._state.left or self._context.silent)
@@ -155,12 +150,21 @@ class MemberList:
                     self._restore_entry(id, entry)
             self._saved[id] = (Status.LEFT, GONE)  # a placeholder, so that `flush` knows that a row exists
 
+        self._expect([id for id, state in states.items() if state is not GONE or not self._past[id].is_gone])
         self.is_restored = is_member and clock is not None
         if self.is_restored:
             self._peers.start(now, states, FirstSync.RESTARTED)
         self._unsaved.update(rows)
         self.flush()
         self._driver.perform([])
+
+    def _expect(self, ids: list[MemberId]) -> None:
+        """Give the members that were live the time to be probed, and then a whole suspicion timeout."""
+        settings = self._context.settings
+        self._context.book.prioritize(ids)
+        probing_s = (1 + ALONE_PACE * len(ids)) * settings.probe_interval_s
+        timeout_s = configured_timeout_s(settings, len(ids) + 1, is_host_silent=False)
+        self._respond_by = self._driver.now + probing_s + timeout_s
 
     def _restore_entry(self, id: MemberId, entry: ListEntry) -> None:
         """Remember one stored member."""
@@ -213,6 +217,10 @@ class MemberList:
 
     def flush(self) -> None:
         """Queue a write of the members that have changed."""
+        self._save_at = inf
+        if self._peers.is_provisional:  # a stored list would make the next run a member
+            self._unsaved.clear()
+            return
         rows = {}
         for id in sorted(self._unsaved):
             entry = self.get(id) or self._past.get(id)
@@ -222,7 +230,6 @@ class MemberList:
             if summary:
                 self._saved[id] = summary
         self._unsaved = set()
-        self._save_at = inf
         if rows or self._saved:
             is_member = self._saved or not self._driver.engine.local.has_left  # a stored clock marks a former member
             self._state.put_members(ClockReading.take(self._driver.now + self._offset_s) if is_member else None, rows)

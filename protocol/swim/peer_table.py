@@ -7,6 +7,7 @@ needs no agreement with other nodes. The `View` is complete unless one of these 
     a large loss is doubted     until `DOUBT_INTERVALS` have passed, or the lost peers have returned
     the node is cut off         until it hears from a member; the loss is then doubted as above
     it is new, and not joined   until it joins, or starts the cluster itself
+    it left in its last run     until it is back, or `DOUBT_INTERVALS` have passed
 
 A *loss* is the peers that fail by silence while their suspicions overlap. It is large if it takes more than half of the
 members, and at least two. Each peer is in one `PeerState`, which only `TRANSITIONS` changes.
@@ -98,7 +99,7 @@ class View(Enum):
     WAITING = auto()
     """It has just started, and serves no cluster-wide reads yet."""
     UNJOINED = auto()
-    """Its seeds have not responded in time. It knows only itself."""
+    """It has not found its cluster in time. It knows only itself, or other nodes in that position."""
     PARTIAL = auto()
     """It awaits a peer's facts, or doubts a large loss."""
     ISOLATED = auto()
@@ -129,6 +130,8 @@ class PeerTable:
 
     def __init__(self, settings: Settings) -> None:
         self.first_sync = FirstSync.DONE
+        self.is_provisional = False
+        """Whether the peers may all be new nodes that the real cluster rejects. A sync does not settle that."""
         self.needs_sync = False
         """Whether a sync can change a state. It is kept up to date because every ack reads it."""
         self.doubt_s = DOUBT_INTERVALS * settings.probe_interval_s
@@ -197,7 +200,8 @@ class PeerTable:
             return View.ISOLATED
         if self.doubted_count:
             return View.PARTIAL
-        return View.UNJOINED if self.first_sync is FirstSync.JOINING else View.COMPLETE
+        is_unjoined = self.first_sync is FirstSync.JOINING or self.is_provisional
+        return View.UNJOINED if is_unjoined else View.COMPLETE
 
     def next_deadline(self, now: float) -> float:
         """Return when the view may change without an input."""
@@ -348,7 +352,7 @@ class PeerTable:
 
         is_synced = self.first_sync is FirstSync.DONE and not is_awaiting
         has_seed_responded = self.first_sync is FirstSync.JOINING and is_awaiting
-        if is_synced:
+        if is_synced and not self.is_provisional:
             self._wait_until = -inf
         elif has_seed_responded and now < self._wait_until:  # a large catalog takes a while, so extend the wait
             self._wait_until = max(self._wait_until, self._started_at + GIVE_UP_S)

@@ -4,7 +4,7 @@ Failed and reaped members are retried forever with exponential backoff. A leave,
 contact.
 """
 
-from collections.abc import Callable, MutableMapping
+from collections.abc import Callable, Iterable, MutableMapping
 from math import inf
 
 from shoal.protocol.bounded import back_off
@@ -111,6 +111,12 @@ class AddressBook:
         self._serials[id] = self._serial
         self._dequeue(id)
         self._due.arm(at, Timer.RETRY, id)
+
+    def prioritize(self, ids: Iterable[MemberId]) -> None:
+        """Move some contacts ahead of the others, if they are being retried."""
+        for id in ids:
+            if id in self._attempts:
+                self.try_from(id, -inf)
 
     def mark_failed(self, id: MemberId, now: float, probe_interval_s: float) -> None:
         """Record that a member just failed. It is retried soon, and still gets gossip for a while."""

@@ -1,4 +1,4 @@
-"""A node is ready whenever its member list contains a live member."""
+"""A node is ready whenever its member list contains a live member of a running cluster that it has synced with."""
 
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
@@ -56,7 +56,7 @@ class SeedAndMember:
         return [self.arrive, self.fail, self.go, self.be_pruned, self.answer, self.refuse, self.replace_seeds]
 
     def arrive(self) -> None:
-        """Add the other member to the engine's list before any task has run."""
+        """Add the other member to the engine's list, and end the sync with it, before any task has run."""
         local, driver = self._other.engine.local, self.node.driver
         if local.has_left:
             self._other.driver.perform(self._other.engine.join(driver.now, Address("127.0.0.1", 1))[1])
@@ -65,6 +65,7 @@ class SeedAndMember:
             self._other.driver.perform(self._other.engine.set_tags(driver.now, {"n": str(local.incarnation)}, ()))
         packet = Packet((), (Claim(local.record),))
         driver.perform(self.node.engine.handle_packet(driver.now, local.profile.id, packet))
+        self.node.completeness.handle_synced(local.profile.id)
 
     def fail(self) -> None:
         """Mark the other member failed."""

@@ -235,16 +235,14 @@ async def test_isolation_outlasts_the_reap_until_a_force_leave(cluster, prune):
 
 
 @pytest.mark.parametrize("profile", ["lan", "wan"])
-@pytest.mark.parametrize("others", ["off", "refusing", "hanging", "of another cluster"])
+@pytest.mark.parametrize("others", ["off", "refusing", "hanging"])
 @simulated()
 async def test_first_host_of_a_shared_list_starts_the_cluster(cluster, others, profile, tmp_path):
     machines = [cluster.create(profile=profile) for _ in range(3)]
     n1, n2, _ = machines
-    if others == "of another cluster":
-        n2.settings["key_file"] = None
     if others != "off":
         await n2.start()
-        await {"refusing": n2.crash, "hanging": n2.pause}.get(others, trio.lowlevel.checkpoint)()
+        await {"refusing": n2.crash, "hanging": n2.pause}[others]()
     await n1.start(join=machines)
     await trio.sleep(9)
     assert (await rcode(n1, n1), await rcode(n1, n2), await n1.is_ready()) == ("NOERROR", "NXDOMAIN", True)

@@ -1,0 +1,83 @@
+"""Keeps new nodes from starting a second cluster beside the one that rejects them.
+
+`Seeds` sees to that while a node is alone. But two hosts with the same retired key admit each other, so a join does not
+show that a node has found its cluster. A node that joins through seeds is therefore *provisional* until, after its
+first sync, one of these holds:
+
+    a peer is established       it does not say that it awaits anything, as every provisional node does
+    nobody is rejected          this node has tried all of its seeds, and neither it nor a peer was rejected
+
+A provisional node is not ready, denies nothing, and stores no member list, so that a restart does not establish it.
+"""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final
+
+from shoal.node.cluster.seeds import Seeds
+from shoal.node.transport.driver import Driver, MembersChanged
+from shoal.node.view.completeness import Completeness
+from shoal.node.view.fact_count import IN_DOUBT_KEY, Doubt
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.swim.effects import FactMerged, Synced
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.peer_table import LIVE, FirstSync
+from shoal.protocol.ulid import MemberId
+
+REJECTED_KEY: Final = b"\x00rejected"
+"""The fact that a provisional node publishes while a seed rejects it. Its peers may have other seeds."""
+
+
+class Founding:
+    """Decides when a provisional node is established."""
+
+    def __init__(self, driver: Driver, seeds: Seeds, completeness: Completeness) -> None:
+        self._driver = driver
+        self._membership = driver.engine.membership
+        self._peers = driver.engine.context.peers
+        self._seeds = seeds
+        self._completeness = completeness
+        driver.subscribe(lambda _: self.update(), MembersChanged, Synced)
+        driver.subscribe(self._on_fact, FactMerged)
+
+    @property
+    def obstacle(self) -> str:
+        """The rejection that keeps this node provisional, or an empty string."""
+        if not self._peers.is_provisional:
+            return ""
+        if rejection := self._seeds.rejections.reason:
+            return f"not joined yet: {rejection}"
+        if peer := next(self._rejected_peers(), None):
+            return f"not joined yet: found only new nodes, and a seed of {peer.name} rejects that node"
+        return ""
+
+    def update(self) -> None:
+        """Establish this node if it may be, and tell its peers whether it is rejected."""
+        if self._peers.is_provisional and self._may_establish():
+            self._completeness.establish()
+        is_rejected = self._peers.is_provisional and bool(self._seeds.rejections.reason)
+        if is_rejected != bool(self._value(self._membership.own_id, REJECTED_KEY)):
+            with suppress(InvalidRequest):  # the quota of facts is used up, so peers go by their own seeds
+                self._driver.publish(REJECTED_KEY, b"\x01" if is_rejected else None, b"")
+
+    def _may_establish(self) -> bool:
+        if self._peers.first_sync is not FirstSync.DONE:
+            were_seeds_removed = self._seeds.has_tried_all and not self._seeds.seeds
+            return self._seeds.is_first or were_seeds_removed
+        if any(self._value(id, IN_DOUBT_KEY) != Doubt.AWAITING.value for id in self._peers.ids(LIVE)):
+            return True
+        return self._seeds.has_tried_all and not self.obstacle
+
+    def _rejected_peers(self) -> Iterator[Member]:
+        for member in self._membership:
+            is_peer = member.is_live and member.id != self._membership.own_id
+            if is_peer and self._value(member.id, REJECTED_KEY):
+                yield member
+
+    def _value(self, id: MemberId, key: bytes) -> bytes:
+        fact = self._membership.facts.get(id, key)
+        return b"" if fact is None else fact.value
+
+    def _on_fact(self, effect: FactMerged) -> None:
+        if self._peers.is_provisional and effect.fact is not None and effect.fact.key in (IN_DOUBT_KEY, REJECTED_KEY):
+            self.update()

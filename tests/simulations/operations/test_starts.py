@@ -1,0 +1,253 @@
+"""What a starting node says when its seeds reject it, after a leave, and with a long past. Times are in seconds."""
+
+import pytest
+import trio
+
+from shoal.node.transport.resolver import Resolver
+from shoal.protocol.address import Address
+from shoal.protocol.security.identity import Identity
+from shoal.protocol.swim.effects import Contact, PersistContact
+from shoal.simulations.operations import simulated
+from tests.simulations.operations.test_promises import holds_for, rcode, stays
+
+pytestmark = pytest.mark.slow
+
+
+async def rotate(machine):
+    """Replace the key that new machines are given."""
+    assert (await machine.http("/v1/cluster/keys/rotate", "POST")).status == 200
+
+
+async def stay_unjoined(hosts, of, seconds=60):
+    async def condition():
+        return all([await rcode(host, of) == "SERVFAIL" and not await host.is_ready() for host in hosts])
+
+    await holds_for(seconds, condition, 0.5)
+    for host in hosts:
+        assert await rcode(host, host) == "NOERROR"
+        with pytest.raises(TimeoutError):
+            await host.node.instances(f"svc-{of.name}")
+
+
+async def assert_names_the_key(host):
+    status = await host.status()
+    assert status["verdict"] == "critical"
+    assert "cluster key" in str([one for one in status["findings"] if one["kind"] == "not-joined"])
+
+
+def share_name(monkeypatch, machines):
+    """Give the machines one seed, which resolves to whatever the list then has."""
+
+    async def resolve(self, text, port):
+        return [Address(machine.address, port) for machine in machines]
+
+    monkeypatch.setattr(Resolver, "resolve", resolve)
+    for machine in machines:
+        machine.settings["join"] = ["all.test"]
+
+
+async def start_together(machines, seeds=()):
+    async with trio.open_nursery() as nursery:
+        for machine in machines:
+            nursery.start_soon(machine.start, seeds)
+
+
+# --- rejected by a seed -------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("ending", ["stop", "leave", "crash"])
+@pytest.mark.parametrize("count", [1, 2])
+@simulated(nodes=1)
+async def test_hosts_with_the_old_key_start_no_cluster(cluster, count, ending):
+    n1 = cluster["n1"]
+    await rotate(n1)
+    hosts = [cluster.create() for _ in range(count)]
+    for _ in range(2):
+        await start_together(hosts, cluster.machines)
+        await stay_unjoined(hosts, n1)
+        for host in hosts:
+            await assert_names_the_key(host)
+        for host in hosts:
+            await getattr(host, ending)()
+
+    for host in hosts:
+        host.settings["key_file"] = n1.data_dir / "cluster.key"
+        await host.start(cluster.machines)
+        await cluster.until(host.is_ready, 1)
+    await cluster.converge()
+
+
+@pytest.mark.parametrize("order", ["n2 n3 n4 n1", "n1 n4 n2 n3", "n4 n3 n1 n2"])
+@simulated(nodes=1)
+async def test_one_rejection_behind_a_shared_name_is_enough(cluster, order, monkeypatch):
+    await rotate(cluster["n1"])
+    *hosts, _silent = (cluster.create() for _ in range(3))
+    share_name(monkeypatch, [cluster[name] for name in order.split()])
+    await start_together(hosts)
+    await stay_unjoined(hosts, cluster["n1"])
+    await assert_names_the_key(hosts[0])
+
+
+@simulated(nodes=1)
+async def test_joining_a_rejected_host_starts_no_cluster(cluster):
+    n1, n2 = cluster["n1"], cluster.create()
+    await rotate(n1)
+    await n2.start([n1, n2])
+    n3 = await cluster.add([n2])
+    await stay_unjoined([n2, n3], n1)
+    assert "n2" in n3.node.unjoined_reason
+
+
+@pytest.mark.parametrize("cause", ["another cluster", "name in use", "left"])
+@simulated(nodes=1)
+async def test_any_rejection_shows_that_a_cluster_exists(cluster, cause):
+    n1 = cluster["n1"]
+    n2 = cluster.create(**{"another cluster": {"key_file": None}, "name in use": {"name": "n1"}}.get(cause, {}))
+    if cause == "left":
+        await n1.node.leave(stay=True)
+    await n2.start([n1, n2, cluster.create()])
+    await stay_unjoined([n2], n1)
+
+
+@simulated(nodes=1)
+async def test_rejection_stands_until_the_address_is_no_seed(cluster, monkeypatch):
+    n1, n2 = seeds = [cluster["n1"], cluster.create()]
+    await rotate(n1)
+    share_name(monkeypatch, seeds)
+    await n2.start()
+    await trio.sleep(1)
+    await n1.crash()
+    await stay_unjoined([n2], n1)
+    seeds.remove(n1)
+    await cluster.until(n2.is_ready, 31)
+
+
+@simulated(nodes=1)
+async def test_host_with_the_old_key_keeps_no_other_host_unready(cluster):
+    n1, n2 = cluster["n1"], cluster.create()
+    await rotate(n1)
+    n3 = cluster.create(key_file=n1.data_dir / "cluster.key")
+    await n2.start(cluster.machines)
+    await n3.start(cluster.machines)
+    await cluster.until(n3.is_ready, 1)
+    assert (await rcode(n3, n1), await rcode(n3, n2)) == ("NOERROR", "NXDOMAIN")
+
+
+@simulated()
+async def test_new_hosts_start_the_cluster_once_the_odd_one_is_repaired(cluster):
+    odd = await cluster.add(key_file=None)
+    hosts = [cluster.create(), cluster.create()]
+    await start_together(hosts, cluster.machines)
+    await stay_unjoined(hosts, odd, 20)
+    await odd.stop()
+    odd.settings["key_file"] = hosts[0].settings["key_file"]
+    await odd.start(cluster.machines)
+    await cluster.converge(5)
+    assert all([await machine.is_ready() for machine in cluster.machines])
+
+
+@pytest.mark.parametrize(("absent", "within_s"), [(0, 2), (1, 8)])
+@simulated()
+async def test_new_hosts_that_nobody_rejects_start_the_cluster_together(cluster, absent, within_s):
+    hosts = [cluster.create() for _ in range(3 + absent)][:3]
+    await start_together(hosts, cluster.machines)
+    await cluster.converge(within_s)
+    assert all([await host.is_ready() for host in hosts])
+
+
+@pytest.mark.parametrize("had_peer", [False, True])
+@simulated()
+async def test_host_that_has_been_ready_restarts_despite_a_stranger(cluster, had_peer):
+    n1, stranger = seeds = [cluster.create(), cluster.create(key_file=None)]
+    await n1.start(seeds)
+    await cluster.until(n1.is_ready, 8)
+    if had_peer:
+        peer = await cluster.add()
+        await cluster.converge()
+        await peer.lose()
+    await stranger.start()
+    await n1.stop()
+    await n1.start(seeds)
+    await cluster.until(n1.is_ready, 8)
+    assert await rcode(n1, stranger) == "NXDOMAIN"
+
+
+# --- after a leave ------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("is_own_seed", [False, True])
+@pytest.mark.parametrize("times", [1, 2])
+@simulated(nodes=3)
+async def test_first_host_denies_nothing_until_it_is_brought_back(cluster, times, is_own_seed):
+    n1, n2, _ = cluster.machines
+    await trio.sleep(5)
+    for _ in range(times):
+        await n1.leave()
+        await n1.start([n1] if is_own_seed else [])
+    await stays(35, n1, n2, "SERVFAIL", "NOERROR")
+    assert (await rcode(n1, n2), await n1.is_ready(), n1.node.is_partial) == ("NOERROR", True, False)
+
+
+@simulated(nodes=2)
+async def test_host_that_nobody_brings_back_stays_alone_and_stops_doubting(cluster):
+    n1, n2 = cluster.machines
+    await n2.leave()
+    await n2.start()
+    await stays(43, n2, n1, "SERVFAIL")
+    assert await rcode(n2, n2) == "NOERROR"
+    await trio.sleep(3)
+    assert (await rcode(n2, n1), await n2.is_ready(), n1.statuses()["n2"]) == ("NXDOMAIN", True, "left")
+
+
+@pytest.mark.parametrize("rejoins", [False, True])
+@simulated(nodes=2, reap_after=60)
+async def test_host_that_left_nobody_behind_has_no_doubt(cluster, rejoins):
+    n1, n2 = cluster.machines
+    await n2.lose()
+    await cluster.until(lambda: "n2" not in n1.statuses())
+    n1.settings["rejoin_after_leave"] = rejoins
+    for end in (n1.leave, n1.leave, n1.stop):
+        await end()
+        await n1.start()
+        assert (await rcode(n1, n2), await n1.is_ready()) == ("NXDOMAIN", True)
+
+
+# --- a long past --------------------------------------------------------------------------------
+
+
+async def remember_workers(machine, numbers):
+    """Store what a worker leaves behind once it has failed and been reaped."""
+    for number in numbers:
+        worker = Identity.generate(number, lambda size, number=number: number.to_bytes(size))
+        address = Address(f"10.0.0.{100 + number % 100}", 8000 + number)
+        machine.node._state.put(PersistContact(Contact(worker.id, worker.public_key, f"w{number}", address, 1, 60.0)))
+    await machine.node._state.flush()
+
+
+async def add_hosts_amid_400_workers(cluster):
+    for _ in range(3):
+        await remember_workers(await cluster.add([]), range(200))
+    for machine in cluster.machines[1:]:
+        await machine.node.join([cluster["n1"].address])
+    await trio.sleep(10)
+    for machine in cluster.machines:
+        await remember_workers(machine, range(200, 400))
+    return cluster.machines
+
+
+@simulated()
+async def test_reaped_workers_prolong_no_doubt_after_a_power_cut(cluster):
+    n1, n2, n3 = await add_hosts_amid_400_workers(cluster)
+    for machine in cluster.machines:
+        await machine.lose()
+    await start_together([n1, n2])
+    await stays(6, n1, n2, "SERVFAIL", "NOERROR")
+    assert [await rcode(n1, n2), await rcode(n1, n3), await rcode(n2, n3)] == ["NOERROR", "NXDOMAIN", "NXDOMAIN"]
+
+
+@simulated(rejoin_after_leave=True)
+async def test_reaped_workers_do_not_delay_a_return(cluster):
+    n1, *_ = await add_hosts_amid_400_workers(cluster)
+    await n1.leave()
+    await n1.start()
+    await cluster.converge(2)
