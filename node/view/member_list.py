@@ -27,7 +27,9 @@ from shoal.protocol.swim.values.evidence import NOTES, Cause, Evidence
 from shoal.protocol.ulid import MemberId, format_ulid
 
 SAVE_DELAY_S: Final = 5.0
-"""How long updates and failures are collected for one write. Joins, returns and leaves are written at once."""
+"""How long updates are collected for one write. Joins, returns and leaves are written at once."""
+VERDICT_DELAY_S: Final = 0.5
+"""The same for failures. Handlers get a failure again if a crash loses it, but those of a rack should share writes."""
 
 _log = logging.getLogger("shoal.node")
 
@@ -190,13 +192,15 @@ class MemberList:
         self._unsaved.update(ids)
         if any(map(self._is_urgent, ids)):
             self.flush()
+        elif any(map(self._has_new_status, ids)):
+            self._save_at = min(self._save_at, self._driver.now + VERDICT_DELAY_S)
         elif not all(map(self._is_under_suspicion, ids)):
             self._save_at = min(self._save_at, self._driver.now + SAVE_DELAY_S)
 
     def _is_urgent(self, id: MemberId) -> bool:
         """Return whether a member has to be stored at once.
 
-        A failure can wait, because a node that loses it in a crash merely awaits the member again. A member that is
+        A failure can wait briefly, because a node that loses it in a crash awaits the member again. A member that is
         stored as GONE, or not at all, would have its services denied.
         """
         saved = self._saved.get(id)
@@ -204,6 +208,11 @@ class MemberList:
         if saved is None or current is None or current[0] is not Status.FAILED:
             return current != saved
         return saved[1] is GONE and current[1] is not GONE
+
+    def _has_new_status(self, id: MemberId) -> bool:
+        saved = self._saved.get(id)
+        current = self._summarize(id)
+        return saved is not None and current is not None and saved[0] is not current[0]
 
     def _is_under_suspicion(self, id: MemberId) -> bool:
         """Return whether a verdict or a refutation will follow, whose write can include the suspicion."""

@@ -101,6 +101,7 @@ def test_start_without_join_after_a_leave_is_alone(three: Cluster) -> None:
 
     leaver.start()
     hold_for(2, "n2 stays alone", lambda: three.seed.sees("n2", "left") and leaver.statuses() == {"n2": "alive"})
+    wait_until("n2 no longer holds reads", lambda: leaver.ask("GET", "/readyz").status == 200)
     ready = leaver.ask("GET", "/readyz")
     assert (ready.status, ready.json()["warnings"]) == (
         200,

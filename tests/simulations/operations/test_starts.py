@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from shoal.api.facade.serf_events import MemberFeed
 from shoal.node.transport.resolver import Resolver
 from shoal.protocol.address import Address
 from shoal.protocol.security.identity import Identity
@@ -251,3 +252,25 @@ async def test_reaped_workers_do_not_delay_a_return(cluster):
     await n1.leave()
     await n1.start()
     await cluster.converge(2)
+
+
+# --- after a verdict ----------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("failure", ["crash", "lose"])
+@simulated(nodes=3)
+async def test_failure_is_no_event_again_if_the_observer_dies_a_second_later(cluster, failure):
+    n1, _, n3 = cluster.machines
+
+    def failures():
+        events = MemberFeed(n1.node.facade, coalesce=False, from_start=True).poll(flush=True)
+        return [member.name for event in events if event.kind == "member-failed" for member in event.members]
+
+    await trio.sleep(20)
+    await getattr(n3, failure)()
+    await cluster.until(lambda: failures() == ["n3"])
+    await trio.sleep(0.9)
+    await n1.crash()
+    await n1.start()
+    await trio.sleep(30)
+    assert (n1.statuses()["n3"], failures()) == ("failed", [])
