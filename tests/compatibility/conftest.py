@@ -1,6 +1,7 @@
 """Fixtures that run a released version of Shoal."""
 
 import sys
+from functools import cache
 
 import pytest
 
@@ -11,14 +12,25 @@ from tests.support.programs import run
 RELEASE = "9033d749"
 
 
+@pytest.fixture(scope="session")
+def release_command(tmp_path_factory):
+    """Return a function that exports a commit once, and returns the command that runs its `shoal`."""
+
+    @cache
+    def command(commit):
+        folder = tmp_path_factory.mktemp("released")
+        source = export(commit, folder)
+        python = ("env", f"PYTHONPATH={source}", sys.executable, "-P")
+        assert run(*python, "-c", "import shoal; print(shoal.__file__)", cwd=folder).stdout.startswith(str(source))
+        return (*python, "-m", "shoal")
+
+    return command
+
+
 @pytest.fixture(scope="module")
-def released(tmp_path_factory, request):
+def released(release_command, request):
     """Return the command that runs the `shoal` of `RELEASE`, or of the commit given as an indirect parameter."""
-    folder = tmp_path_factory.mktemp("released")
-    source = export(getattr(request, "param", RELEASE), folder)
-    python = ("env", f"PYTHONPATH={source}", sys.executable, "-P")
-    assert run(*python, "-c", "import shoal; print(shoal.__file__)", cwd=folder).stdout.startswith(str(source))
-    return (*python, "-m", "shoal")
+    return release_command(getattr(request, "param", RELEASE))
 
 
 @pytest.fixture
