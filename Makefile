@@ -4,6 +4,8 @@
 #               the other tests that CI runs: simulations, real processes, and the Python clients of Consul and Serf
 # make test-interop
 #               a short selection of the browser, dig and mixed-version tests; needs Chromium, dig and git
+# make test-programs
+#               a short selection with the real Consul, Prometheus and Traefik, which it fetches with apt and micromamba
 # make test-host
 #               the manual's commands on three systemd machines, from installation to purge; needs root and Debian
 # make test-long
@@ -46,8 +48,8 @@ PY_PEER := kinship==0.4.0
 # Always cache bytecode; otherwise every test worker and child process compiles its imports again.
 export PYTHONDONTWRITEBYTECODE =
 
-.PHONY: setup up test test-slow test-interop test-host test-long test-packages coverage style lint format docs
-.PHONY: pictures release python-clients clients go-api peers deb clean
+.PHONY: setup up test test-slow test-interop test-programs test-host test-long test-packages coverage style lint
+.PHONY: format docs pictures release python-clients clients go-api peers deb clean
 
 # $(call install,LOCK): install a lock file, with a progress line on a terminal.
 define install
@@ -119,7 +121,14 @@ INTEROP_TESTS := \
     tests/end_to_end/dashboard/test_services.py::test_reload_and_back_restore_the_view \
     tests/end_to_end/discovery/test_dns_clients.py::test_dig \
     tests/platforms/test_dependencies.py::test_wheel_works_with_the_newest_releases
-MIXED_VERSION_TESTS := tests/compatibility/test_mixed_status.py tests/compatibility/test_mixed_limits.py
+PREVIOUS_RELEASE := 625f3f83
+ROLLING_UPGRADE := tests/compatibility/test_upgrade_in_turn.py::test_members_stay_healthy_throughout_a_rolling_upgrade
+MIXED_VERSION_TESTS := \
+    "$(ROLLING_UPGRADE)[$(PREVIOUS_RELEASE)]" \
+    tests/compatibility/test_mixed_catalog.py \
+    tests/compatibility/test_mixed_limits.py \
+    tests/compatibility/test_mixed_status.py \
+    tests/compatibility/test_mixed_tls.py
 PYTEST_NO_SKIPS := $(PYTEST) -p tests.support.no_skips --durations 5
 
 test-interop: setup
@@ -127,12 +136,25 @@ test-interop: setup
 	@if [ ! -e .git ] || [ "$$(git rev-parse --is-shallow-repository)" = true ]; then \
 	    printf '\n*** WARNING: MIXED-VERSION TESTS NOT RUN. They need a clone with full git history. ***\n\n' >&2; \
 	else \
-	    $(PYTEST_NO_SKIPS) $(MIXED_VERSION_TESTS); \
+	    $(PYTEST_NO_SKIPS) -n $(FAST_WORKERS) --dist loadfile --no-loadscope-reorder $(MIXED_VERSION_TESTS); \
 	fi
 
+PROGRAM_TESTS := \
+    tests/end_to_end/consul/test_watchers.py::test_round_trip_is_estimated \
+    "tests/end_to_end/consul/test_watchers.py::test_consul_watch_makes_few_requests[-type=services]" \
+    tests/end_to_end/http_api/test_messaging_clients.py::test_consul_watch_gets_each_event_once \
+    tests/end_to_end/discovery/test_scrapers.py::test_prometheus_follows_service_changes \
+    "tests/end_to_end/discovery/test_traefik.py::test_route_follows_registrations[nomad-watch]" \
+    "tests/end_to_end/discovery/test_traefik.py::test_no_404_during_restarts_and_no_502_after_a_failure[consul-watch]"
+
+test-programs: setup
+	@sh tests/clients/fetch_programs.sh $(CLIENTS) consul prometheus traefik
+	$(PYTEST_NO_SKIPS) -n $(WORKERS) --dist loadfile $(PROGRAM_TESTS)
+
+# Upgrades from the last two releases. `make test-packages` adds the earlier ones.
 test-host: export SHOAL_PACKAGES = 1
 test-host: setup
-	$(PYTEST) --verbose --durations 5 tests/deploy/test_host_life.py
+	$(PYTEST) --verbose --durations 5 tests/deploy/test_host_life.py -k "not 0.2.0"
 
 test-long: export SHOAL_PACKAGES = 1
 test-long: export SHOAL_EXAMPLES ?= 3

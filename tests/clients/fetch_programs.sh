@@ -1,11 +1,15 @@
 #!/bin/sh
 # Fetch the third-party programs that Shoal is tested against, and link them into DIRECTORY/bin.
 #
-#     sh tests/clients/fetch_programs.sh DIRECTORY
+#     sh tests/clients/fetch_programs.sh DIRECTORY [PROGRAM...]
 #
 # Nothing is installed system-wide. A program with no package for this machine is reported and its tests are skipped.
+# If programs are named, only those are fetched, and a missing one is an error.
 set -u
-mkdir -p "$1/bin" && cd "$1" || exit 1
+directory=$1
+shift
+required=$*
+mkdir -p "$directory/bin" && cd "$directory" || exit 1
 
 # link PROGRAM FOLDER
 link() {
@@ -36,7 +40,8 @@ from_debian() {
     mkdir -p "$state/lists/partial" "$state/none"
     echo "deb $mirror $2 main" >"$state/sources.list"
     printf '%s "%s";\n' Dir::Etc::SourceList "$state/sources.list" Dir::Etc::SourceParts "$state/none" \
-        Dir::State::Lists "$state/lists" Dir::Cache "$state" APT::Sandbox::User "$(id -un)" >"$state/apt.conf"
+        Dir::State::Lists "$state/lists" Dir::Cache "$state" APT::Sandbox::User "$(id -un)" \
+        Acquire::Retries 3 >"$state/apt.conf"
     (cd "$state" && apt-get -qq -c apt.conf update && apt-get -qq -c apt.conf download "$1") &&
         dpkg -x "$state/$1"_*.deb "$1" && link "$1" "$1/usr/bin"
 }
@@ -57,8 +62,12 @@ from_debian_daemon() {
 
 # fetch SOURCE PROGRAM VERSION [PACKAGE]
 fetch() {
+    case " ${required:-$2} " in
+        *" $2 "*) ;;
+        *) return ;;
+    esac
     [ -x "bin/$2" ] || "from_$1" "$2" "$3" "${4:-}" ||
-        echo "$2: no package from $1 ($3) here; its tests will be skipped" >&2
+        echo "$2: no package from $1 ($3) here; its tests cannot run" >&2
 }
 
 fetch debian serf bookworm
@@ -74,4 +83,10 @@ fetch conda nomad 1.11.3
 fetch conda tofu 1.11.5 opentofu
 fetch conda_provider terraform-provider-consul 2.23.0
 fetch conda docker-compose 5.5.1
-echo "In $1/bin:" bin/* | sed 's, bin/, ,g'
+
+for program in $required; do
+    [ -x "bin/$program" ] && continue
+    echo "$program is required: fetching needs apt-get and micromamba, or put it in $directory/bin yourself" >&2
+    exit 1
+done
+echo "In $directory/bin:" bin/* | sed 's, bin/, ,g'

@@ -21,7 +21,8 @@ from tests.support.polling import hold_for
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 MANUAL = Manual()
-RELEASES = {"0.2.0": "602bdcf9", "0.3.0": "e2c9dfd5"}
+RELEASES = {"0.2.0": "602bdcf9", "0.3.0": "e2c9dfd5", "0.4.0": "625f3f83"}
+WITHOUT_CA = ("0.2.0", "0.3.0")
 CONFIG = "/etc/shoal/shoal.toml"
 GLOBAL_SERVER = "/etc/systemd/resolved.conf.d/shoal.conf"
 """Where the manual of 0.3.0 puts its recipe for systemd-resolved."""
@@ -48,16 +49,18 @@ def systemd(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def builds(systemd, tmp_path_factory):
+def builds(systemd, tmp_path_factory, request):
     """Build two packages at a time, this tree's first. A result raises the skip of a commit that git lacks."""
 
     def build_later(directory):
         return repack_as_later(build_current(directory), directory / "shoal_later.deb")
 
+    tests = [item for item in request.session.items if item.path == request.path]
+    selected = [test.callspec.params["version"] for test in tests if "released" in test.fixturenames]
     with ThreadPoolExecutor(max_workers=2) as pool:
         started = {"current": pool.submit(build_later, tmp_path_factory.mktemp("current"))}
-        for version, commit in RELEASES.items():
-            started[version] = pool.submit(build_release, commit, tmp_path_factory.mktemp("release"))
+        for version in dict.fromkeys(selected):
+            started[version] = pool.submit(build_release, RELEASES[version], tmp_path_factory.mktemp("release"))
     return started
 
 
@@ -122,7 +125,27 @@ def test_hosts_without_the_package_restore_and_leave(package, hosts):
     hosts.check_clients(*ADDRESSES)
 
 
-@pytest.mark.parametrize("version", RELEASES)
+@pytest.mark.parametrize("version", [version for version in RELEASES if version not in WITHOUT_CA])
+def test_unattended_upgrade_keeps_the_ca_and_fails_no_lookup(version, released, package, hosts):
+    manual = Manual(RELEASES[version])
+    for address in ADDRESSES:
+        hosts.install(address, released, manual)
+    set_up_cluster(hosts, manual)
+    ids = hosts.ids()
+
+    for address in ADDRESSES:
+        upgrade(hosts, address, package)
+        hosts.wait_for_instances()
+        check_options(hosts)
+    reboot(hosts, N3)
+    assert hosts.ids() == ids
+    check_options(hosts)
+
+    hosts.follow(N3, MANUAL, "Remove a host")
+    check_purged(hosts, N3)
+
+
+@pytest.mark.parametrize("version", WITHOUT_CA)
 def test_unattended_upgrade_keeps_the_settings(version, released, package, hosts):
     """The first host's shoal.toml is from `shoal init`, the second's is edited, and the third's is untouched.
 
@@ -162,13 +185,13 @@ def test_unattended_upgrade_keeps_the_settings(version, released, package, hosts
 # --- setting up ---
 
 
-def set_up_cluster(hosts):
-    hosts.form_cluster(MANUAL)
+def set_up_cluster(hosts, manual=MANUAL):
+    hosts.form_cluster(manual)
     for address in ADDRESSES:
-        hosts.follow(address, MANUAL, "Restarts without downtime")
-    hosts.register_service(MANUAL)
+        hosts.follow(address, manual, "Restarts without downtime")
+    hosts.register_service(manual)
     for address in ADDRESSES:
-        hosts.type(address, "shoal wait --service web\n", *MANUAL.blocks(DNS, "systemd-resolved"))
+        hosts.type(address, "shoal wait --service web\n", *manual.blocks(DNS, "systemd-resolved"))
     hosts.start_clients()
     check_options(hosts)
 
