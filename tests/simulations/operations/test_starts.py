@@ -263,14 +263,16 @@ async def test_failure_is_no_event_again_if_the_observer_dies_a_second_later(clu
     n1, _, n3 = cluster.machines
 
     def failures():
-        events = MemberFeed(n1.node.facade, coalesce=False, from_start=True).poll(flush=True)
+        events = feed.poll()
         return [member.name for event in events if event.kind == "member-failed" for member in event.members]
 
+    feed = MemberFeed(n1.node.facade, coalesce=False)
     await trio.sleep(20)
     await getattr(n3, failure)()
     await cluster.until(lambda: failures() == ["n3"])
     await trio.sleep(0.9)
     await n1.crash()
     await n1.start()
+    feed = MemberFeed(n1.node.facade, coalesce=False, from_start=True)
     await trio.sleep(30)
     assert (n1.statuses()["n3"], failures()) == ("failed", [])
