@@ -167,14 +167,14 @@ async def test_standalone_node_serves_cluster_reads(start, seeds):
 
 
 @pytest.mark.slow
-async def test_left_node_serves_reads_alone_and_syncs_when_it_returns(start):
+async def test_left_node_doubts_at_its_next_start_and_syncs_when_it_returns(start):
     async with start("b") as b:
         await b.offer()
         async with start("a", "b") as a:
             await a.node.completeness.require_readable()
             await a.node.leave(stay=True)
         async with start("a") as a:
-            assert a.node.completeness.is_readable
+            assert a.node.completeness.is_partial
             await a.node.join([str(b.node.address)])
             assert len(await list_instances(Facade(a.node), "web")) == 1
 
