@@ -60,3 +60,15 @@ DURABLE_S = 5
 """A crash may lose what the node learned within this time."""
 STATUS_CACHE_S = 5
 """The other members' reports in a status may be this old."""
+
+WARNING_SHARE = 0.8
+"""Status warns once the catalog is this full."""
+MEMBER_ENTRIES = 9
+"""Catalog entries for a member's three services, its check, and what a node publishes about itself."""
+DEPLOY_ENTRIES = 7
+"""The same for a deploy's broken instance, its large values, and the instance that is being replaced."""
+
+
+def entries_max(deployed_count: int) -> int:
+    """Return how much of the catalog's limit a member with this many deployed instances may use."""
+    return MEMBER_ENTRIES + (deployed_count + DEPLOY_ENTRIES if deployed_count else 0)

@@ -39,7 +39,7 @@ class Cluster:
     ) -> None:
         self.links = network.links
         self.machines: list[Machine] = []
-        key_file = directory / "cluster.key"
+        self.key_file = key_file = directory / "cluster.key"
         write_new_file(key_file, encode_key_file(Keyring.generate(unix_ms(), rng.randbytes)), 0o600)
         self._settings = {"key_file": key_file, **settings}
         self._new_machine = partial(Machine, network=network, nursery=nursery, directory=directory)

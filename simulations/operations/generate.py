@@ -5,9 +5,12 @@ from dataclasses import replace
 from random import Random
 
 from shoal.simulations.operations.bounds import PROFILES, REAP, RECOVERY
-from shoal.simulations.operations.history import NAMELESS, NODES_MAX, History, Operation, Step
+from shoal.simulations.operations.episodes import add_episodes
+from shoal.simulations.operations.history import EPISODE_OPERATIONS, NAMELESS, NODES_MAX, History, Operation, Step
 from shoal.simulations.shrink import SHORTEST_S, without_parts
 
+RANDOM_WALK_EVERY = 4
+"""Every fourth seed takes independent random steps. The others consist of episodes."""
 SIZES = (1, 2, 2, 2, 3, 3, 3, 3, 4, 4, 4, 5, 5, 6, 7, 8)
 """Small clusters have the most special cases."""
 OPERATION_COUNTS = (4, 12)
@@ -44,9 +47,14 @@ _NETWORK_FAULTS = (Operation.CUT, Operation.SPLIT, Operation.BLOCK_TCP, Operatio
 
 
 def generate(seed: int) -> History:
-    """Return a seed's history. Nothing makes a fault end before the next one, or at all."""
+    """Return a seed's history."""
     rng = Random(f"history {seed}")
     history = _choose_cluster(rng)
+    return add_episodes(history, rng) if seed % RANDOM_WALK_EVERY else _add_random_walk(history, rng)
+
+
+def _add_random_walk(history: History, rng: Random) -> History:
+    """Nothing makes a fault end before the next one, or at all."""
     sketch = _Sketch(history.nodes)
     steps: list[Step] = []
     if history.nodes <= LONG_UPTIME_NODES_MAX and rng.random() < LONG_UPTIME_SHARE:
@@ -138,7 +146,7 @@ class _Sketch:
             return self._count < NODES_MAX
         if operation is Operation.FORCE_LEAVE:
             return len(self._running) < self._count or bool(self._faulty)
-        return operation is not Operation.WAIT and bool(self._targets(operation))
+        return operation not in (Operation.WAIT, *EPISODE_OPERATIONS) and bool(self._targets(operation))
 
     def _apply(self, operation: Operation, names: set[str]) -> None:
         if operation is Operation.ADD:
@@ -185,17 +193,20 @@ def plainer_cluster(history: History) -> Iterator[History]:
         replace(history, is_skewed=False),
         replace(history, host_timeout_s=None),
         replace(history, restart_grace_s=None),
+        replace(history, catalog_limit=None),
     )
     yield from (one for one in plainer if one != history)
 
 
 def smaller_steps(history: History) -> Iterator[History]:
-    """Apply a step to fewer machines, or halve a wait."""
+    """Apply a step to fewer machines, or halve a wait or an amount."""
     for index, step in enumerate(history.steps):
         least = 2 if step.operation is Operation.CUT else 1
         smaller = [replace(step, names=names) for names in without_parts(step.names) if len(names) >= least]
         if step.seconds >= 2 * SHORTEST_S:
             smaller.append(replace(step, seconds=round(step.seconds / 2, 1)))
+        if step.amount > 1:
+            smaller.append(replace(step, amount=step.amount // 2))
         for one in smaller:
             yield replace(history, steps=(*history.steps[:index], one, *history.steps[index + 1 :]))
 

@@ -9,6 +9,7 @@ The first part gives the profile, the initial number of nodes, and any of these 
     skewed             The machines' wall clocks differ by seconds to a day.
     host-timeout=60    `--host-timeout` on all nodes, in seconds.
     restart-grace=30   Likewise.
+    catalog-limit=90   The catalog holds this many entries.
 
 A step acts on all its machines at once. It skips those that it does not apply to, so any part of a history is valid.
 """
@@ -24,9 +25,10 @@ from shoal.simulations.operations.bounds import PROFILES, REAP, Timeouts
 NODES_MAX = 8
 WAIT_MAX_S = 86_400
 TIMEOUT_MAX_S = 600
+CATALOG_LIMIT_MAX = 9_999
 SHARED_SEED_COUNT = 3
 _SWITCHES = {"seeded": "is_seeded", "shared-seeds": "shares_seeds", "skewed": "is_skewed"}
-_TIMEOUTS = {"host-timeout": "host_timeout_s", "restart-grace": "restart_grace_s"}
+_NUMBERS = {"host-timeout": "host_timeout_s", "restart-grace": "restart_grace_s", "catalog-limit": "catalog_limit"}
 """Each option's field of `History`."""
 
 
@@ -59,10 +61,21 @@ class Operation(StrEnum):
     FAIL_CHECK = "fail-check"
     PASS_CHECK = "pass-check"
     TAG = "tag"
+    DEPLOY = "deploy"
+    REDEPLOY = "redeploy"
+    UNDEPLOY = "undeploy"
+    ENLARGE = "enlarge"
+    DROP = "drop"
+    ROTATE_KEY = "rotate-key"
+    TRY_OLD_KEY = "try-old-key"
     WAIT = "wait"
 
 
-NAMELESS = (Operation.ADD, Operation.COLD_START, Operation.WAIT)
+NAMELESS = (Operation.ADD, Operation.COLD_START, Operation.DROP, Operation.TRY_OLD_KEY, Operation.WAIT)
+AMOUNTS_MAX = {Operation.DEPLOY: 200, Operation.REDEPLOY: 200, Operation.DROP: 10}
+"""Instances on each machine, or percent of all packets. With more loss, false verdicts would be legitimate."""
+EPISODE_OPERATIONS = (*AMOUNTS_MAX, Operation.UNDEPLOY, Operation.ENLARGE, Operation.ROTATE_KEY, Operation.TRY_OLD_KEY)
+"""Only episodes generate these, and only the simulation runs them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,9 +85,13 @@ class Step:
     operation: Operation
     names: tuple[str, ...] = ()
     seconds: float = 0.0
+    amount: int = 0
 
     def __str__(self) -> str:
-        return f"wait {self.seconds:g}" if self.operation is Operation.WAIT else " ".join((self.operation, *self.names))
+        if self.operation is Operation.WAIT:
+            return f"wait {self.seconds:g}"
+        head = f"{self.operation} {self.amount}" if self.amount else self.operation
+        return " ".join((head, *self.names))
 
     @classmethod
     def parse(cls, text: str) -> Self:
@@ -88,14 +105,18 @@ class Step:
             if not re.fullmatch(r"\d+(\.\d+)?", " ".join(names)) or float(names[0]) > WAIT_MAX_S:
                 raise InvalidRequest(f"wait takes up to {WAIT_MAX_S} seconds, as in `wait 2.5`")
             return cls(operation, seconds=float(names[0]))
+        amount = 0
+        if operation in AMOUNTS_MAX:
+            amount = _parse_number(word, names.pop(0) if names else "", AMOUNTS_MAX[operation])
         if operation in NAMELESS and names:
             raise InvalidRequest(f"{operation} takes no machines")
         lacks_names = not names and operation not in (*NAMELESS, Operation.HEAL)
         if lacks_names or not all(re.fullmatch(f"n[1-{NODES_MAX}]", name) for name in names):
-            raise InvalidRequest(f"{operation} takes machines from n1 to n{NODES_MAX}, as in `{operation} n1 n2`")
+            example = cls(operation, ("n1", "n2"), amount=amount)
+            raise InvalidRequest(f"{operation} takes machines from n1 to n{NODES_MAX}, as in `{example}`")
         if operation is Operation.CUT and not set(names[1:]) - {names[0]}:
             raise InvalidRequest("cut takes both ends of a link, as in `cut n1 n2`: use `split n1` to unplug a machine")
-        return cls(operation, tuple(dict.fromkeys(names)))
+        return cls(operation, tuple(dict.fromkeys(names)), amount=amount)
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +131,7 @@ class History:
     is_skewed: bool = False
     host_timeout_s: int | None = None
     restart_grace_s: int | None = None
+    catalog_limit: int | None = None
 
     @property
     def timeouts(self) -> Timeouts:
@@ -137,8 +159,8 @@ class History:
 
     def __str__(self) -> str:
         switches = [word for word, name in _SWITCHES.items() if getattr(self, name)]
-        timeouts = [f"{word}={getattr(self, name)}" for word, name in _TIMEOUTS.items() if getattr(self, name)]
-        head = " ".join((self.profile, str(self.nodes), *switches, *timeouts))
+        numbers = [f"{word}={getattr(self, name)}" for word, name in _NUMBERS.items() if getattr(self, name)]
+        head = " ".join((self.profile, str(self.nodes), *switches, *numbers))
         return "; ".join((head, *map(str, self.steps)))
 
     @classmethod
@@ -158,9 +180,14 @@ def _parse_option(text: str) -> tuple[str, Any]:
     """Return a field of `History` and its value."""
     if text in _SWITCHES:
         return _SWITCHES[text], True
-    word, _, seconds = text.partition("=")
-    if word not in _TIMEOUTS:
-        raise InvalidRequest(f"unknown option {text!r}: use one of {', '.join((*_SWITCHES, *_TIMEOUTS))}")
-    if not re.fullmatch(r"[1-9]\d{0,2}", seconds) or int(seconds) > TIMEOUT_MAX_S:
-        raise InvalidRequest(f"{word} takes 1 to {TIMEOUT_MAX_S} whole seconds, as in `{word}=30`")
-    return _TIMEOUTS[word], int(seconds)
+    word, _, number = text.partition("=")
+    if word not in _NUMBERS:
+        raise InvalidRequest(f"unknown option {text!r}: use one of {', '.join((*_SWITCHES, *_NUMBERS))}")
+    most = CATALOG_LIMIT_MAX if word == "catalog-limit" else TIMEOUT_MAX_S
+    return _NUMBERS[word], _parse_number(word, number, most)
+
+
+def _parse_number(word: str, text: str, most: int) -> int:
+    if not re.fullmatch(r"[1-9]\d{0,3}", text) or int(text) > most:
+        raise InvalidRequest(f"{word} takes a whole number from 1 to {most}, not {text!r}")
+    return int(text)

@@ -138,6 +138,8 @@ class Ledger:
 
     def _audience(self, member: Member) -> list[Observer]:
         """Return the nodes that are sure to receive what a member gossips now."""
+        if self.truth.is_lossy:
+            return []
         speaker = self.nodes[member]
 
         def is_in_touch(one: Observer, other: Observer) -> bool:

@@ -23,6 +23,8 @@ class Links:
     """The network faults in force. Machines are given by name."""
 
     def __init__(self) -> None:
+        self.loss = 0.0
+        """The share of all packets that is lost at random. TCP retransmits them."""
         self._faults: list[_Fault] = []
 
     def unplug(self, name: str) -> None:
@@ -42,7 +44,9 @@ class Links:
         self._faults.append(_Fault(frozenset({name}), None, transport))
 
     def heal(self, *names: str) -> None:
-        """End the faults that name any of these machines. Without names, end all faults."""
+        """End the faults that name any of these machines. Without names, end all faults and the packet loss."""
+        if not names:
+            self.loss = 0.0
         self._faults = [fault for fault in self._faults if names and {*fault.side, fault.other}.isdisjoint(names)]
 
     def passes(self, one: str, other: str, transport: Transport) -> bool:

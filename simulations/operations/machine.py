@@ -27,7 +27,12 @@ from shoal.simulations.operations.network import Interface, Network
 SHARED_SERVICE = "web"
 CHANGING_SERVICE = "app"
 """The service that histories register, deregister and fail the check of."""
+DEPLOYED_SERVICE = "api"
+"""The service of which histories deploy many instances."""
+WATCHED_SERVICES = (SHARED_SERVICE, DEPLOYED_SERVICE)
 SERVICE_PORT = 8080
+CHECK_TTL = "720h"
+"""No history is long enough for it to expire."""
 START_S = 0.2
 """How long a process takes to start."""
 

@@ -49,6 +49,8 @@ class Network:
 
     def route(self, source: Interface, address: str, transport: Transport) -> Interface | None:
         """Return the interface that a packet would reach now, or None if it would be lost."""
+        if self.links.loss and self._rng.random() < self.links.loss:
+            return None
         if source.is_up and address.startswith(SUBNET):
             for target in self.interfaces:
                 if target.is_up and address in target.addresses:

@@ -5,8 +5,10 @@ from dataclasses import dataclass, field
 from math import inf
 
 from shoal.simulations.operations import bounds
+from shoal.simulations.operations.answers import Answers
+from shoal.simulations.operations.machine import DEPLOYED_SERVICE
 from shoal.simulations.operations.truth import Member, Paths, State, Truth
-from shoal.simulations.operations.view import LIVE, View
+from shoal.simulations.operations.view import LIVE, Answer, View
 
 
 @dataclass(slots=True)
@@ -58,6 +60,12 @@ class Run:
     """The members whose stop or leave it must have heard of."""
     forced: set[Member] = field(default_factory=set)
     """The members whose force-leave must reach it, unless another operation interferes."""
+    answers: dict[tuple[str, Member], Answers] = field(default_factory=dict)
+    """By service and owner."""
+    watched: dict[str, Answer] = field(default_factory=dict)
+    """The latest answer that the watcher of each service got."""
+    full_at: float = -inf
+    """When the instances of its live members may last have exceeded the catalog's limit."""
 
 
 class Observer:
@@ -74,6 +82,10 @@ class Observer:
         """The members whose timeouts have passed, and that it has not seen alive since."""
         self.may_see_left: set[Member] = set()
         """The same for members that left, were forced to leave, or were replaced."""
+        self.left_behind: set[Member] = set()
+        """The members that were live when it left, until it has rejoined or stopped doubting."""
+        self.reaped_at: dict[Member, float] = {}
+        """Since when it has neither listed nor missed each former member."""
         self.has_had_peer = False
         self.was_in_cluster = False
         self.failure_counts: Counter[str] = Counter()
@@ -99,6 +111,12 @@ class Observer:
         missing = self.view.missing if self.view else {}
         remembered = [one for one in self.others if one.id in missing and one not in self.run.listed]
         return [*self.run.live_since, *remembered]
+
+    def catalog_use(self) -> tuple[float, float]:
+        """Return the least and the greatest share of the catalog's limit that its live members may need."""
+        limit = self._truth.catalog_limit or inf
+        counts = [len(member.instances[DEPLOYED_SERVICE]) for member in (self.member, *self.run.live_since)]
+        return sum(counts) / limit, sum(map(bounds.entries_max, counts)) / limit
 
     # --- time passes ----------------------------------------------------------------------------
 
@@ -209,6 +227,14 @@ class Observer:
             is_reaped = member not in statuses and member.id not in view.missing
             if is_reaped or statuses.get(member) == "left":
                 self.known.pop(member, None)
+            if is_reaped and member in run.listed:
+                self.reaped_at.setdefault(member, now)
+        for member in statuses:
+            self.reaped_at.pop(member, None)
+        if live or run.complete_at > 0:
+            self.left_behind = set()
+        if self.catalog_use()[1] > 1:
+            run.full_at = now
         if live or not view.is_partial:
             self.member.has_joined = self.was_in_cluster = True
         self.has_had_peer |= bool(live)
@@ -248,6 +274,7 @@ class Observer:
 
     def on_leave(self) -> None:
         """Forget the cluster."""
+        self.left_behind |= self.run.live_since.keys()
         self.known.clear()
         self.member.contacts.clear()
         self.member.has_joined = self.has_had_peer = False

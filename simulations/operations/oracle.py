@@ -13,6 +13,10 @@ A violation is named after its promise, and the way in which that was broken:
     restart      A member that announced a restart stays listed.
     changes      A change to a service, a check or a tag reaches everyone.
     left         Exactly the members that left, or were forced to, are listed as left.
+    catalog      No live instance gives way to deleted ones or to departed members, and nothing deleted comes back.
+    rejected     A new node that its seeds reject starts no cluster, but serves its own services.
+    rejoin       A node that left and is started again doubts until it has rejoined, or for 45 probe intervals.
+    returning    A returning member's instances count only once they are current.
     true-status  Status is healthy only when the cluster is, and always when it is.
 """
 
@@ -23,18 +27,16 @@ from math import inf
 from typing import Any
 
 from shoal.simulations.operations import bounds
+from shoal.simulations.operations.answers import Answers, Breaches, show
 from shoal.simulations.operations.ledger import Ledger
-from shoal.simulations.operations.machine import CHANGING_SERVICE, SHARED_SERVICE
+from shoal.simulations.operations.machine import CHANGING_SERVICE, DEPLOYED_SERVICE, SHARED_SERVICE
 from shoal.simulations.operations.observer import Observer
 from shoal.simulations.operations.truth import Member
-from shoal.simulations.operations.view import LIVE, View
+from shoal.simulations.operations.view import LIVE, Answer, View
 from shoal.simulations.result import Violation
 
 FAILURES_OF_FLAPPING = 2
 """A member that went down this often may be reported as flapping after it has recovered."""
-
-Breaches = Iterator[tuple[str, str]]
-"""Rules, each with what was observed."""
 
 
 class Oracle:
@@ -74,6 +76,9 @@ class Oracle:
             self._announced_restart_stays_listed,
             self._changes_reach_everyone,
             self._failed_and_left_differ,
+            self._watchers_are_current,
+            self._deploys_reach_everyone,
+            self._node_that_left_doubts,
         )
         for member, view in views.items():
             node = self._ledger.nodes[member]
@@ -144,9 +149,15 @@ class Oracle:
         state = f"live: {_names(node.run.live_since)}; missing: {_join(view.missing.values())}"
         if view.is_isolated and not may_be_isolated:
             yield "isolation/false", f"the node is isolated, but has not lost all of two or more peers ({state})"
+        for member, at in node.reaped_at.items():
+            if member.id in view.missing and self._truth.now > self._after(at, bounds.DOUBT):
+                yield "doubt/reaped", f"{member.name} is missing, although it was reaped at {at:.1f} s"
         if not view.is_partial or may_be_isolated or self._waits_for_seeds(node):
             return
         deadlines = {"its start": node.member.started_at + bounds.NEW_NODE_S}
+        deadlines["a full catalog"] = self._after(node.run.full_at, bounds.RECOVERY)
+        if node.left_behind:
+            deadlines["its leave"] = self._after(node.member.started_at, bounds.DOUBT + bounds.LATE)
         if losses.doubted:
             deadlines[f"the loss of {_names(losses.doubted)}"] = losses.may_doubt_until
         for member in node.awaited:
@@ -167,7 +178,8 @@ class Oracle:
         run = node.run
         if member in run.live_since:
             news_at = max(member.changed_at, run.live_since[member], run.reachable_since.get(member, 0))
-            has_all_facts = run.complete_at > self._after(news_at, bounds.SPREAD) and not _find_stale(view, member)
+            is_stale = _find_stale(view, member) or _find_stale_instances(view, member)
+            has_all_facts = run.complete_at > self._after(news_at, bounds.SPREAD) and not is_stale
             has_unclear_path = member in node.paths.connected - node.paths.reachable
             if has_all_facts and not has_unclear_path:
                 return -inf
@@ -209,6 +221,58 @@ class Oracle:
             yield "one-story/partial", f"the front ends disagree on whether the view is partial: {view.doubts}"
         if state != "partial" and not view.is_ready:
             yield "one-story/ready", f"/readyz fails, although the view is {state}"
+
+    # --- deploys and autoscaling ----------------------------------------------------------------
+
+    def check_watched(self, member: Member, answer: Answer) -> None:
+        """Check an answer as soon as a node's watcher gets it."""
+        node = self._ledger.nodes[member]
+        node.run.watched[answer.service] = answer
+        self.counts["answers to watchers"] += 1
+        self.report(member, self._answer_is_right(node, answer))
+
+    def _answer_is_right(self, node: Observer, answer: Answer) -> Breaches:
+        for owner in self._truth.members:
+            answers = node.run.answers.setdefault((answer.service, owner), Answers(owner, self._truth))
+            yield from answers.check(answer)
+
+    def _watchers_are_current(self, node: Observer, view: View) -> Breaches:
+        if len(set(view.deployed.values())) > 1:
+            yield "one-story/deployed", f"{_join(view.deployed)} disagree on the instances of {DEPLOYED_SERVICE}"
+        for service, answer in view.answers.items():
+            yield from self._answer_is_right(node, answer)
+            watched = node.run.watched.get(service)
+            is_error = answer.is_partial and not answer.instances
+            if not is_error and (watched is None or watched.instances != answer.instances):
+                yield "one-story/watcher", f"the watcher of {service} has not been given the current instances"
+
+    def _deploys_reach_everyone(self, node: Observer, view: View) -> Breaches:
+        if self._admits_overflow(node, view):
+            return
+        for member in (node.member, *node.run.live_since):
+            own_deadline = member.started_at + bounds.RESTARTED_NODE_S
+            deadline = own_deadline if member is node.member else self._must_know_by(node, member)
+            if (stale := _find_stale_instances(view, member)) and self._is_overdue(deadline):
+                yield "changes/deploy", f"{stale}; {member.name} last started or changed at {member.changed_at:.1f} s"
+
+    def _admits_overflow(self, node: Observer, view: View) -> bool:
+        return view.is_partial and self._truth.now <= self._after(node.run.full_at, bounds.RECOVERY)
+
+    def _node_that_left_doubts(self, node: Observer, view: View) -> Breaches:
+        if node.left_behind and self._truth.now < self._after(node.member.started_at, bounds.DOUBT - bounds.EARLY):
+            self.counts["views that must doubt after a leave"] += 1
+            if denied := [one for one in node.left_behind if one.has_process and view.denying(one.service)]:
+                yield "rejoin/denied", f"the services of {_names(denied)} are denied before the node has rejoined"
+
+    def check_rejected(self, member: Member, view: View, status: Any) -> None:
+        """Check a new node that is one of its own seeds, and whose key the others have rejected for a while."""
+        self.counts["views of a rejected node"] += 1
+        if view.is_ready or any(map(view.denying, view.lookups)):
+            self.report(member, [("rejected/cluster", "the node is ready or denies services, with a retired key")])
+        if not view.serves(member.service):
+            self.report(member, [("rejected/own", "the node does not serve its own service")])
+        if "key" not in str(status["findings"]):
+            self.report(member, [("rejected/status", "status does not name the key")])
 
     # --- the other properties -------------------------------------------------------------------
 
@@ -266,6 +330,9 @@ class Oracle:
 
     def _changes_reach_everyone(self, node: Observer, view: View) -> Breaches:
         run = node.run
+        if self._admits_overflow(node, view):
+            run.up_to_date.clear()
+            return
         for member in (node.member, *(one for one in run.live_since if one in node.paths.connected)):
             if not (stale := _find_stale(view, member)):
                 run.up_to_date.add(member)
@@ -292,7 +359,8 @@ class Oracle:
 
     def check_journal(self, member: Member, entries: list[Any]) -> None:
         """Check the member events that a node has recorded since the cluster recovered from the last operation."""
-        self.report(member, self._relays_prevent_suspicion(self._ledger.nodes[member], entries))
+        if not self._truth.is_lossy:
+            self.report(member, self._relays_prevent_suspicion(self._ledger.nodes[member], entries))
 
     def _relays_prevent_suspicion(self, node: Observer, entries: list[Any]) -> Breaches:
         truth, group = self._truth, {node.member, *node.paths.connected}
@@ -339,6 +407,8 @@ class Oracle:
                 return f"the link between {one.name} and {other.name} is blocked"
         if node.member.check == "critical":
             return f"the check of {CHANGING_SERVICE} is critical"
+        if node.catalog_use()[0] >= bounds.WARNING_SHARE:
+            return "the catalog is nearly full"
         return ""
 
     def _has_converged(self, node: Observer, asked_at: float) -> bool:
@@ -359,7 +429,9 @@ class Oracle:
             case "clock-skew":
                 return self._is_skewed
             case "service-down" | "service-degraded":
-                return any(member.check == "critical" for member in members)
+                return any(member.check == "critical" or member.instances[DEPLOYED_SERVICE] for member in members)
+            case "catalog-full":
+                return node.catalog_use()[1] >= bounds.WARNING_SHARE
             case "member-flapping":
                 crashes = Counter({member.name: member.crash_count for member in members})
                 counts = crashes | node.failure_counts
@@ -377,6 +449,15 @@ def _find_stale(view: View, member: Member) -> str:
         if (member.host in (found or ())) != is_passing:
             return f"{service} has {_show(found)}, and should {'include' if is_passing else 'lack'} {member.host}"
     return ""
+
+
+def _find_stale_instances(view: View, member: Member) -> str:
+    """Describe how a view differs from what a listed member has deployed, if it does."""
+    listed = view.answers[DEPLOYED_SERVICE].of(member.id) if view.answers else frozenset()
+    registered = member.instances[DEPLOYED_SERVICE].keys()
+    if lacking := registered - listed:
+        return f"{DEPLOYED_SERVICE} lacks {show(lacking)}"
+    return f"{DEPLOYED_SERVICE} still has {show(surplus)}" if (surplus := listed - registered) else ""
 
 
 def _find_shown_problem(view: View) -> str:

@@ -1,7 +1,7 @@
 """Lets a history run on real agents in network namespaces. Needs root, ip and nft.
 
-The oracle is the same as in the simulation, without embedding. A real node keeps changing while it is being read, so a
-view counts only once two reads in a row agree.
+The oracle is the same as in the simulation, without embedding and watchers. A real node keeps changing while it is
+being read, so a view counts only once two reads in a row agree.
 """
 
 import json
@@ -20,7 +20,7 @@ import trio
 
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.simulations.operations.front_ends import DnsReply, HttpReply, decode_reply, encode_question
-from shoal.simulations.operations.history import NODES_MAX, SHARED_SEED_COUNT, History, Operation
+from shoal.simulations.operations.history import EPISODE_OPERATIONS, NODES_MAX, SHARED_SEED_COUNT, History, Operation
 from shoal.simulations.operations.links import TRANSPORTS, Links
 from shoal.simulations.operations.machine import SERVICE_PORT, SHARED_SERVICE, Seed, own_service
 from shoal.simulations.operations.runner import Runner
@@ -38,9 +38,10 @@ READS_MAX = 20
 
 
 def run_on_agents(history: History, directory: Path) -> Runner:
-    """Run a history in real time, and return the finished run. It can have neither skewed clocks nor a sidecar."""
-    if history.is_skewed or any(step.operation is Operation.SIDECAR for step in history.steps):
-        raise ValueError("skewed clocks and sidecars exist only in the simulation")
+    """Run a history in real time, and return the finished run. Raises `ValueError` if it needs the simulation."""
+    simulated = (Operation.SIDECAR, *EPISODE_OPERATIONS)
+    if history.is_skewed or history.catalog_limit or any(step.operation in simulated for step in history.steps):
+        raise ValueError(f"these exist only in the simulation: skewed, catalog-limit, {', '.join(simulated)}")
 
     async def main(site: RealSite) -> Runner:
         runner = Runner(history, site)

@@ -1,22 +1,31 @@
 """Performs a history on machines, keeps the truth up to date, and shows the oracle what the nodes say."""
 
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from hashlib import blake2b
 from http import HTTPStatus
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 import trio
 
 from shoal.simulations.operations import bounds
+from shoal.simulations.operations.deploys import Deploys
 from shoal.simulations.operations.front_ends import HttpReply
 from shoal.simulations.operations.history import NODES_MAX, SHARED_SEED_COUNT, History, Operation, Step
 from shoal.simulations.operations.ledger import Ledger
 from shoal.simulations.operations.links import Links
-from shoal.simulations.operations.machine import CHANGING_SERVICE, SERVICE_PORT, SHARED_SERVICE, Seed
+from shoal.simulations.operations.machine import (
+    CHANGING_SERVICE,
+    CHECK_TTL,
+    SERVICE_PORT,
+    SHARED_SERVICE,
+    WATCHED_SERVICES,
+    Seed,
+)
 from shoal.simulations.operations.oracle import Oracle
 from shoal.simulations.operations.truth import Member, State, Truth
-from shoal.simulations.operations.view import TAG, View
+from shoal.simulations.operations.view import TAG, Answer, View
 from shoal.simulations.result import Moment
 
 FIRST_SAMPLE_S = 0.2
@@ -30,8 +39,6 @@ STATUS_WAIT_INTERVALS = 5
 ENDING_INTERVALS_MAX = 400
 """More than any chain of the oracle's deadlines."""
 BOOT_S = 3.0
-CHECK_TTL = "720h"
-"""No history is long enough for it to expire."""
 
 
 class _Address(NamedTuple):
@@ -75,14 +82,32 @@ class Site(Protocol):
         """Read the views of the nodes that still run. Unless `is_thorough`, one that seems unchanged may be reused."""
 
 
+@runtime_checkable
+class SimulatedSite(Site, Protocol):
+    """What only the simulation offers."""
+
+    def distribute_key(self, name: str) -> None:
+        """Copy a node's key file to all machines, present and future, for their next start."""
+
+    def give_key(self, name: str, *, is_retired: bool) -> None:
+        """Give a machine the cluster's first key file, or the latest."""
+
+    async def watch(self, name: str, service: str, on_answer: Callable[[Answer], None]) -> None:
+        """Block on a service at a node's current process, and pass on every answer."""
+
+
 class Runner:
     """One run of a history. Afterward, `oracle` has the violations and `timeline` has the steps and the views."""
 
     def __init__(self, history: History, site: Site) -> None:
         self._history = history
         self._site = site
-        self._truth = Truth(history.timeouts, site.links)
+        self._truth = Truth(history.timeouts, site.links, history.catalog_limit)
         self._ledger = Ledger(self._truth)
+        self._deploys = Deploys(self._truth, self._change)
+        self._watchers: trio.Nursery
+        self._key_issuer: Member | None = None
+        """The member that last rotated the key."""
         self._machines: dict[str, Operable] = {}
         self._shared_seeds: list[Seed] = []
         self._began = trio.current_time()
@@ -103,6 +128,11 @@ class Runner:
 
     async def run(self, until_rule: str = "") -> None:
         """Form the cluster, perform the steps, and let it settle. A violation of `until_rule` ends the run early."""
+        async with trio.open_nursery() as self._watchers:
+            await self._run(until_rule)
+            self._watchers.cancel_scope.cancel()
+
+    async def _run(self, until_rule: str) -> None:
         truth = self._truth
         if self._history.shares_seeds:
             self._shared_seeds = [_Address(self._create().address) for _ in range(SHARED_SEED_COUNT)]
@@ -128,6 +158,11 @@ class Runner:
 
     def _advance(self) -> None:
         self._ledger.advance(trio.current_time() - self._began)
+
+    def _on_answer(self, member: Member, answer: Answer) -> None:
+        if member.state is State.RUNNING:
+            self._truth.now = trio.current_time() - self._began
+            self.oracle.check_watched(member, answer)
 
     async def _wait(self, seconds: float) -> None:
         await self._watch(seconds)
@@ -214,6 +249,10 @@ class Runner:
             Operation.FAIL_CHECK: (partial(self._set_check, status="critical"),),
             Operation.PASS_CHECK: (partial(self._set_check, status="passing"),),
             Operation.TAG: (self._tag,),
+            Operation.DEPLOY: (partial(self._deploys.deploy, size=step.amount, reuses_ids=False),),
+            Operation.REDEPLOY: (partial(self._deploys.deploy, size=step.amount, reuses_ids=True),),
+            Operation.UNDEPLOY: (partial(self._deploys.deploy, size=0, reuses_ids=True),),
+            Operation.ENLARGE: (self._deploys.enlarge,),
         }
         if operation in actions:
             for action in actions[operation]:
@@ -221,6 +260,11 @@ class Runner:
                 self._advance()
         elif operation is Operation.ADD:
             await self._add()
+        elif operation is Operation.ROTATE_KEY:
+            for member in members:
+                await self._rotate_key(member)
+        elif operation is Operation.TRY_OLD_KEY:
+            await self._try_old_key()
         else:
             self._change_links(step)
         self._advance()
@@ -235,6 +279,8 @@ class Runner:
                 links.split(*step.names)
             case Operation.HEAL:
                 links.heal(*step.names)
+            case Operation.DROP:
+                links.loss = step.amount / 100
             case Operation.CUT:
                 for name in step.names[1:]:
                     links.cut(step.names[0], name)
@@ -249,11 +295,16 @@ class Runner:
         return machine
 
     async def _add(self) -> None:
-        if (count := len(self._truth.current)) < NODES_MAX:
-            name = f"n{count + 1}"
-            machine = self._machines.get(name) or self._create()
-            self._ledger.add(member := Member(name, machine.address))
+        if member := self._add_member():
             await self._start(member)
+
+    def _add_member(self) -> Member | None:
+        if (count := len(self._truth.current)) == NODES_MAX:
+            return None
+        name = f"n{count + 1}"
+        machine = self._machines.get(name) or self._create()
+        self._ledger.add(member := Member(name, machine.address))
+        return member
 
     def _seeds_of(self, member: Member) -> Sequence[Seed]:
         if self._history.shares_seeds:
@@ -272,6 +323,9 @@ class Runner:
         self._advance()
         self._ledger.on_start(member, frozenset(seed.address for seed in seeds))
         self._advance()
+        if isinstance(self._site, SimulatedSite):
+            for service in WATCHED_SERVICES:
+                self._watchers.start_soon(self._site.watch, member.name, service, partial(self._on_answer, member))
         if member.check is not None:  # a crash may have lost the last heartbeat, so the service repeats it
             await self._set_check(member, member.check)
 
@@ -355,6 +409,44 @@ class Runner:
             self.oracle.report(member, [("changes/rejected", f"{method} {target} returns {reply.status}")])
         return reply.status == HTTPStatus.OK
 
+    async def _rotate_key(self, member: Member) -> None:
+        """Rotate the key, and replace the key files as the manual says. A rotation may fail if nobody confirms it."""
+        assert isinstance(self._site, SimulatedSite)
+        if member.state is not State.RUNNING:
+            return
+        replies = []
+
+        async def rotate() -> None:
+            replies.append(await self._machines[member.name].http("/v1/cluster/keys/rotate", "POST"))
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(rotate)
+            while not replies:
+                await self._watch(self._truth.seconds(1), gap_s=self._truth.seconds(1))
+        if replies[0].status == HTTPStatus.OK:
+            self._site.distribute_key(member.name)
+            self._key_issuer = member
+
+    async def _try_old_key(self) -> None:
+        """Boot a new machine with the retired key. It never becomes a member, and ends up off with an empty disk."""
+        site, issuer = self._site, self._key_issuer
+        assert isinstance(site, SimulatedSite)
+        member = self._add_member()
+        self._advance()
+        if not (member and issuer and issuer.state is State.RUNNING and self._truth.has_tcp(member, issuer)):
+            return
+        machine = self._machines[member.name]
+        site.give_key(member.name, is_retired=True)
+        await machine.start([machine, self._machines[issuer.name]])
+        await self._watch(bounds.NEW_NODE_S)
+        if views := await site.observe([member.name], [member.service, issuer.service], is_thorough=True):
+            self.oracle.check_rejected(member, views[member.name], await machine.status())
+        else:
+            self.oracle.report(member, [("rejected/own", "the node exited")])
+        await machine.lose()
+        machine.wipe()
+        site.give_key(member.name, is_retired=False)
+
     async def _force_leave(self, issuer: Member) -> None:
         """Remove every member that the node shows as failed or missing, and that is really out of its reach."""
         if (view := (await self._observe()).get(issuer)) is None:
@@ -387,6 +479,9 @@ def _describe(view: View) -> str:
         parts.append(f"tags {' '.join(tags)}")
     if hosts := view.lookups[CHANGING_SERVICE]["DNS"]:
         parts.append(f"{CHANGING_SERVICE} at {' '.join(sorted(hosts))}")
+    if deployed := view.deployed.get("embedding"):
+        releases = sorted(Counter(instance.port for instance in deployed).items())
+        parts.append(", ".join(f"{count} of release {release}" for release, count in releases))
     if not view.is_ready:
         parts.append("not ready")
     for label, result in (("SERVFAIL", None), ("NXDOMAIN", frozenset[str]())):

@@ -4,7 +4,9 @@ import shlex
 import time
 from dataclasses import dataclass, field
 from typing import Self
+from unittest.mock import patch
 
+from shoal.protocol.swim.members import fact_store
 from shoal.simulations.campaign.trial import Trial, run_trial
 from shoal.simulations.operations.cluster import Cluster, simulate
 from shoal.simulations.operations.generate import SHRINK_PASSES, generate
@@ -44,7 +46,8 @@ class HistoryTrial(Trial):
             await runner.run(self.until_rule)
             return runner
 
-        runner = simulate(script, seed=self.seed, profile=history.profile, **history.settings)
+        with patch.object(fact_store, "FACTS_TOTAL_MAX", history.catalog_limit or fact_store.FACTS_TOTAL_MAX):
+            runner = simulate(script, seed=self.seed, profile=history.profile, **history.settings)
         return Result(
             scenario=self.scenario,
             seed=self.seed,

@@ -8,7 +8,8 @@ from math import inf
 
 from shoal.simulations.operations.bounds import Timeouts
 from shoal.simulations.operations.links import Links
-from shoal.simulations.operations.machine import own_service
+from shoal.simulations.operations.machine import DEPLOYED_SERVICE, SERVICE_PORT, SHARED_SERVICE, own_service
+from shoal.simulations.operations.view import Instance
 
 
 class State(Enum):
@@ -46,6 +47,12 @@ class Member:
     tag: str = ""
     changed_at: float = 0.0
     """When it last started, or changed a service, a check or a tag."""
+    instances: dict[str, dict[Instance, float]] = field(
+        default_factory=lambda: {SHARED_SERVICE: {Instance(SHARED_SERVICE, SERVICE_PORT): 0.0}, DEPLOYED_SERVICE: {}}
+    )
+    """Its passing instances of each watched service, and when they were registered."""
+    removed_at: dict[Instance, float] = field(default_factory=dict)
+    """When each of its former instances was deregistered or replaced."""
 
     @property
     def service(self) -> str:
@@ -75,7 +82,10 @@ class Paths:
 class Truth:
     """All members, past and present."""
 
-    def __init__(self, timeouts: Timeouts, links: Links) -> None:
+    def __init__(self, timeouts: Timeouts, links: Links, catalog_limit: int | None = None) -> None:
+        self.catalog_limit = catalog_limit
+        self.lossy_at = -inf
+        """When packets were last being lost at random."""
         self.timeouts = timeouts
         self.members: list[Member] = []
         self.now = 0.0
@@ -96,6 +106,10 @@ class Truth:
     def running(self) -> list[Member]:
         return [member for member in self.members if member.state is State.RUNNING]
 
+    @property
+    def is_lossy(self) -> bool:
+        return self._links.loss > 0
+
     def seconds(self, intervals: float) -> float:
         """Convert probe intervals."""
         return intervals * self.timeouts.interval_s
@@ -103,6 +117,8 @@ class Truth:
     def advance(self, now: float) -> None:
         """Set the time, and find the paths."""
         self.now = now
+        if self._links.loss:
+            self.lossy_at = now
         pairs = list(permutations(self.members, 2))
         self._tcp = {(one, other) for one, other in pairs if self._links.passes(one.name, other.name, "tcp")}
         self._udp = {(one, other) for one, other in pairs if self._links.passes(one.name, other.name, "udp")}

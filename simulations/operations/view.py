@@ -6,7 +6,7 @@ from http import HTTPStatus
 from typing import Any, NamedTuple, Protocol
 
 from shoal.simulations.operations.front_ends import DnsReply, HttpReply
-from shoal.simulations.operations.machine import CHANGING_SERVICE
+from shoal.simulations.operations.machine import CHANGING_SERVICE, DEPLOYED_SERVICE
 
 LIVE = ("alive", "suspect")
 CONSUL_ALIVE = 1
@@ -24,6 +24,26 @@ class Listed(NamedTuple):
     status: str
     host: str
     tag: str
+
+
+class Instance(NamedTuple):
+    """One version of an instance."""
+
+    id: str
+    port: int
+
+
+class Answer(NamedTuple):
+    """A service's passing instances, and what the node said about its members at that moment. Keys are member IDs."""
+
+    service: str
+    instances: Mapping[str, frozenset[Instance]]
+    statuses: Mapping[str, str]
+    is_partial: bool
+
+    def of(self, id: str) -> frozenset[Instance]:
+        """Return the instances on one member."""
+        return self.instances.get(id, frozenset())
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +65,10 @@ class View:
     ring_size: int
     statuses: dict[str, list[str]] = field(default_factory=dict)
     """The sorted members as `address=status`, by each front end that should list exactly what the native API does."""
+    answers: Mapping[str, Answer] = field(default_factory=dict)
+    """By watched service. An error counts as a partial answer without instances."""
+    deployed: Mapping[str, frozenset[Instance] | None] = field(default_factory=dict)
+    """The passing instances of `DEPLOYED_SERVICE`, by front end."""
 
     @property
     def live(self) -> set[str]:
@@ -126,6 +150,12 @@ async def look_up(reader: Reader, service: str) -> dict[str, Lookup]:
     if service == CHANGING_SERVICE:  # Nomad's dialect also lists the instances whose checks fail
         del found["Nomad"]
     return found
+
+
+async def list_deployed(reader: Reader) -> frozenset[Instance] | None:
+    """Ask Consul's dialect for the passing instances of `DEPLOYED_SERVICE`."""
+    found = _body(await reader.consul(f"/v1/health/service/{DEPLOYED_SERVICE}?passing"))
+    return None if found is None else frozenset(Instance(one["Service"]["ID"], one["Service"]["Port"]) for one in found)
 
 
 def _body(reply: HttpReply) -> Any:

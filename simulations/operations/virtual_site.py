@@ -1,17 +1,36 @@
-"""Lets a history run on the simulated cluster, and adds embedding and the ring to each view."""
+"""Lets a history run on the simulated cluster, and adds embedding, the ring and watchers."""
 
-from collections.abc import Awaitable, Sequence
+import shutil
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
 from typing import TypeVar
 
 import trio
 import trio.testing
 
+from shoal.embedding.instance import Instance as EmbeddedInstance
 from shoal.embedding.ring import Ring
+from shoal.embedding.trio_node import Node
+from shoal.node.runtime.host import running_on
+from shoal.protocol.ulid import format_ulid
 from shoal.simulations.operations.cluster import Cluster
 from shoal.simulations.operations.front_ends import DnsReply, HttpReply
-from shoal.simulations.operations.machine import Machine
-from shoal.simulations.operations.view import WOULD_WAIT, Lookup, View, host_of, listed_members, look_up, read_view
+from shoal.simulations.operations.machine import DEPLOYED_SERVICE, WATCHED_SERVICES, Machine
+from shoal.simulations.operations.view import (
+    WOULD_WAIT,
+    Answer,
+    Instance,
+    Lookup,
+    View,
+    host_of,
+    list_deployed,
+    listed_members,
+    look_up,
+    read_view,
+)
 
 T = TypeVar("T")
 
@@ -30,15 +49,37 @@ class VirtualSite:
         self._is_skewed = is_skewed
         self._cluster = cluster
         self._readers: dict[str, _Reader] = {}
+        self._key_files: list[Path] = [cluster.key_file]
 
     def create(self) -> Machine:
-        machine = self._cluster.create()
+        machine = self._cluster.create(key_file=self._key_files[-1])
         if self._is_skewed:
             machine.clock_offset_s = CLOCK_OFFSETS_S[len(self._cluster.machines) - 1]
         return machine
 
     def apply_links(self) -> None:
         """Do nothing: the network consults the links for each packet."""
+
+    def distribute_key(self, name: str) -> None:
+        copy = self._cluster.key_file.with_suffix(f".{len(self._key_files)}")
+        shutil.copy(self._cluster[name].data_dir / "cluster.key", copy)
+        self._key_files.append(copy)
+        for machine in self._cluster.machines:
+            self.give_key(machine.name, is_retired=False)
+
+    def give_key(self, name: str, *, is_retired: bool) -> None:
+        self._cluster[name].settings["key_file"] = self._key_files[0 if is_retired else -1]
+
+    async def watch(self, name: str, service: str, on_answer: Callable[[Answer], None]) -> None:
+        machine = self._cluster[name]
+        if not machine.is_running:
+            return
+        node = machine.node
+        with running_on(machine.host):
+            async for instances in node.watch_service(service, passing=True):
+                if not machine.is_running or machine.node is not node:
+                    return
+                on_answer(_answer(node, service, instances))
 
     async def observe(self, names: Sequence[str], services: Sequence[str], *, is_thorough: bool) -> dict[str, View]:
         await trio.sleep(INSTANT_S)  # past the timers that are due now
@@ -63,6 +104,7 @@ class _Reader:
         self.node = machine.node
         self._machine = machine
         self._view: tuple[object, View] | None = None
+        self._deployed: dict[str, frozenset[Instance] | None] = {}
         self._lookups: dict[str, tuple[object, dict[str, Lookup]]] = {}
 
     async def read(self, services: Sequence[str]) -> View:
@@ -85,12 +127,18 @@ class _Reader:
             view.live_hosts["ring"] = ring
             view.doubts["embedding"] = node.is_partial
             self._view = (key, view)
-        return self._view[1]
+        found = {service: await self._instances(service) for service in WATCHED_SERVICES}
+        answers = {service: _answer(node, service, instances or ()) for service, instances in found.items()}
+        deployed = None if (listed := found[DEPLOYED_SERVICE]) is None else frozenset(map(_version, listed))
+        if not self._deployed or self._deployed["embedding"] != deployed:
+            self._deployed = {"embedding": deployed, "Consul": await list_deployed(self)}
+        return replace(self._view[1], answers=answers, deployed=self._deployed)
 
     async def _look_up(self, service: str) -> dict[str, Lookup]:
         # The header has the response code and the number of records, and is much cheaper to compare than they are.
         header = (await self._machine.resolve(f"{service}.service.consul"))[:DNS_HEADER_SIZE]
-        embedded = await _unless_waiting(self._instances(service), None)
+        instances = await self._instances(service)
+        embedded = None if instances is None else frozenset(one.host for one in instances)
         if service not in self._lookups or self._lookups[service][0] != (header, embedded):
             self._lookups[service] = ((header, embedded), await look_up(self, service) | {"embedding": embedded})
         return self._lookups[service][1]
@@ -104,10 +152,22 @@ class _Reader:
     async def dig(self, name: str) -> DnsReply:
         return await self._machine.dig(name)
 
-    async def _instances(self, service: str) -> Lookup:
+    async def _instances(self, service: str) -> list[EmbeddedInstance] | None:
         with suppress(TimeoutError):
-            return frozenset(one.host for one in await self._machine.node.instances(service, passing=True))
+            return await _unless_waiting(self.node.instances(service, passing=True), None)
         return None
+
+
+def _version(instance: EmbeddedInstance) -> Instance:
+    return Instance(instance.service.id, instance.port)
+
+
+def _answer(node: Node, service: str, instances: Iterable[EmbeddedInstance]) -> Answer:
+    by_owner = defaultdict(list)
+    for instance in instances:
+        by_owner[instance.member.id].append(_version(instance))
+    statuses = {format_ulid(member.id): member.status.value for member in node.members()}
+    return Answer(service, {id: frozenset(found) for id, found in by_owner.items()}, statuses, node.is_partial)
 
 
 async def _unless_waiting(read: Awaitable[T], otherwise: T) -> T:

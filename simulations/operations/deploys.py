@@ -1,0 +1,75 @@
+"""Rolling deploys of `DEPLOYED_SERVICE`. Each release has its own port, so an answer shows how current it is."""
+
+from collections.abc import Awaitable, Callable
+from itertools import count, zip_longest
+
+from shoal.simulations.operations.machine import CHECK_TTL, DEPLOYED_SERVICE
+from shoal.simulations.operations.truth import Member, State, Truth
+from shoal.simulations.operations.view import Instance
+
+REGISTRATIONS = "/v1/cluster/registrations"
+LARGE_TAG_COUNTS = (2, 9)
+"""Tags of 1 kB each. Two do not fit in a datagram, and nine do not fit in one fact."""
+TAG_LENGTH = 1_000
+
+Write = Callable[[Member, str, str, object], Awaitable[bool]]
+"""Sends a method, a target and a body to a member."""
+
+
+class Deploys:
+    """Changes a member's instances. The truth changes first, because a watcher may be faster than the response."""
+
+    def __init__(self, truth: Truth, write: Write) -> None:
+        self._truth = truth
+        self._write = write
+        self._releases = count(1)
+        self._prefixes: dict[Member, str] = {}
+        """What the IDs of each member's latest deploy begin with."""
+        self._broken: dict[Member, str] = {}
+        """The ID of each member's extra instance, whose check never passes."""
+
+    async def deploy(self, member: Member, size: int, *, reuses_ids: bool) -> None:
+        """Replace the instances one by one: register a new one, and then deregister an old one."""
+        if member.state is not State.RUNNING:
+            return
+        release = next(self._releases)
+        if not reuses_ids or member not in self._prefixes:
+            self._prefixes[member] = f"r{release}"
+        prefix = self._prefixes[member]
+        new_ids = [f"{prefix}-{number}" for number in range(size)]
+        old_ids = [one.id for one in member.instances[DEPLOYED_SERVICE] if one.id not in new_ids]
+        if member in self._broken:
+            await self._deregister(member, self._broken.pop(member))
+        for new_id, old_id in zip_longest(new_ids, old_ids):
+            if new_id:
+                await self._register(member, Instance(new_id, release), [])
+            if old_id:
+                await self._deregister(member, old_id)
+        if size:
+            self._broken[member] = id = f"{prefix}-broken"
+            body = {"name": DEPLOYED_SERVICE, "id": id, "port": release, "checks": [{"ttl": CHECK_TTL}]}
+            await self._write(member, "PUT", REGISTRATIONS, body)
+
+    async def enlarge(self, member: Member) -> None:
+        """Give two instances large tags."""
+        if member.state is not State.RUNNING:
+            return
+        release = next(self._releases)
+        for instance, tag_count in zip(sorted(member.instances[DEPLOYED_SERVICE]), LARGE_TAG_COUNTS, strict=False):
+            tags = [f"{release}-{number}".ljust(TAG_LENGTH, "x") for number in range(tag_count)]
+            await self._register(member, Instance(instance.id, release), tags)
+
+    async def _register(self, member: Member, instance: Instance, tags: list[str]) -> None:
+        self._record_removal(member, instance.id)
+        member.instances[DEPLOYED_SERVICE][instance] = self._truth.now
+        await self._write(member, "PUT", REGISTRATIONS, {"name": DEPLOYED_SERVICE, "tags": tags, **instance._asdict()})
+
+    async def _deregister(self, member: Member, id: str) -> None:
+        self._record_removal(member, id)
+        await self._write(member, "DELETE", f"{REGISTRATIONS}/{id}", None)
+
+    def _record_removal(self, member: Member, id: str) -> None:
+        registered = member.instances[DEPLOYED_SERVICE]
+        for instance in [one for one in registered if one.id == id]:
+            del registered[instance]
+            member.removed_at[instance] = self._truth.now
