@@ -14,7 +14,7 @@ virtual. A scripted test takes a cluster, and passes time with `trio.sleep` or `
 The machines are n1, n2, ... at 10.0.0.1, 10.0.0.2, ... Each one registers the services `web` and `svc-<name>`.
 
     cluster        add, create, until, converge, machines, cluster["n1"]
-    cluster.links  unplug, cut, split, block and heal, which take the names of machines
+    cluster.links  unplug, cut, split, block and heal, which take the names of machines; and loss
     a machine      start, stop, restart, leave, crash, lose, reboot, pause, resume, wipe, renumber, add_sidecar,
                    addresses, settings
     its users      dig, http, consul, members, statuses, status, is_ready, ring, journal, force_leave
@@ -25,9 +25,9 @@ Health checks that dial or run scripts, event handlers, host names and mDNS are 
 Reading order: `links` (network faults), `network` and `sockets` (packets), `host` (one process's view of its machine),
 `loop` (task order and pauses), `front_ends` (HTTP and DNS in memory), `machine` and `cluster`.
 
-Random histories build on that: `history`, `generate` and `named` (what happens), `view` (what users see), `oracle` and
-`bounds` (the promises), `truth`, `observer`, `losses` and `ledger` (what the oracle knows), `runner`, `virtual_site`
-and `real_site` (where it runs), and `trial` (campaigns).
+Random histories build on that: `history`, `generate`, `episodes` and `named` (what happens), `view` (what users see),
+`oracle`, `answers` and `bounds` (the promises), `truth`, `observer`, `losses` and `ledger` (what the oracle knows),
+`runner`, `deploys`, `virtual_site` and `real_site` (where it runs), and `trial` (campaigns).
 """
 
 from shoal.simulations.operations.cluster import Cluster, simulate, simulated

@@ -9,9 +9,9 @@ from random import Random
 from shoal.simulations.operations import bounds
 from shoal.simulations.operations.history import History, Operation, Step
 
-SIZES = (2, 3, 3, 3, 3, 4, 4, 5)
+SIZES = (2, 2, 3, 3, 3, 3, 3, 4, 5)
 EPISODE_COUNTS = (2, 3)
-DEPLOY_SIZES = (2, 12, 24, 36)
+DEPLOY_SIZES = (2, 6, 12, 24, 24, 36)
 DEPLOYING_MAX = 2
 """Machines in one deploy. Every node verifies the signature of every change, which takes CPU time."""
 LOSS_PERCENTS = (2, 5, 10)
@@ -30,7 +30,8 @@ AFTER_HEAL: Waits = {(0.1, 5): 1, (bounds.RECOVERY + 1, bounds.RECOVERY + 15): 2
 
 def add_episodes(history: History, rng: Random) -> History:
     """Give a cluster a size, steps, and sometimes a catalog limit that leaves no space for what has been removed."""
-    history = replace(history, nodes=rng.choice(SIZES))
+    has_first_seed = not (history.is_seeded or history.shares_seeds) and rng.choice((False, True))
+    history = replace(history, nodes=rng.choice(SIZES), has_first_seed=has_first_seed)
     script = _Script(history, rng)
     script.deploy(Operation.DEPLOY, script.choose_owners())
     script.wait({(3, 6): 1})

@@ -189,7 +189,7 @@ def plainer_cluster(history: History) -> Iterator[History]:
             steps = (replace(one, names=tuple(renamed.get(name, name) for name in one.names)) for one in history.steps)
             yield replace(history, nodes=history.nodes - 1, steps=tuple(steps))
     plainer = (
-        replace(history, is_seeded=False, shares_seeds=False),
+        replace(history, is_seeded=False, shares_seeds=False, has_first_seed=False),
         replace(history, is_skewed=False),
         replace(history, host_timeout_s=None),
         replace(history, restart_grace_s=None),

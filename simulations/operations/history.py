@@ -6,6 +6,7 @@ The first part gives the profile, the initial number of nodes, and any of these 
 
     seeded             Every start has all other machines as seeds. By default, only a node that has not joined does.
     shared-seeds       Every start has the first addresses of n1, n2 and n3 as seeds, even before those machines run.
+    first-seed         n1 never has seeds, and is the seed of every other start, as in the README.
     skewed             The machines' wall clocks differ by seconds to a day.
     host-timeout=60    `--host-timeout` on all nodes, in seconds.
     restart-grace=30   Likewise.
@@ -27,7 +28,12 @@ WAIT_MAX_S = 86_400
 TIMEOUT_MAX_S = 600
 CATALOG_LIMIT_MAX = 9_999
 SHARED_SEED_COUNT = 3
-_SWITCHES = {"seeded": "is_seeded", "shared-seeds": "shares_seeds", "skewed": "is_skewed"}
+_SWITCHES = {
+    "seeded": "is_seeded",
+    "shared-seeds": "shares_seeds",
+    "first-seed": "has_first_seed",
+    "skewed": "is_skewed",
+}
 _NUMBERS = {"host-timeout": "host_timeout_s", "restart-grace": "restart_grace_s", "catalog-limit": "catalog_limit"}
 """Each option's field of `History`."""
 
@@ -132,6 +138,7 @@ class History:
     host_timeout_s: int | None = None
     restart_grace_s: int | None = None
     catalog_limit: int | None = None
+    has_first_seed: bool = False
 
     @property
     def timeouts(self) -> Timeouts:
@@ -171,8 +178,8 @@ class History:
         if found is None:
             raise InvalidRequest(f"a history begins with a profile and 1 to {NODES_MAX} nodes, as in `lan 3; crash n2`")
         options = dict(map(_parse_option, (found[3] or "").split()))
-        if options.keys() >= {"is_seeded", "shares_seeds"}:
-            raise InvalidRequest("seeded and shared-seeds exclude each other: use one of them")
+        if len(options.keys() & {"is_seeded", "shares_seeds", "has_first_seed"}) > 1:
+            raise InvalidRequest("seeded, shared-seeds and first-seed exclude each other: use one of them")
         return cls(found[1], int(found[2]), tuple(Step.parse(step) for step in steps if step.strip()), **options)
 
 

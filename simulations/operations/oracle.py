@@ -393,6 +393,9 @@ class Oracle:
         problem = _find_shown_problem(node.view) or (self._find_hidden_problem(node) if is_quiet else "")
         if status["verdict"] == "healthy" and problem:
             yield "true-status/healthy", f"status is healthy, although {problem}"
+        is_nearly_full = node.catalog_use()[0] >= bounds.WARNING_SHARE
+        if is_quiet and is_nearly_full and all(one["kind"] != "catalog-full" for one in status["findings"]):
+            yield "catalog/unwarned", "status does not warn that the catalog is nearly full"
         if is_quiet and not problem and self._has_converged(node, asked_at):
             for finding in status["findings"]:
                 if not self._is_true_finding(node, finding):
@@ -407,8 +410,6 @@ class Oracle:
                 return f"the link between {one.name} and {other.name} is blocked"
         if node.member.check == "critical":
             return f"the check of {CHANGING_SERVICE} is critical"
-        if node.catalog_use()[0] >= bounds.WARNING_SHARE:
-            return "the catalog is nearly full"
         return ""
 
     def _has_converged(self, node: Observer, asked_at: float) -> bool:

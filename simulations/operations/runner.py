@@ -309,6 +309,8 @@ class Runner:
     def _seeds_of(self, member: Member) -> Sequence[Seed]:
         if self._history.shares_seeds:
             return self._shared_seeds
+        if self._history.has_first_seed:
+            return [] if member.name == "n1" else [self._machines["n1"]]
         if member.has_joined and not self._history.is_seeded:
             return []
         return [self._machines[name] for name in self._truth.current if name != member.name]

@@ -23,6 +23,7 @@ from shoal.simulations.operations.view import (
     WOULD_WAIT,
     Answer,
     Instance,
+    Listed,
     Lookup,
     View,
     host_of,
@@ -96,23 +97,32 @@ class VirtualSite:
 class _Reader:
     """Reads one process.
 
-    HTTP takes most of the time. So each sample asks DNS, the embedded node, /readyz and the native member list, and
-    asks the other routes only if one of those responses has changed. A thorough sample asks everything.
+    Reading takes as much time as the nodes themselves. So each sample asks /readyz and the native member list. It asks
+    DNS and the embedded node if one of those or the catalog's index has changed, and the other routes if their
+    responses have changed too. A thorough sample asks everything.
     """
 
     def __init__(self, machine: Machine) -> None:
         self.node = machine.node
         self._machine = machine
+        self._sample: tuple[object, View] | None = None
         self._view: tuple[object, View] | None = None
         self._deployed: dict[str, frozenset[Instance] | None] = {}
         self._lookups: dict[str, tuple[object, dict[str, Lookup]]] = {}
 
     async def read(self, services: Sequence[str]) -> View:
-        node = self.node
         native = (await self.http("/v1/cluster/members")).json()
         members = listed_members(native)
         flags = [native.get(name) for name in ("partial", "isolated", "missing")]
         readiness = (await self.http("/readyz")).status
+        key = (members, flags, readiness, services, self.node.facade.catalog.newest)
+        if self._sample is None or self._sample[0] != key:
+            view = await self._read_view(services, members, (flags, readiness))
+            self._sample = (key, await self._add_instances(view))
+        return self._sample[1]
+
+    async def _read_view(self, services: Sequence[str], members: dict[str, Listed], flags: object) -> View:
+        node = self.node
         found_by_id = filter(None, map(node.member, members))
         statuses = {
             "Node.members()": sorted(f"{one.address.host}={one.status.value}" for one in node.members()),
@@ -120,19 +130,23 @@ class _Reader:
         }
         ring = sorted(host_of(member.address) for member in Ring(node).members())
         lookups = {service: await self._look_up(service) for service in services}
-        key = (members, flags, readiness, statuses, ring, node.is_partial, lookups)
+        key = (members, flags, statuses, ring, node.is_partial, lookups)
         if self._view is None or self._view[0] != key:
             view = await read_view(self, lookups)
             view.statuses.update(statuses)
             view.live_hosts["ring"] = ring
             view.doubts["embedding"] = node.is_partial
             self._view = (key, view)
+        return self._view[1]
+
+    async def _add_instances(self, view: View) -> View:
+        node = self.node
         found = {service: await self._instances(service) for service in WATCHED_SERVICES}
         answers = {service: _answer(node, service, instances or ()) for service, instances in found.items()}
         deployed = None if (listed := found[DEPLOYED_SERVICE]) is None else frozenset(map(_version, listed))
         if not self._deployed or self._deployed["embedding"] != deployed:
             self._deployed = {"embedding": deployed, "Consul": await list_deployed(self)}
-        return replace(self._view[1], answers=answers, deployed=self._deployed)
+        return replace(view, answers=answers, deployed=self._deployed)
 
     async def _look_up(self, service: str) -> dict[str, Lookup]:
         # The header has the response code and the number of records, and is much cheaper to compare than they are.

@@ -17,7 +17,10 @@ def test_a_hundred_seeds_cover_every_operation_size_and_profile():
     assert any(step.seconds > history.reap_after_s for history in HISTORIES for step in history.steps)
 
 
-@pytest.mark.parametrize("option", ["is_seeded", "shares_seeds", "is_skewed", "host_timeout_s", "restart_grace_s"])
+@pytest.mark.parametrize(
+    "option",
+    ["is_seeded", "shares_seeds", "is_skewed", "host_timeout_s", "restart_grace_s", "has_first_seed", "catalog_limit"],
+)
 def test_a_hundred_seeds_cover_every_option(option):
     assert {bool(getattr(history, option)) for history in HISTORIES} == {False, True}
 
@@ -33,7 +36,16 @@ def test_options_become_settings():
 
 
 @pytest.mark.parametrize(
-    "options", ["fast", "host-timeout", "host-timeout=0", "restart-grace=601", "seeded shared-seeds"]
+    "options",
+    [
+        "fast",
+        "host-timeout",
+        "host-timeout=0",
+        "restart-grace=601",
+        "seeded shared-seeds",
+        "seeded first-seed",
+        "catalog-limit=0",
+    ],
 )
 def test_malformed_option_is_rejected(options):
     with pytest.raises(InvalidRequest):
@@ -46,7 +58,23 @@ def test_generated_and_shrunk_histories_can_be_replayed_from_their_text():
         assert History.parse(str(history)) == history
 
 
-@pytest.mark.parametrize("step", ["burn n1", "wait", "wait -1", "wait nan", "stop", "stop n9", "add n2", "cut n1 n1"])
+@pytest.mark.parametrize(
+    "step",
+    [
+        "burn n1",
+        "wait",
+        "wait -1",
+        "wait nan",
+        "stop",
+        "stop n9",
+        "add n2",
+        "cut n1 n1",
+        "deploy n1",
+        "deploy 3",
+        "drop",
+        "drop 11",
+    ],
+)
 def test_malformed_step_is_rejected(step):
     with pytest.raises(InvalidRequest):
         History.parse(f"lan 3; {step}")
