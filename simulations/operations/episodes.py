@@ -9,7 +9,7 @@ from random import Random
 from shoal.simulations.operations import bounds
 from shoal.simulations.operations.history import History, Operation, Step
 
-SIZES = (2, 2, 3, 3, 3, 3, 3, 4, 5)
+SIZES = (2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 6)
 EPISODE_COUNTS = (2, 3)
 DEPLOY_SIZES = (2, 6, 12, 24, 24, 36)
 DEPLOYING_MAX = 2
