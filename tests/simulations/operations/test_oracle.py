@@ -167,6 +167,9 @@ def unready_after_a_failure(view):
         (never_doubt, "lan 3; lose n1 n2 n3; start n1", "doubt/skipped"),
         (never_doubt, "lan 3; block-tcp n3; restart n3", "lacking/denied"),
         (never_doubt, "lan 1; lose n1; add", "seeds/unjoined"),
+        (never_doubt, "lan 2 first-seed; leave n1; split n1; start n1", "rejoin/denied"),
+        (never_doubt, "lan 2; wait 65; rotate-key n1; try-old-key", "rejected/cluster"),
+        (never_doubt, "lan 3 catalog-limit=30; deploy 20 n1 n2", "changes/deploy"),
         (doubt_every_failure, "lan 3; lose n3", "doubt/lasting"),
         (isolate_when_alone, "lan 2; lose n2", "isolation/false"),
         (lambda view: replace(view, is_isolated=False), "lan 3; lose n2 n3", "isolation/skipped"),
@@ -182,6 +185,25 @@ def test_distorted_view_is_caught(monkeypatch, defect, history, rule):
 
     monkeypatch.setattr(VirtualSite, "observe", distort)
     assert rule in broken_rules(history, rule)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("change", "rule"), [("undeploy n2", "catalog/revived"), ("wait 1", "catalog/dropped")])
+def test_wrong_answer_between_two_samples_is_caught(monkeypatch, change, rule):
+    watch = VirtualSite.watch
+
+    async def flicker(self, name, service, on_answer):
+        answers = []
+
+        def repeat_previous(answer):
+            for one in (answer, *answers[-1:], answer):
+                on_answer(one)
+            answers.append(answer)
+
+        await watch(self, name, service, repeat_previous)
+
+    monkeypatch.setattr(VirtualSite, "watch", flicker)
+    assert rule in broken_rules(f"lan 2; deploy 2 n2; wait 2; {change}", rule)
 
 
 @pytest.mark.slow
