@@ -57,7 +57,8 @@ class Answers:
         if outdated and (status == "left" or not answer.is_partial):
             yield f"returning/{status}", f"{show(outdated)} is passing, although it was removed before {returned}"
         expected = [one for one, since in owner.instances[answer.service].items() if since < settled_at]
-        if expected and not self._listed and not answer.is_partial:
+        # A member that left joins like a new one, whose services may take a moment. `lacking` bounds that.
+        if status == "failed" and expected and not self._listed and not answer.is_partial:
             yield "returning/denied", f"a complete view lacks {show(expected)}, registered before {returned}"
 
 

@@ -129,8 +129,13 @@ class Runner:
     async def run(self, until_rule: str = "") -> None:
         """Form the cluster, perform the steps, and let it settle. A violation of `until_rule` ends the run early."""
         async with trio.open_nursery() as self._watchers:
-            await self._run(until_rule)
-            self._watchers.cancel_scope.cancel()
+            try:
+                await self._run(until_rule)
+            finally:
+                self._watchers.cancel_scope.cancel()
+                for member in self._truth.members:
+                    if member.state is State.PAUSED:  # its watchers are paused too, and could not exit
+                        self._machines[member.name].resume()
 
     async def _run(self, until_rule: str) -> None:
         truth = self._truth

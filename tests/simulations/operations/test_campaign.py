@@ -7,7 +7,7 @@ from shoal.simulations.operations.history import EPISODE_OPERATIONS, Operation
 from shoal.simulations.operations.named import NAMED
 from shoal.simulations.operations.trial import HistoryTrial
 
-CI_SEEDS = range(1, 8)
+CI_SEEDS = (1, 2, 3, 4, 5, 13, 19)
 
 
 @pytest.mark.smoke

@@ -215,6 +215,11 @@ def test_force_leave_without_effect_is_caught(monkeypatch):
     assert broken_rules("lan 2; crash n2; wait 10; force-leave n1") == {"left/force-leave"}
 
 
+@pytest.mark.slow
+def test_history_may_end_with_a_paused_node():
+    assert not broken_rules("lan 2; pause n2")
+
+
 def test_false_alarm_is_caught(monkeypatch):
     monkeypatch.setattr("shoal.node.transport.driver.Driver.is_often_late", True)
     assert broken_rules("lan 1") == {"true-status/unhealthy"}

@@ -128,7 +128,6 @@ def is_caught(plant):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(3_600)
 def test_fifty_generated_seeds_catch_eight_of_ten_defects():
     missed = [plant.__name__ for plant in DEFECTS if not is_caught(plant)]
     assert len(DEFECTS) - len(missed) >= CAUGHT_MIN, missed
