@@ -164,6 +164,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a backlog of undelivered events"
           runbook: "`shoal status` names the handler, and the log has the error. Check the receiver: events are dropped once the queue is full."
+      - alert: ShoalCatalogFull
+        expr: max by (job, cluster) (shoal_finding{kind="catalog-full"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The catalog has reached 80% of its limit"
+          runbook: "Deregister services or checks, or split the cluster. At the limit, nodes drop instances and return errors for unknown names."
       - alert: ShoalTokenExpires
         expr: max by (job, cluster) (shoal_finding{kind="token-expiring"}) == 1
         for: 1h

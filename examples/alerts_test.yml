@@ -105,6 +105,7 @@ tests:
       - {series: 'shoal_finding{job="shoal", instance="b", kind="webhook-backlog"}', values: '0x20 1 0x319'}
       - {series: 'shoal_finding{job="shoal", instance="a", kind="token-expiring"}', values: '0x40 1x300'}
       - {series: 'shoal_finding{job="shoal", instance="b", kind="token-expiring"}', values: '0x20 1 0x319'}
+      - {series: 'shoal_finding{job="shoal", instance="b", kind="catalog-full"}', values: '1x340'}
     alert_rule_test:
       - {eval_time: 6m, alertname: ShoalNotJoined, exp_alerts: []}
       - eval_time: 80m
@@ -165,6 +166,15 @@ tests:
               runbook: >-
                 `shoal status` names the handler, and the log has the error. Check the receiver: events are dropped once
                 the queue is full.
+      - eval_time: 6m
+        alertname: ShoalCatalogFull
+        exp_alerts:
+          - exp_labels: {job: shoal, severity: warning}
+            exp_annotations:
+              summary: "The catalog has reached 80% of its limit"
+              runbook: >-
+                Deregister services or checks, or split the cluster. At the limit, nodes drop instances and return
+                errors for unknown names.
       - {eval_time: 6m, alertname: ShoalTokenExpires, exp_alerts: []}
       - eval_time: 80m
         alertname: ShoalTokenExpires

@@ -198,7 +198,7 @@ class Components:
         state = self.state
         driver = self.driver
         engine = self.driver.engine
-        await restore_services(self.services, config)
+        await restore_services(self.services, config, had_left=state.left)
         revocations = self.revoker.load_stored()
         await state.commit_start(incarnation)  # the last step that may fail: a refused start leaves no trace
         # A join token stands in for --join, which also brings back a node that has left.

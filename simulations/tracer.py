@@ -16,6 +16,7 @@ from shoal.protocol.swim.effects import (
     Expelled,
     FactDropped,
     FactMerged,
+    FactsTruncated,
     ForgetContact,
     JoinEnded,
     KeyChangeReceived,
@@ -272,6 +273,7 @@ class Tracer:
                     | PersistJoinTime()
                     | RevocationDropped()
                     | FactDropped()
+                    | FactsTruncated()
                     | ForgetContact()
                     | KeyChangeReceived()
                     | Traced()

@@ -17,9 +17,10 @@ from typing import Final
 from shoal.node.cluster.seeds import Seeds
 from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.view.completeness import Completeness
-from shoal.node.view.fact_count import IN_DOUBT_KEY, Doubt
+from shoal.node.view.fact_count import Doubt
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import FactMerged, Synced
+from shoal.protocol.swim.members.fact_digest import IN_DOUBT_KEY
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.peer_table import LIVE, FirstSync
 from shoal.protocol.ulid import MemberId

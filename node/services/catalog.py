@@ -25,8 +25,8 @@ from shoal.protocol.catalog.service import SERVICE_PREFIX, Service, service_key,
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import FactDropped, FactMerged
-from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
+from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
@@ -134,6 +134,8 @@ class Catalog:
         if self.removals.backlog:
             self.removals.keep_pace()
         self._put(owner, fact.key, fact.value, fact.metadata)
+        if owner in self.nodes.returning:
+            self.nodes.update_member(owner)
 
     def _put(self, owner: MemberId, key: bytes, value: bytes, metadata: bytes = b"", *, is_lost: bool = False) -> None:
         """Store a value. A malformed one acts as a removal, so the result does not depend on what was there before.

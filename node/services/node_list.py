@@ -2,6 +2,9 @@
 
 Every member that has not left is listed. External nodes, which run no agent, have an ID derived from their name. A
 member hides an external node of the same name, ignoring case.
+
+A member that returns stays failed or unlisted here until its stored facts are known to be current. Otherwise the
+instances that it had before its absence would pass for a moment.
 """
 
 from dataclasses import dataclass
@@ -41,6 +44,8 @@ class NodeList:
         self.members: dict[MemberId, ListedMember] = {}
         self.external: dict[MemberId, ExternalNode] = {}
         """Includes those that a member hides."""
+        self.returning: set[MemberId] = set()
+        """The members that are alive again, but whose facts may be outdated."""
         self._membership = membership
         self._listings = listings
         self._entries = entries
@@ -100,12 +105,27 @@ class NodeList:
 
     def _read_member(self, id: MemberId) -> ListedMember | None:
         member = self._membership.get(id)
+        self.returning.discard(id)
         if member is None or member.serf_status is Status.LEFT:
             return None
+        is_failed = member.serf_status is Status.FAILED
+        if not is_failed and self._has_outdated_instances(member):
+            self.returning.add(id)
+            if id not in self.members:
+                return None
+            is_failed = True
         name = self._membership.shown_name(member)
         record = member.record
-        is_failed = member.serf_status is Status.FAILED
         return ListedMember(name, record.name, datacenter_of(member), record.address, record.tags, is_failed)
+
+    def _has_outdated_instances(self, member: Member) -> bool:
+        """Return whether a member was absent, and may have changed the instances that are stored for it."""
+        listed = self.members.get(member.id)
+        was_absent = listed is None or listed.is_failed
+        if not was_absent or member.id == self._membership.own_id:
+            return False
+        facts = self._listings.nodes.get(member.id)
+        return facts is not None and bool(facts.services) and not self._membership.facts.is_current(member.record)
 
     def _replace_member(self, id: MemberId, before: ListedMember | None, now: ListedMember | None) -> None:
         """Store a change and touch the topics that show it."""

@@ -9,7 +9,6 @@ import logging
 from collections.abc import Iterable
 
 from shoal.node.services.publisher import Publish
-from shoal.node.view.fact_count import COUNT_KEY, IN_DOUBT_KEY
 from shoal.protocol.catalog.check import CHECK_PREFIX
 from shoal.protocol.catalog.external import EXTERNAL_PREFIX
 from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY
@@ -17,7 +16,7 @@ from shoal.protocol.catalog.parts import head_id
 from shoal.protocol.catalog.service import SERVICE_PREFIX
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.cluster_token import ID_SIZE, RECORD_PREFIX
-from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
+from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY, COUNT_KEY, IN_DOUBT_KEY
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.members.tags import TAGS_KEY
 

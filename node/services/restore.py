@@ -1,8 +1,9 @@
 """Restores the registry from disk at startup, and then applies the configuration.
 
-After a short restart without a reboot, an unchanged check keeps its last result. A TTL check also keeps a report that
-has not expired, and its TTL restarts. Other checks start as critical, or with the status that a configuration file
-gives them. Anything invalid is logged and dropped, so that one damaged definition cannot keep the node from starting.
+After a short restart without a reboot or a leave, an unchanged check keeps its last result. A TTL check also keeps a
+report that has not expired, and its TTL restarts. Other checks start as critical, or with the status that a
+configuration file gives them. Anything invalid is logged and dropped, so that one damaged definition cannot keep the
+node from starting.
 """
 
 import logging
@@ -35,11 +36,16 @@ _log = logging.getLogger("shoal.service")
 
 
 async def restore_services(
-    registry: ServiceRegistry, config: Config, unix_time: Callable[[], float] = wall_time, *, is_dry_run: bool = False
+    registry: ServiceRegistry,
+    config: Config,
+    unix_time: Callable[[], float] = wall_time,
+    *,
+    is_dry_run: bool = False,
+    had_left: bool = False,
 ) -> None:
     """Fill an empty registry with the stored and the configured services. The caller starts its `run`.
 
-    With `is_dry_run`, no check is run.
+    With `is_dry_run`, no check is run. With `had_left`, no client relies on the last results, so they are discarded.
 
     Raises:
         InvalidRequest: the configured definitions exceed the quota.
@@ -48,7 +54,7 @@ async def restore_services(
     services = registry.store
     found = services.load()
     now = unix_time()
-    heartbeat = services.load_heartbeat()
+    heartbeat = -inf if had_left else services.load_heartbeat()
     changed = _changed_checks(found, config.definitions)
     states = {
         id: state

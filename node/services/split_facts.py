@@ -53,5 +53,5 @@ class SplitFacts:
         if head is not None and is_head(head.value):
             if head.owner == fact.owner and (value := join(head, facts.get)) is not None:
                 self._deliver(FactMerged(head.owner, replace(head, value=value)))
-        elif id is None:
+        else:
             self._deliver(effect)

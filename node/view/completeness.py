@@ -22,6 +22,7 @@ from shoal.protocol.swim.effects import (
     ChangeKind,
     Dial,
     FactMerged,
+    FactsTruncated,
     JoinEnded,
     Refuted,
     RevocationMerged,
@@ -45,6 +46,7 @@ from shoal.protocol.ulid import MemberId, format_ulid
 
 NOT_SYNCED: Final = "this node has not synced its catalog with the cluster yet"
 STOPPING: Final = "this node is leaving its cluster and shutting down"
+CATALOG_FULL: Final = "the catalog is full, so this node has dropped instances"
 _CUT_OFF: Final = {
     View.UNJOINED: NOT_SYNCED,
     View.PARTIAL: "this node may be cut off from its cluster",
@@ -80,6 +82,7 @@ class Completeness:
         driver.subscribe(self._on_dial, Dial)
         driver.subscribe(self._on_join_ended, JoinEnded)
         driver.subscribe(self._on_fact, FactMerged)
+        driver.subscribe(lambda effect: self._await_facts(effect.owner), FactsTruncated)
         driver.subscribe(lambda _: self._counts.recount(), Refuted)
         driver.subscribe(self._on_revocation, RevocationMerged)
 
@@ -101,6 +104,8 @@ class Completeness:
     @property
     def cut_off_reason(self) -> str:
         """Why an empty result must be reported as an error; empty if it can be trusted."""
+        if self.view is View.PARTIAL and self._membership.facts.is_full:
+            return CATALOG_FULL
         return _CUT_OFF.get(self.view, "")
 
     @property
@@ -211,11 +216,24 @@ class Completeness:
     def _on_fact(self, effect: FactMerged) -> None:
         if self._counts.handle_fact(effect):
             self._arm()
-        if is_recount(effect.fact):
-            member = self._membership.get(effect.owner)
-            if member is not None and self._peers.state(member.id) in PRESENT and self._counts.lacks_some(member):
-                self._peers.apply(self._driver.now, Input.APPEARED, [member.id])
-                self._update()
+        member = self._membership.get(effect.owner)
+        if member is None:
+            return
+        if is_recount(effect.fact) and self._counts.lacks_some(member):
+            self._await_facts(member.id)
+        elif self._peers.needs_sync and self._has_caught_up(member):
+            self._peers.apply(self._driver.now, Input.SYNCED, [member.id])
+            self._update()
+
+    def _await_facts(self, id: MemberId) -> None:
+        if self._peers.state(id) in (LIVE, ARRIVING):
+            self._peers.apply(self._driver.now, Input.APPEARED, [id])
+            self._update()
+
+    def _has_caught_up(self, member: Member) -> bool:
+        """Return whether an awaited member needs no sync. After a start or a large loss, members may be missing."""
+        knows_members = self._peers.first_sync is FirstSync.DONE and not self._peers.doubts_loss
+        return knows_members and self._peers.is_doubted(member.id) and self._counts.is_verified(member)
 
     # --- failures and returns -------------------------------------------------------------------
 
@@ -261,7 +279,7 @@ class Completeness:
         if member is not None and member.serf_status is Status.ALIVE:
             if state in (GONE, SILENT):
                 return Input.APPEARED if self._has_missed_facts(member) else Input.JOINED
-            return None
+            return Input.APPEARED if self._counts.is_behind(member) else None
         if member is None and self._members.is_remembered(id):
             return None
         has_left = member is not None and member.serf_status is Status.LEFT
@@ -272,6 +290,10 @@ class Completeness:
         """Return whether gossip may not bring a member's facts. It spreads them only when the member joins."""
         if self.view is not View.COMPLETE or self._driver.engine.streams.is_joining:
             return True
+        if self._counts.is_behind(member):
+            return True
+        if self._membership.facts.is_republishing(member.id):  # a new process sends everything, as in a join
+            return False
         contact = self._context.book.get(member.id)
         had_failed = contact is not None and contact.member_s > 0
         was_listed = member.first_seen < member.record_at or self._members.is_from_earlier_run(member.id)
@@ -314,6 +336,8 @@ class Completeness:
 
     def _has_delivered(self, peer: Member, member: Member) -> bool:
         """Return whether a sync with a peer has brought the facts of a member."""
+        if self._membership.facts.is_full:  # the sync may have brought more than fits
+            return self._counts.is_verified(member)
         if member.id == peer.id:
             return True
         return self._counts.has_all(member) if counts_facts(member) else self._counts.is_complete(peer)

@@ -1,7 +1,9 @@
-"""The two facts from which a peer can tell whether it holds all of a member's facts.
+"""How a node tells whether it holds all of a member's facts, and what it publishes so that its peers can.
 
-Every member signs how many facts it has, so a node can count its own copy, wherever that came from. Older releases sign
-no such count. Their facts are complete after a sync with the member itself, or with a peer that is not in doubt.
+the member's release    its facts are all here when
+this one                their digest matches (`fact_digest`), and its first count has arrived
+0.4.0                   there are as many as its count says
+older                   after a sync with the member itself, or with a peer that is not in doubt
 """
 
 from contextlib import suppress
@@ -12,13 +14,12 @@ from typing import Final
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import FactMerged
+from shoal.protocol.swim.members.fact_digest import COUNT_KEY, IN_DOUBT_KEY
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.statement import COUNTS_FACTS
 
-COUNT_KEY: Final = b"\x00count"
-IN_DOUBT_KEY: Final = b"i"
 COUNT_SIZE: Final = 4
 RECOUNT: Final = b"\x01"
 """The metadata of a count that follows a refutation, rather than facts that are still in flight."""
@@ -49,11 +50,25 @@ class FactCounts:
     # --- other members --------------------------------------------------------------------------
 
     def has_all(self, member: Member) -> bool:
-        """Return whether this node holds as many of a member's facts as it has signed for."""
+        """Return whether this node holds the facts that a member has signed for."""
+        if self._facts.digest(member.id).signed is not None:
+            return self.is_verified(member)
         signed = self._facts.get(member.id, COUNT_KEY)
         if signed is None or not signed.value or not counts_facts(member):
             return False
-        return self._count(member.id) >= int.from_bytes(signed.value[:COUNT_SIZE])
+        has_as_many = self._count(member.id) >= int.from_bytes(signed.value[:COUNT_SIZE])
+        return has_as_many and self._facts.is_current(member.record)
+
+    def is_verified(self, member: Member) -> bool:
+        """Return whether a digest shows that. A process publishes its first count once its services are restored."""
+        count = self._facts.get(member.id, COUNT_KEY)
+        if count is None or count.version <= member.record.begun:
+            return False
+        return self._facts.digest(member.id).verified_version >= max(count.version, member.record.fact_version)
+
+    def is_behind(self, member: Member) -> bool:
+        """Return whether this node lacks changes that a member made before its last refutation."""
+        return bool(member.record.fact_version) and not self._facts.is_current(member.record)
 
     def lacks_some(self, member: Member) -> bool:
         """Return whether this node certainly lacks facts of a member. Of an older release, that means all of them."""
@@ -101,7 +116,7 @@ class FactCounts:
         self.next_deadline = inf
 
     def recount(self) -> None:
-        """Gossip the count again after a refutation. Nodes that were cut off may have missed facts, and their count."""
+        """Gossip the count again after a refutation. Nodes of 0.4.0 do not read the fact version in a record."""
         count = self._encode_count()
         if count != self._recounted:
             self._recounted = count

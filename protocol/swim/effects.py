@@ -178,6 +178,13 @@ class FactDropped:
 
 
 @dataclass(frozen=True, slots=True)
+class FactsTruncated:
+    """The catalog is full, so this node lacks a value that a live member publishes."""
+
+    owner: MemberId
+
+
+@dataclass(frozen=True, slots=True)
 class Expelled:
     """This node was revoked. It sends nothing more until it joins or is invited."""
 
@@ -339,6 +346,7 @@ Effect = (
     | RevocationDropped
     | FactMerged
     | FactDropped
+    | FactsTruncated
     | Expelled
     | SteppedDown
     | Cloned

@@ -268,7 +268,7 @@ class UpdateHandler:
             self._replies.append(better)
 
     def _accept_fact(self, now: float, sender: MemberId, fact: Fact, relay: Relay) -> None:
-        better = self._facts.merge(now, fact, relay)
+        better = self._facts.merge(now, fact, relay, sender)
         if better is not None and self._may_correct(now, sender, fact_id(fact.owner, fact.key)):
             self._replies.append(better)
 

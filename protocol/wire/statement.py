@@ -99,7 +99,7 @@ SIGNS_CERTIFICATES = 64
 STOP_GRACE_MAX_S = 600
 """The longest restart that a record can announce. A larger value is read as this."""
 _RECORD_FIELD_COUNT = 15
-"""The fields that every record has. The capabilities and the stop grace period follow them."""
+"""The fields that every record has. The capabilities, the stop grace period and the fact version follow them."""
 
 
 class UnknownStatement(MalformedMessage):
@@ -146,6 +146,8 @@ class Record:
     """A bit set of the optional message kinds that the member understands. It is 0 if the record lacks the field."""
     stop_grace_s: int = 0
     """If not 0, the process is stopping, and the member expects to be back within this many seconds."""
+    fact_version: int = 0
+    """The version of the member's newest change to its facts when it last refuted or rejoined, or 0."""
 
     @property
     def process(self) -> Process:
@@ -255,6 +257,7 @@ def encode_record(
     tags: dict[str, str],
     capabilities: int = 0,
     stop_grace_s: int = 0,
+    fact_version: int = 0,
     later_fields: tuple[object, ...] = (),
 ) -> bytes:
     """Return the kind and body of a record, ready to be signed. Tags are sorted by key."""
@@ -262,6 +265,8 @@ def encode_record(
     added = (capabilities, *later_fields) if capabilities else later_fields
     if stop_grace_s:
         added = (capabilities, stop_grace_s, *later_fields)
+    if fact_version > process.begun:
+        added = (capabilities, stop_grace_s, fact_version - process.begun, *later_fields)
     body = (
         id, public_key, name, address.packed_host(), address.port, incarnation, has_left,
         incarnation - process.begun, process.start, twin,
@@ -385,12 +390,14 @@ def _read_record(raw: bytes, body: Any) -> Record:
         id_, public_key, name, host, port, incarnation, has_left, risen, start, twin,
         protocol_range, version, license_id, display_name, flat_tags,
     ) = expect_fields(body, "record", _RECORD_FIELD_COUNT)  # fmt: skip
-    capabilities, grace_s = (*body[_RECORD_FIELD_COUNT:], 0, 0)[:2]
+    capabilities, grace_s, fact_offset = (*body[_RECORD_FIELD_COUNT:], 0, 0, 0)[:3]
+    has_fact_version = type(grace_s) is int and type(fact_offset) is int and fact_offset > 0
     is_stopping = type(capabilities) is int and type(grace_s) is int and grace_s > 0 and not has_left
     if type(flat_tags) is not tuple or len(flat_tags) % 2:
         raise MalformedMessage("tags must be key-value pairs")
     lowest, highest, current = expect_tuple(protocol_range, "protocol range", 3)
     incarnation = expect_incarnation(incarnation)
+    begun = incarnation - expect_int(risen, "incarnations since startup", incarnation)
     return Record(
         raw=raw,
         id=expect_id(id_),
@@ -399,7 +406,7 @@ def _read_record(raw: bytes, body: Any) -> Record:
         address=Address(expect_host(host), expect_int(port, "port", PORT_MAX, 1)),
         incarnation=incarnation,
         has_left=expect_bool(has_left, "has_left"),
-        begun=incarnation - expect_int(risen, "incarnations since startup", incarnation),
+        begun=begun,
         start=expect_int(start, "start", U64_MAX),
         twin=expect_int(twin, "twin", U64_MAX),
         protocol_range=ProtocolRange(
@@ -416,6 +423,7 @@ def _read_record(raw: bytes, body: Any) -> Record:
         ),
         capabilities=capabilities if type(capabilities) is int and capabilities > 0 else 0,
         stop_grace_s=min(grace_s, STOP_GRACE_MAX_S) if is_stopping else 0,
+        fact_version=begun + fact_offset if has_fact_version else 0,
     )
 
 

@@ -14,7 +14,13 @@ from shoal.protocol.swim.gossip.gossiper import FACT_BROADCASTS_MAX, FORMER_KEYS
 from shoal.protocol.swim.members.address_book import CONTACTS_MAX
 from shoal.protocol.swim.members.admission import RECENT_MAX
 from shoal.protocol.swim.members.fact_overflow import OVERFLOW_SIZE_MAX, OVERFLOW_TOTAL_MAX
-from shoal.protocol.swim.members.fact_store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FACTS_TOTAL_SIZE_MAX
+from shoal.protocol.swim.members.fact_store import (
+    FACTS_MAX,
+    FACTS_SIZE_MAX,
+    FACTS_TOTAL_MAX,
+    FACTS_TOTAL_SIZE_MAX,
+    TOMBSTONES_TOTAL_MAX,
+)
 from shoal.protocol.swim.members.member import EVIDENCE_MAX
 from shoal.protocol.swim.members.membership import FORGOTTEN_MAX, LIST_FACTOR_MAX
 from shoal.protocol.swim.members.merge import ACCUSATIONS_MAX
@@ -58,6 +64,20 @@ def _measure_fact_queues(gossip: Gossiper) -> Iterator[Measure]:
         yield "FACT_BROADCASTS_MAX", len(queue), FACT_BROADCASTS_MAX
 
 
+def _fact_store(node: Node) -> Iterator[Measure]:
+    membership = node.engine.membership
+    owned = membership.facts._owned
+    yield "FACTS_MAX", max((len(held.facts) for held in owned.values()), default=0), FACTS_MAX
+    yield "FACTS_SIZE_MAX", max((held.size for held in owned.values()), default=0), FACTS_SIZE_MAX
+    values = [len(fact.raw) for fact in membership.facts if fact.value]
+    yield "FACTS_TOTAL_MAX", len(values), FACTS_TOTAL_MAX
+    yield "FACTS_TOTAL_SIZE_MAX", sum(values), FACTS_TOTAL_SIZE_MAX
+    yield "TOMBSTONES_TOTAL_MAX and watermarks", len(membership.facts) - len(values), TOMBSTONES_TOTAL_MAX + len(owned)
+    yield "OVERFLOW_TOTAL_MAX", membership.facts.overflow.size, OVERFLOW_TOTAL_MAX
+    yield "OVERFLOW_SIZE_MAX", membership.facts.overflow.largest_size(), OVERFLOW_SIZE_MAX
+    yield "the member list (fact owners)", len(owned), len(membership)
+
+
 def _measures(node: Node) -> Iterator[Measure]:
     engine = node.engine
     context, membership, pinger, suspicions = engine.context, engine.membership, engine.pinger, engine.suspicions
@@ -70,14 +90,7 @@ def _measures(node: Node) -> Iterator[Measure]:
     yield "FORMER_KEYS_MAX", len(engine.gossip._former_keys), FORMER_KEYS_MAX
     yield "BROADCASTS_MAX", len(engine.gossip.queue), BROADCASTS_MAX
     yield from _measure_fact_queues(engine.gossip)
-    owned = membership.facts._owned
-    yield "FACTS_MAX", max((len(held.facts) for held in owned.values()), default=0), FACTS_MAX
-    yield "FACTS_SIZE_MAX", max((held.size for held in owned.values()), default=0), FACTS_SIZE_MAX
-    yield "FACTS_TOTAL_MAX", len(membership.facts), FACTS_TOTAL_MAX
-    yield "FACTS_TOTAL_SIZE_MAX", sum(held.size for held in owned.values()), FACTS_TOTAL_SIZE_MAX
-    yield "OVERFLOW_TOTAL_MAX", membership.facts.overflow.size, OVERFLOW_TOTAL_MAX
-    yield "OVERFLOW_SIZE_MAX", membership.facts.overflow.largest_size(), OVERFLOW_SIZE_MAX
-    yield "the member list (fact owners)", len(owned), len(membership)
+    yield from _fact_store(node)
     probe_numbers = len(engine.corroborator) + 2 * (engine.prober.current is not None)  # these never wait for a slot
     yield "PINGS_MAX", len(pinger._outstanding) - probe_numbers, PINGS_MAX
     yield "RELAYS_MAX", len(pinger._relays), RELAYS_MAX

@@ -12,6 +12,7 @@ from shoal.protocol.swim.effects import (
     Expelled,
     FactDropped,
     FactMerged,
+    FactsTruncated,
     ForgetContact,
     JoinEnded,
     KeyChangeReceived,
@@ -83,6 +84,7 @@ def record_effect(node: Node, effect: Effect) -> None:  # noqa: PLR0912  # one b
         case (
             FactMerged()
             | FactDropped()
+            | FactsTruncated()
             | OthersDropped()
             | Synced()
             | Traced()

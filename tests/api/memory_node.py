@@ -47,9 +47,9 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.security.identity import Identity, StatementSigner
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Dial
-from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY
 from shoal.protocol.swim.messaging.transfer_sender import unreachable
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.swim.values.delivery import QueryReceived

@@ -18,10 +18,10 @@ from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, External
 from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
-from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.members import fact_overflow as overflow
 from shoal.protocol.swim.members import fact_store as store
+from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Statement

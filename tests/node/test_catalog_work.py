@@ -13,8 +13,8 @@ from shoal.node.services.catalog import Catalog
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
 from shoal.protocol.catalog.service import Service, service_key
-from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
+from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY
 from shoal.protocol.wire.fact import Fact, encode_fact
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Statement, decode_statement

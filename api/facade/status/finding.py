@@ -37,6 +37,7 @@ class Kind(StrEnum):
     GRACE_PERIODS_DIFFER = "grace-periods-differ"
     OPERATOR_KEYS_DIFFER = "operator-keys-differ"
     ROTATION_UNFINISHED = "rotation-unfinished"
+    CATALOG_FULL = "catalog-full"
     TIMERS_LATE = "timers-late"
     DISK_FAILING = "disk-failing"
     WEBHOOK_BACKLOG = "webhook-backlog"
@@ -72,6 +73,7 @@ ADVICE: Final[dict[str, str]] = {
     Kind.GRACE_PERIODS_DIFFER: "Set the same `--restart-grace` and `--host-timeout` on all members.",
     Kind.OPERATOR_KEYS_DIFFER: "Set the same `--revocation-operator-key` on all members before you change any keys.",
     Kind.ROTATION_UNFINISHED: "See `shoal keys list`, and finish with `shoal keys use` and `shoal keys retire`.",
+    Kind.CATALOG_FULL: "Deregister services or checks that you do not need, or split the cluster.",
     Kind.TIMERS_LATE: "Raise the node's CPU quota, or move other work off its host.",
     Kind.DISK_FAILING: "Free up space or repair the disk. The node then recovers by itself.",
     Kind.WEBHOOK_BACKLOG: "Check the receiver. `shoal logs` on that member shows the error.",

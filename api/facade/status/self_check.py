@@ -40,11 +40,13 @@ RENEWAL_GRACE_S: Final = 15.0
 """How long a new or moved host may wait for its certificate before that is a problem."""
 BACKLOG_MIN: Final = 1_000
 """Queued events that make a backlog even though deliveries succeed."""
+CATALOG_NOTICE_SHARE: Final = 0.8
+"""The catalog is reported from this part of its limit."""
 
 OWN_KINDS: Final = (
     Kind.ISOLATED, Kind.NOT_JOINED, Kind.ADDRESS_UNREACHABLE, Kind.ROTATION_UNFINISHED, Kind.TIMERS_LATE,
     Kind.DISK_FAILING, Kind.WEBHOOK_BACKLOG, Kind.RELOAD_REJECTED, Kind.CERTIFICATE_EXPIRING, Kind.TOKEN_EXPIRING,
-    Kind.LICENSE_EXPIRING, Kind.ADDRESS_CONFLICT, Kind.CERTIFICATE_NOT_RENEWED,
+    Kind.LICENSE_EXPIRING, Kind.ADDRESS_CONFLICT, Kind.CERTIFICATE_NOT_RENEWED, Kind.CATALOG_FULL,
 )  # fmt: skip
 
 
@@ -101,7 +103,7 @@ def _membership(node: Node, facade: Subjects) -> Iterator[Problem]:
         yield _problem(Kind.NOT_JOINED, node.unjoined_reason, is_critical=True)
     elif node.address_watch.seems_unreachable and PathCondition.TCP_ONLY in node.engine.faulty_paths.values():
         yield _problem(Kind.ADDRESS_UNREACHABLE, f"unreachable at its advertised address, {node.address}")
-    elif node.is_partial:
+    elif node.is_partial and not node.membership.facts.is_full:
         what = list_names(facade.catalog.missing().values()) or "a sync with the cluster"
         yield _problem(Kind.NOT_SYNCED, f"the view is incomplete, waiting for {what}")
 
@@ -109,6 +111,10 @@ def _membership(node: Node, facade: Subjects) -> Iterator[Problem]:
 def _operation(node: Node, facade: Subjects) -> Iterator[Problem]:
     if failure := node.storage_failure or node.history.failure:
         yield _problem(Kind.DISK_FAILING, failure, is_critical=bool(node.storage_failure))
+    if node.membership.facts.is_full:
+        yield _problem(Kind.CATALOG_FULL, "the catalog is full, so instances are missing", is_critical=True)
+    elif node.membership.facts.usage() >= CATALOG_NOTICE_SHARE:
+        yield _problem(Kind.CATALOG_FULL, f"the catalog has reached {CATALOG_NOTICE_SHARE:.0%} of its limit")
     if node.driver.is_often_late:
         yield _problem(Kind.TIMERS_LATE, f"timers keep firing more than {VERY_LATE_S * 1000:.0f} ms late")
     if not node.is_reloaded:

@@ -8,8 +8,8 @@ from shoal.benchmarks.figure import Figure, figure
 from shoal.benchmarks.micro.material import INCARNATION, NOW_MS, Author, make_authors, make_keyring, read_as
 from shoal.benchmarks.micro.roster import make_engine, receive_claims
 from shoal.benchmarks.micro.scale import Scale, time_call, time_each
-from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import ORIGIN
+from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.members.merge import MemberState, merge
 from shoal.protocol.swim.settings import Settings

@@ -50,7 +50,10 @@ class Aliases:
         stored = self._catalog.of(id).checks
         member = self._membership.get(id)
         checks = [stored[key].value for key in sorted(stored) if stored[key].value.service_id in ("", service_id)]
-        return [serf_health(member.status is Status.FAILED), *checks] if node and member is not None else checks
+        if not node or member is None:
+            return checks
+        is_failed = member.status is Status.FAILED or id in self._catalog.nodes.returning
+        return [serf_health(is_failed), *checks]
 
     def _find(self, node: str) -> MemberId | None:
         return self._catalog.find(node) if node else self._membership.own_id

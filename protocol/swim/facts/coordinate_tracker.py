@@ -5,9 +5,9 @@ from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.facts.vivaldi import NEAR_S, ORIGIN, Coordinate, Vivaldi
 from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY
 from shoal.protocol.ulid import MemberId
 
-COORDINATE_KEY = b"v"
 PUBLISH_FIRST = 30
 """Probe intervals before the first publication. Nodes that start together on one host see inflated round-trip times,
 and would flood each other with coordinates until those settled."""

@@ -7,10 +7,17 @@ from itertools import chain
 from shoal.protocol.budget import Budget
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.context import Context, Sign
-from shoal.protocol.swim.effects import ChangeKind, FactDropped, FactMerged
+from shoal.protocol.swim.effects import ChangeKind, FactDropped, FactMerged, FactsTruncated
 from shoal.protocol.swim.gossip.direct_facts import DirectFacts
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.members.fact_store import FACTS_MAX, FACTS_SIZE_MAX, FACTS_TOTAL_MAX, FactOutcome
+from shoal.protocol.swim.members.fact_digest import digest_term
+from shoal.protocol.swim.members.fact_store import (
+    FACTS_MAX,
+    FACTS_SIZE_MAX,
+    FACTS_TOTAL_MAX,
+    TOMBSTONES_TOTAL_MAX,
+    FactOutcome,
+)
 from shoal.protocol.swim.members.tags import TAGS_KEY
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
@@ -22,6 +29,8 @@ from shoal.protocol.wire.fact import (
     WATERMARK_KEY,
     Fact,
     encode_fact,
+    fact_id,
+    size_without_digest,
 )
 from shoal.protocol.wire.field import pack
 from shoal.protocol.wire.message import Claim
@@ -33,7 +42,7 @@ OWN_FACTS_SIZE_MAX = FACTS_SIZE_MAX // 2
 VERSION_SIZE_MAX = 9
 """The encoded size of a version of 2^32 or more, in bytes."""
 TOMBSTONES_MIN = 64
-"""Up to this many tombstones never trigger a compaction."""
+"""Up to this many tombstones trigger no compaction. The allowance is lower in a cluster of over 1,024 members."""
 WATERMARK_INTERVALS = 30
 """Probe intervals between republishing the live facts and publishing the watermark. The watermark is small and would
 otherwise overtake them."""
@@ -117,7 +126,7 @@ class FactPublisher:
             return
         is_live = held is not None and bool(held.value)
         fact = self._compose(unix_ms, key, value, metadata)
-        grown = len(fact.raw) - (len(held.raw) if held is not None and is_live else 0)
+        grown = size_without_digest(fact) - (size_without_digest(held) if held is not None and is_live else 0)
         if (not is_live and self._live_count >= OWN_FACTS_MAX) or self._size + grown > OWN_FACTS_SIZE_MAX:
             raise InvalidRequest(
                 f"this node already publishes {self._live_count} facts totaling {self._size} bytes (the limits are "
@@ -149,7 +158,9 @@ class FactPublisher:
 
     def _compact_if_worth(self, now: float, unix_ms: int) -> None:
         own = self._context.membership.facts.of(self._context.own_id)
-        if len(own) - self._live_count > max(TOMBSTONES_MIN, self._live_count):
+        share = TOMBSTONES_TOTAL_MAX // 3 // max(1, self._context.membership.live_count)
+        allowance = min(TOMBSTONES_MIN, share)
+        if len(own) - self._live_count > max(allowance, self._live_count):
             self._compact(now, unix_ms)
 
     def _compact(self, now: float, unix_ms: int) -> None:
@@ -183,12 +194,21 @@ class FactPublisher:
         return self._sign_fact(key, min(max(unix_ms, self._version + 1), FACT_VERSION_MAX), value, metadata)
 
     def _sign_fact(self, key: bytes, version: int, value: bytes, metadata: bytes = b"") -> Fact:
-        body = encode_fact(self._context.own_id, key, version, value, metadata)
-        size = SIGNATURE_SIZE + len(body) + VERSION_SIZE_MAX - len(pack(version))  # leave space for a higher version
+        body = encode_fact(self._context.own_id, key, version, value, metadata, self._digest_after(key, version, value))
+        overhead = SIGNATURE_SIZE + VERSION_SIZE_MAX - len(pack(version))  # leave space for a higher version
+        if overhead + len(body) > FACT_SIZE_MAX or key == WATERMARK_KEY:
+            body = encode_fact(self._context.own_id, key, version, value, metadata)
+        size = overhead + len(body)
         fact = decode_statement(self._sign(body) + body) if size <= FACT_SIZE_MAX else None
         if not isinstance(fact, Fact):
             raise InvalidRequest(f"fact is too large: {size} bytes (the limit is {FACT_SIZE_MAX})")
         return fact
+
+    def _digest_after(self, key: bytes, version: int, value: bytes) -> int:
+        own_id = self._context.own_id
+        facts = self._context.membership.facts
+        id = fact_id(own_id, key)
+        return facts.digest(own_id).replacing(id, facts.get(own_id, key), digest_term(id, key, version, value))
 
     def _publish(self, now: float, fact: Fact, *, direct: bool = False) -> None:
         facts = self._context.membership.facts
@@ -199,7 +219,7 @@ class FactPublisher:
         for said, sign in ((held, -1), (fact, 1)):
             if said is not None and said.value:
                 self._live_count += sign
-                self._size += sign * len(said.raw)
+                self._size += sign * size_without_digest(said)
         self._context.emit(FactMerged(fact.owner, fact))
         if direct and self.direct.offer(now, fact, is_new_key=held is None):
             self._gossip.forget_fact(fact)
@@ -220,10 +240,15 @@ class FactPublisher:
             case Relay.SYNC:
                 self.push(now, fact)
 
-    def _merge(self, now: float, fact: Fact) -> FactOutcome:
+    def _merge(self, now: float, fact: Fact, sender: MemberId | None = None) -> FactOutcome:
         """Merge a fact, and emit an effect for each fact that it evicts."""
         facts = self._context.membership.facts
-        outcome = facts.merge(fact, lambda id: self._context.member_s(now, id) or 0.0)
+        outcome = facts.merge(
+            fact, lambda id: self._context.member_s(now, id) or 0.0, is_from_owner=sender == fact.owner
+        )
+        if facts.is_full:
+            for owner in facts.pop_truncated():
+                self._context.emit(FactsTruncated(owner))
         for dropped in facts.pop_dropped():
             self._context.emit(FactDropped(dropped))
             if dropped.key == TAGS_KEY:
@@ -242,7 +267,15 @@ class FactPublisher:
 
     def allows_gossiped(self, now: float, fact: Fact) -> bool:
         """Charge a gossiped fact to its owner's rate limit if it is new. Return whether to merge it."""
-        return self._spend(now, fact, self._gossiped)
+        return self._spend(now, fact, self._gossiped) and not self._is_early_watermark(fact)
+
+    def _is_early_watermark(self, fact: Fact) -> bool:
+        """Return whether a watermark has overtaken the facts that were republished for it. A sync keeps their order."""
+        if fact.key != WATERMARK_KEY or fact.owner == self._context.own_id:
+            return False
+        facts = self._context.membership.facts
+        values = (held for held in facts.of(fact.owner).values() if held.value)
+        return facts.digest(fact.owner).signed is not None and any(held.version <= fact.version for held in values)
 
     def allows_synced(self, now: float, fact: Fact) -> bool:
         """Charge a synced fact to its owner's rate limit if it is new. Return whether to merge it."""
@@ -281,14 +314,16 @@ class FactPublisher:
         self._ending += count
         return True
 
-    def merge(self, now: float, fact: Fact, relay: Relay = Relay.GOSSIP) -> Claim | None:
+    def merge(
+        self, now: float, fact: Fact, relay: Relay = Relay.GOSSIP, sender: MemberId | None = None
+    ) -> Claim | None:
         """Merge a verified fact. If it is stale, return the claim that supersedes it."""
         context = self._context
         if fact.owner == context.own_id:
             return self._answer_own(now, fact)
         if context.membership.get(fact.owner) is None:
             return None
-        outcome = self._merge(now, fact)
+        outcome = self._merge(now, fact, sender)
         if outcome is FactOutcome.NEWS:
             self.merged_count += 1
             context.emit(FactMerged(fact.owner, fact))

@@ -7,6 +7,8 @@ version, so nobody needs to track who has seen which tombstone.
 
 The merge is commutative, associative and idempotent. Facts are removed when their owner is removed from the member
 list.
+
+Values and tombstones have separate limits, so that past deploys cannot displace what is running now.
 """
 
 from collections import defaultdict
@@ -14,14 +16,18 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from hashlib import blake2b
-from heapq import heapify, heappop, heappush
+from heapq import heappop, heappush
+from math import inf
 
+from shoal.protocol.status import Status
+from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY, FactDigest
 from shoal.protocol.swim.members.fact_overflow import KnownS, OverflowStore
+from shoal.protocol.swim.members.fact_shares import Shares, StatusOf
 from shoal.protocol.swim.members.view_hash import BUCKET_COUNT, DIGEST_SIZE, NO_FINGERPRINT, ViewHash
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import WATERMARK_KEY, Fact, FactId, fact_id
 from shoal.protocol.wire.message import Summary, Topic
-from shoal.protocol.wire.statement import statement_digest
+from shoal.protocol.wire.statement import Record, statement_digest
 
 FACTS_MAX = 16_384
 """Facts of one owner, tombstones included: 2,048 services, 4,096 checks, and room for as many tombstones."""
@@ -29,8 +35,12 @@ FACTS_SIZE_MAX = 8 * 1024 * 1024
 """Bytes of one owner's facts."""
 FACTS_TOTAL_MAX = 65_536
 FACTS_TOTAL_SIZE_MAX = 128 * 1024 * 1024
-"""Limits for all owners together. Beyond them, the largest owner's oldest fact is evicted, so each owner keeps a fair
-share. The result depends only on the facts, except that a node never evicts its own."""
+"""Limits for the values of all owners together. Beyond them, the oldest value of the owner that gives way
+(`fact_shares`) is evicted. The result is the same on every node, except that a node never evicts its own."""
+TOMBSTONES_TOTAL_MAX = 196_608
+TOMBSTONES_TOTAL_SIZE_MAX = 48 * 1024 * 1024
+"""Limits for the tombstones of all owners together. Compactions keep those of live members to about two thirds of this.
+Beyond them, the owner that gives way loses all its tombstones."""
 
 _MARK_PERSON = b"shoal-fact"
 _Rank = tuple[int, bytes]
@@ -56,23 +66,51 @@ class _Owned:
     facts: dict[bytes, Fact] = field(default_factory=dict)
     """By key, including the watermark."""
     size: int = 0
-    weight: int = 0
-    """The bytes charged against the total limit. Small facts are rounded up, which also bounds their count."""
+    digest: FactDigest = field(default_factory=FactDigest)
+    restart_version: int = -1
+    """Facts up to this version are from a process that this node has seen replaced."""
+    purged_version: int = -1
+    """The highest version among the evicted tombstones. An unknown key up to this version may have been deleted."""
     floor: _Rank = NOTHING_RANK
     """The highest rank evicted for exceeding the owner's quota. Facts at or below it are rejected."""
-    smallest: list[tuple[_Rank, bytes]] | None = None
-    """A heap of ranks and keys, built at the first eviction."""
+    oldest: dict[bool, list[tuple[_Rank, bytes]]] | None = None
+    """Heaps of ranks and keys for values (True) and tombstones (False), built at the first eviction."""
 
     @property
     def watermark(self) -> int:
         held = self.facts.get(WATERMARK_KEY)
         return -1 if held is None else held.version
 
+    def find_oldest(self, *, has_value: bool) -> Fact | None:
+        """Return the lowest-ranked value, or tombstone."""
+        if self.oldest is None:
+            self.oldest = {True: [], False: []}
+            for fact in self.facts.values():
+                self.index(fact)
+        heap = self.oldest[has_value]
+        while heap:
+            rank, key = heap[0]
+            held = self.facts.get(key)
+            if held is not None and _rank(held) == rank:
+                return held
+            heappop(heap)
+        return None
+
+    def index(self, fact: Fact) -> None:
+        """Add a fact to the heaps, if they exist."""
+        if self.oldest is not None and fact.key != WATERMARK_KEY:
+            heap = self.oldest[bool(fact.value)]
+            heappush(heap, (_rank(fact), fact.key))
+            if len(heap) > 2 * FACTS_MAX:  # mostly stale; rebuild on demand
+                self.oldest = None
+
 
 class Facts:
     """The facts of all owners. Each has a fingerprint in the view hash, in the bucket of its ID's last byte."""
 
-    def __init__(self, hash: ViewHash, own_id: MemberId | None = None) -> None:
+    def __init__(
+        self, hash: ViewHash, own_id: MemberId | None = None, status_of: StatusOf = lambda _: Status.ALIVE
+    ) -> None:
         self._hash = hash
         self._own_id = own_id
         self._owned: dict[MemberId, _Owned] = {}
@@ -81,10 +119,13 @@ class Facts:
         self._watermarks: defaultdict[int, set[FactId]] = defaultdict(set)
         """The IDs of the watermarks, by bucket."""
         self._count = 0
-        self._weight = 0
-        self._heaviest: list[tuple[int, MemberId]] | None = None
-        """A heap of (-weight, owner) for all other owners, built on demand. It may contain stale entries."""
+        self._status_of = status_of
+        self._values = Shares(own_id, status_of)
+        self._tombstones = Shares(own_id, status_of)
+        self._full_weight = inf
+        """The weight of all values when one of a live member was last lost, until space is freed."""
         self._dropped: list[Fact] = []
+        self._truncated: dict[MemberId, None] = {}
         self.overflow = OverflowStore()
 
     def __len__(self) -> int:
@@ -105,6 +146,48 @@ class Facts:
         held = None if owned is None else owned.facts.get(key)
         return self.overflow.get(owner, key) if held is None and self.overflow.size else held
 
+    def digest(self, owner: MemberId) -> FactDigest:
+        """Return the digest of an owner's facts."""
+        owned = self._owned.get(owner)
+        return FactDigest() if owned is None else owned.digest
+
+    def is_current(self, record: Record) -> bool:
+        """Return whether the stored values of a member are at least as recent as one of its records."""
+        digest = self.digest(record.id)
+        if digest.signed is not None and not self.is_full:
+            return digest.verified_version > record.begun and digest.verified_version >= record.fact_version
+        return digest.newest_version >= record.fact_version and not self.is_republishing(record.id)
+
+    def is_republishing(self, owner: MemberId) -> bool:
+        """Return whether values of an earlier process remain. The next one republishes or deletes each of them."""
+        owned = self._owned.get(owner)
+        if owned is None:
+            return False
+        values = (fact for fact in owned.facts.values() if fact.value and fact.key != COORDINATE_KEY)
+        return any(fact.version <= owned.restart_version for fact in values)
+
+    def handle_restart(self, record: Record) -> None:
+        """Record that a member has a new process, whose versions start above its first incarnation."""
+        if (owned := self._owned.get(record.id)) is not None:
+            owned.restart_version = min(record.begun, owned.digest.newest_version)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether a value of a live member was lost to the total limit, and there is still no space for it."""
+        return self._full_weight != inf
+
+    def usage(self) -> float:
+        """Return the fraction of the total limit that the values of live members take."""
+        return self._values.alive_total() / FACTS_TOTAL_SIZE_MAX
+
+    def handle_status(self, owner: MemberId) -> None:
+        """Record that a member's status may have changed."""
+        if owner in self._owned:
+            self._values.rerank(owner)
+            self._tombstones.rerank(owner)
+            if self.is_full and self._values.of(owner) and self._status_of(owner) is not Status.ALIVE:
+                self._full_weight = inf
+
     def find(self, id: FactId) -> Fact | None:
         """Find a fact by its id."""
         held = self._by_id[id[-1]].get(id)
@@ -122,7 +205,7 @@ class Facts:
             return owned.facts[WATERMARK_KEY]
         return None
 
-    def merge(self, fact: Fact, known_s: KnownS = lambda _: 0.0) -> FactOutcome:
+    def merge(self, fact: Fact, known_s: KnownS = lambda _: 0.0, *, is_from_owner: bool = False) -> FactOutcome:
         """Merge a verified fact whose owner is on the member list.
 
         An owner over its quota keeps the facts with the highest versions, regardless of arrival order. Facts evicted
@@ -135,18 +218,26 @@ class Facts:
         if self.beats(fact) is not None:
             return FactOutcome.STALE
         if fact.key == WATERMARK_KEY:
-            self._merge_watermark(owned, fact, known_s)
+            self._merge_watermark(owned, fact)
             return FactOutcome.NEWS
         if _rank(fact) <= owned.floor:  # the owner's quota has already evicted a fact that ranks at least as high
             return FactOutcome.REFUSED
         previous = self.get(fact.owner, fact.key)
+        may_be_deleted = previous is None and fact.version <= owned.purged_version
+        if may_be_deleted and not (is_from_owner and fact.value):
+            return FactOutcome.REFUSED
         is_known = previous is not None and previous.raw == fact.raw  # in the overflow store; it may fit here now
         self._owned[fact.owner] = owned
-        self._put(owned, fact)
+        id = self._put(owned, fact)
+        owned.digest.add(id, previous, fact)
         while len(owned.facts) > FACTS_MAX or owned.size > FACTS_SIZE_MAX:
-            owned.floor = max(owned.floor, self._drop_smallest(owned))
-        self._update_heap(fact.owner)
-        self._enforce_total_limit(known_s)
+            self._enforce_quota(owned)
+        if self._values.total > FACTS_TOTAL_SIZE_MAX:
+            self._evict_values(known_s)
+        if self._tombstones.total > TOMBSTONES_TOTAL_SIZE_MAX:
+            self._evict_tombstones()
+        self._check_space()
+        owned.digest.verify()
         survived_limits = self.get(fact.owner, fact.key) is fact
         if survived_limits:
             return FactOutcome.KNOWN if is_known else FactOutcome.NEWS
@@ -157,81 +248,80 @@ class Facts:
             self._dropped.append(previous)
         return FactOutcome.REFUSED
 
-    def _merge_watermark(self, owned: _Owned, watermark: Fact, known_s: KnownS) -> None:
+    def _merge_watermark(self, owned: _Owned, watermark: Fact) -> None:
         """Store a watermark, and drop its owner's other facts up to its version."""
         self._owned[watermark.owner] = owned
         self._put(owned, watermark)
         covered = [old for old in owned.facts.values() if old.version <= watermark.version and old is not watermark]
-        self._remove_all(owned, covered)
-        self._dropped += covered
-        self._dropped += self.overflow.end(watermark.owner, watermark.version)
-        self._update_heap(watermark.owner)
-        self._enforce_total_limit(known_s)
+        self._remove_all(watermark.owner, covered)
+        self._report_dropped(covered + self.overflow.end(watermark.owner, watermark.version))
+        owned.digest.verify()
 
-    def _drop_smallest(self, owned: _Owned) -> _Rank:
-        """Evict an owner's lowest-ranked fact other than the watermark, and return its rank."""
-        if owned.smallest is None:
-            owned.smallest = [(_rank(fact), fact.key) for fact in owned.facts.values() if fact.key != WATERMARK_KEY]
-            heapify(owned.smallest)
-        while owned.smallest:
-            rank, key = heappop(owned.smallest)
-            held = owned.facts.get(key)
-            if held is not None and _rank(held) == rank:
-                self._remove(owned, held)
-                self._dropped.append(held)
-                return rank
-        return NOTHING_RANK
+    def _enforce_quota(self, owned: _Owned) -> None:
+        """Evict an owner's lowest-ranked fact other than the watermark."""
+        candidates = (owned.find_oldest(has_value=True), owned.find_oldest(has_value=False))
+        oldest = min(filter(None, candidates), key=_rank)
+        owned.floor = max(owned.floor, _rank(oldest))
+        self._remove(owned, oldest)
+        self._report_dropped([oldest])
 
-    def _enforce_total_limit(self, known_s: KnownS) -> None:
-        """Evict the oldest facts of the largest owners until the store is within its limit.
-
-        This node's own facts count only up to the size of the largest other owner, which is as much as peers keep.
-        """
-        if self._weight <= FACTS_TOTAL_SIZE_MAX:
-            return
-        own = None if self._own_id is None else self._owned.get(self._own_id)
-        own_weight = 0 if own is None else own.weight
-        while (owner := self._find_heaviest()) is not None:
+    def _evict_values(self, known_s: KnownS) -> None:
+        """Evict values until the rest are within their limit."""
+        values = self._values
+        while (owner := values.first_to_give_way()) is not None:
+            is_alive = self._status_of(owner) is Status.ALIVE
+            # Peers keep no more of this node's values than of the largest other owner, so the rest do not count.
+            own_excess = max(0, values.of(self._own_id) - values.of(owner)) if is_alive else 0
+            if values.total - own_excess <= FACTS_TOTAL_SIZE_MAX:
+                return
             owned = self._owned[owner]
-            if self._weight - own_weight + min(own_weight, owned.weight) <= FACTS_TOTAL_SIZE_MAX:
+            oldest = owned.find_oldest(has_value=True)
+            if oldest is None:
                 return
-            if self._drop_smallest(owned) == NOTHING_RANK:
-                return
-            if known_s(owner) >= OLD_MIN_S:
-                self._dropped += self.overflow.keep(self._dropped.pop(), known_s)
-            self._update_heap(owner)
+            self._remove(owned, oldest)
+            is_long_lived = is_alive and known_s(owner) >= OLD_MIN_S
+            lost = self.overflow.keep(oldest, known_s) if is_long_lived else [oldest]
+            self._report_dropped(lost)
+            if lost and is_alive:
+                self._truncated |= dict.fromkeys(fact.owner for fact in lost)
+                self._full_weight = min(values.total, FACTS_TOTAL_SIZE_MAX)
 
-    def _update_heap(self, owner: MemberId) -> None:
-        if self._heaviest is None or owner == self._own_id:
-            return
-        heappush(self._heaviest, (-self._owned[owner].weight, owner))
-        if len(self._heaviest) > 4 * len(self._owned) + FACTS_MAX:
-            self._heaviest = None
+    def _evict_tombstones(self) -> None:
+        """Evict the tombstones of whole owners until the rest are within their limit."""
+        shares = self._tombstones
+        while shares.total > TOMBSTONES_TOTAL_SIZE_MAX and (owner := shares.first_to_give_way()) is not None:
+            owned = self._owned[owner]
+            tombstones = [fact for fact in owned.facts.values() if not fact.value and fact.key != WATERMARK_KEY]
+            owned.purged_version = max(owned.purged_version, *(fact.version for fact in tombstones))
+            self._remove_all(owner, tombstones)
 
-    def _find_heaviest(self) -> MemberId | None:
-        """Return the largest owner other than this node, discarding stale heap entries."""
-        if self._heaviest is None:
-            self._heaviest = [(-owned.weight, owner) for owner, owned in self._owned.items() if owner != self._own_id]
-            heapify(self._heaviest)
-        while self._heaviest:
-            weight, owner = self._heaviest[0]
-            owned = self._owned.get(owner)
-            if owned is not None and owned.weight == -weight:
-                return owner
-            heappop(self._heaviest)
-        return None
+    def _check_space(self) -> None:
+        if self._values.total < self._full_weight:
+            self._full_weight = inf
+
+    def _report_dropped(self, facts: list[Fact]) -> None:
+        self._dropped += facts
+        for fact in facts:
+            if fact.value:
+                self._owned[fact.owner].digest.discard(fact_id(fact.owner, fact.key), fact)
 
     def pop_dropped(self) -> list[Fact]:
         """Remove and return the facts that were dropped without a tombstone, by a watermark or an eviction."""
         dropped, self._dropped = self._dropped, []
         return [fact for fact in dropped if fact.value]
 
+    def pop_truncated(self) -> list[MemberId]:
+        """Remove and return the live owners that have lost a value to the total limit."""
+        owners = list(self._truncated)
+        self._truncated.clear()
+        return owners
+
     def drop(self, owner: MemberId) -> None:
         """Forget an owner with all its facts."""
         self.overflow.drop(owner)
         owned = self._owned.pop(owner, None)
         if owned is not None:
-            self._unlist(owned.facts.values(), owned.weight)
+            self._unlist(owner, owned.facts.values())
 
     def summaries(self, bucket: int, topic: Topic) -> list[Summary]:
         """List the facts in a bucket, or, with Topic.WATERMARK, the watermarks, in order of ids."""
@@ -240,7 +330,7 @@ class Facts:
         ids = watermarks if topic is Topic.WATERMARK else held.keys() - set(watermarks)
         return [Summary(topic, id, held[id][0].version, held[id][1]) for id in sorted(ids)]
 
-    def _put(self, owned: _Owned, fact: Fact) -> None:
+    def _put(self, owned: _Owned, fact: Fact) -> FactId:
         held = owned.facts.get(fact.key)
         if held is not None:
             self._remove(owned, held)
@@ -250,17 +340,17 @@ class Facts:
         if self.overflow.size:
             self.overflow.forget(fact.owner, fact.key)
         owned.size += len(fact.raw)
-        if owned.smallest is not None and fact.key != WATERMARK_KEY:
-            heappush(owned.smallest, (_rank(fact), fact.key))
-            if len(owned.smallest) > 2 * FACTS_MAX:  # mostly stale; rebuild on demand
-                owned.smallest = None
+        owned.index(fact)
         self._by_id[id[-1]][id] = (fact, mark)
         if fact.key == WATERMARK_KEY:
             self._watermarks[id[-1]].add(id)
         self._count += 1
-        owned.weight += _weigh(fact)
-        self._weight += _weigh(fact)
+        self._shares_of(fact).add(fact.owner, _weigh(fact))
         self._hash.replace(id, NO_FINGERPRINT, mark)
+        return id
+
+    def _shares_of(self, fact: Fact) -> Shares:
+        return self._values if fact.value else self._tombstones
 
     def _remove(self, owned: _Owned, fact: Fact) -> None:
         id = fact_id(fact.owner, fact.key)
@@ -270,20 +360,18 @@ class Facts:
         del owned.facts[fact.key]
         owned.size -= len(fact.raw)
         self._count -= 1
-        owned.weight -= _weigh(fact)
-        self._weight -= _weigh(fact)
+        self._shares_of(fact).add(fact.owner, -_weigh(fact))
         self._hash.replace(id, mark, NO_FINGERPRINT)
 
-    def _remove_all(self, owned: _Owned, facts: Sequence[Fact]) -> None:
+    def _remove_all(self, owner: MemberId, facts: Sequence[Fact]) -> None:
         """Remove many facts in one pass."""
-        weight = sum(map(_weigh, facts))
+        owned = self._owned[owner]
         for fact in facts:
             del owned.facts[fact.key]
             owned.size -= len(fact.raw)
-        owned.weight -= weight
-        self._unlist(facts, weight)
+        self._unlist(owner, facts)
 
-    def _unlist(self, facts: Collection[Fact], weight: int) -> None:
+    def _unlist(self, owner: MemberId, facts: Collection[Fact]) -> None:
         """Remove facts from the buckets, visiting each bucket of the view hash once."""
         marks: defaultdict[int, set[bytes]] = defaultdict(set)
         by_id = self._by_id
@@ -293,12 +381,19 @@ class Facts:
             if fact.key == WATERMARK_KEY:
                 self._watermarks[id[-1]].discard(id)
         self._count -= len(facts)
-        self._weight -= weight
+        self._values.add(owner, -sum(_weigh(fact) for fact in facts if fact.value))
+        self._tombstones.add(owner, -sum(_weigh(fact) for fact in facts if not fact.value))
+        self._check_space()
         self._hash.remove(marks)
 
 
 def _weigh(fact: Fact) -> int:
-    return max(len(fact.raw), FACTS_TOTAL_SIZE_MAX // FACTS_TOTAL_MAX)
+    """Return the bytes charged against a total limit. Small facts are rounded up, which also bounds their count."""
+    if fact.value:
+        return max(len(fact.raw), FACTS_TOTAL_SIZE_MAX // FACTS_TOTAL_MAX)
+    if fact.key == WATERMARK_KEY:  # an owner has only one, which is never evicted
+        return 0
+    return max(len(fact.raw), TOMBSTONES_TOTAL_SIZE_MAX // TOMBSTONES_TOTAL_MAX)
 
 
 def _rank(fact: Fact) -> _Rank:

@@ -107,7 +107,7 @@ class Membership:
         self._changed: deque[MemberId] = deque(maxlen=CHANGED_MAX)
         """The member that each of the latest generations changed."""
         self.revocations = Revocations(self.hash)
-        self.facts = Facts(self.hash, own_id)
+        self.facts = Facts(self.hash, own_id, self._serf_status)
         self.admission = Admission(settings, self.revocations.is_revoked, lambda: self.seats_taken, self._holds_seat)
 
     # --- queries --------------------------------------------------------------------------------
@@ -130,6 +130,10 @@ class Membership:
 
     def _holds_seat(self, id: MemberId) -> bool:
         return self.is_live(id) or id in self._failed
+
+    def _serf_status(self, id: MemberId) -> Status:
+        member = self._members.get(id)
+        return Status.LEFT if member is None else member.serf_status
 
     def live_ids(self) -> tuple[MemberId, ...]:
         """Return the IDs of all alive and suspect members, including this node."""
@@ -288,6 +292,8 @@ class Membership:
         if is_new_peer_record and (tags := self.facts.get(member.id, TAGS_KEY)):
             entry = replace(entry, record=with_tags(entry.record, tags))
         member.entry = entry
+        if entry.record.begun != record.begun:
+            self.facts.handle_restart(entry.record)
 
         is_new_incarnation = entry.record.incarnation != record.incarnation
         if is_new_incarnation:
@@ -381,6 +387,7 @@ class Membership:
             self._evicted_suspects.discard(member.id)
         self._set_live(member.id, live=live)
         self._rank_name(member)
+        self.facts.handle_status(member.id)
         if live:
             self._gone.pop(member.id, None)
             self._failed.discard(member.id)

@@ -125,7 +125,8 @@ class SyncLimiter:
             pause_s = max(FACTS_SYNC_PAUSE_S, BACKOFF_FACTOR * self._last_took_s)
             is_quiet = now - self._differs_since >= pause_s
         is_congested = queue.size - queue.accusations_size > CONGESTED_SIZE  # ring checks repair accusations
-        if is_quiet or is_congested or self._context.peers.doubted_count:
+        awaits_facts = self._context.peers.doubted_count and not self._context.membership.facts.is_full
+        if is_quiet or is_congested or awaits_facts:
             return True
         if self._waits_since is None:
             self._waits_since = now
@@ -133,7 +134,8 @@ class SyncLimiter:
 
     def is_useless(self, now: float, peer: MemberId, pair: Pair) -> bool:
         """Return whether these views are irreconcilable or the peer is in backoff, unless facts are missing."""
-        if self._context.peers.is_doubted(peer) or self._context.peers.count(ARRIVING):
+        awaits_peer = self._context.peers.is_doubted(peer) and not self._context.membership.facts.is_full
+        if awaits_peer or self._context.peers.count(ARRIVING):
             return False
         return pair in self.settled or (peer in self.backoffs and now < self.backoffs[peer][1])
 

@@ -10,8 +10,8 @@ from shoal.node.services.topic_index import ALL_CHECKS, COORDINATES, NODES, SERV
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.status import Status
-from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
+from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY
 from shoal.protocol.swim.settings import Settings
 from shoal.simulations.world import Node, Step, World
 from shoal.simulations.world.object_transport import ObjectTransport

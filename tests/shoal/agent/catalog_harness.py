@@ -14,7 +14,7 @@ from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
 from shoal.protocol.swim.facts import vivaldi
-from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
+from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.fact import Fact

@@ -24,8 +24,8 @@ from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, External
 from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.detector.suspicion import configured_timeout_s
-from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY
 from shoal.protocol.swim.facts.vivaldi import Coordinate
+from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY
 from shoal.protocol.swim.members.merge import record_rank
 from shoal.protocol.ulid import format_ulid
 from shoal.protocol.wire.message import Claim, Packet

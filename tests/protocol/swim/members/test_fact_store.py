@@ -214,7 +214,7 @@ def test_eviction_index_stays_bounded_under_updates(monkeypatch: pytest.MonkeyPa
     fill(held, who, 7)
     for version in range(100, 200):
         held.merge(sign_fact(who, b"changing", version, b"v"))
-        assert len(held._owned[who.id].smallest or ()) <= 2 * 5
+        assert sum(map(len, (held._owned[who.id].oldest or {}).values())) <= 2 * 5
     assert len(held.of(who.id)) == 5
     fill(held, who, 7, version=1_000)
     assert {fact.version for fact in held.of(who.id).values()} == {1_002, 1_003, 1_004, 1_005, 1_006}
@@ -326,3 +326,16 @@ def test_evicted_facts_of_a_long_lived_peer_move_to_overflow(monkeypatch: pytest
     assert held.merge(sign_fact(ONE, b"0", 10, b"v"), lambda id: 1_000.0 * (id == ONE.id)) is FactOutcome.STALE
     held.merge(sign_watermark(ONE, 100), lambda id: 1_000.0 * (id == ONE.id))
     assert sorted(fact.key for fact in held.pop_dropped() if fact.owner == ONE.id) == [b"%d" % n for n in range(1, 6)]
+
+
+def test_a_value_does_not_come_back_after_its_tombstone_was_evicted(monkeypatch):
+    monkeypatch.setattr(facts_module, "TOMBSTONES_TOTAL_MAX", 4)
+    held = Facts(ViewHash(), OTHER.id)
+    held.merge(sign_fact(ONE, b"kept", 1, b"v"))
+    for number in range(5):
+        held.merge(sign_fact(ONE, b"%d" % number, 20 + number, b""))
+    assert set(held.of(ONE.id)) == {b"kept"}
+    assert held.merge(sign_fact(ONE, b"0", 10, b"deleted")) is FactOutcome.REFUSED
+    assert held.merge(sign_fact(ONE, b"missed", 2, b"v"), is_from_owner=True) is FactOutcome.NEWS
+    assert held.merge(sign_fact(ONE, b"0", 30, b"registered again")) is FactOutcome.NEWS
+    assert not held.is_full
