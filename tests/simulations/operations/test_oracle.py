@@ -220,6 +220,11 @@ def test_history_may_end_with_a_paused_node():
     assert not broken_rules("lan 2; pause n2")
 
 
+@pytest.mark.slow
+def test_resumed_node_gets_time_to_catch_up():
+    assert not broken_rules("lan 3; pause n2; wait 45; register n3; wait 20; resume n2")
+
+
 def test_false_alarm_is_caught(monkeypatch):
     monkeypatch.setattr("shoal.node.transport.driver.Driver.is_often_late", True)
     assert broken_rules("lan 1") == {"true-status/unhealthy"}

@@ -121,9 +121,9 @@ def is_caught(plant):
             plant(patches.setattr)
             violations = HistoryTrial.of(seed).run().violations
         if violations and is_clean(seed):
-            print(f"{plant.__name__}: seed {seed}, {violations[0].checker}")
+            print(f"{plant.__name__}: seed {seed}, {violations[0].checker}")  # noqa: T201
             return True
-    print(f"{plant.__name__}: missed")
+    print(f"{plant.__name__}: missed")  # noqa: T201
     return False
 
 
