@@ -357,6 +357,9 @@ class PeerTable:
         elif has_seed_responded and now < self._wait_until:  # a large catalog takes a while, so extend the wait
             self._wait_until = max(self._wait_until, self._started_at + GIVE_UP_S)
 
+        if self._ids[SILENT] and not self.doubts_loss:  # the loss grows with each suspect, also between verdicts
+            self._doubt_if_large(now, unresponsive=len(self._suspects))
+
         was_cut_off = self._loss.cut_off_at is not None
         if was_cut_off and not self._may_be_isolated:  # its peers were forced to leave
             self._end_isolation(now)

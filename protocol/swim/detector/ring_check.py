@@ -6,7 +6,9 @@ them all at once:
     this node --> suspect --> no ack --> no ack --> ack
                   (skipped)   (probed)   (probed)   (the walk ends; that member checks the rest)
 
-Each victim thus has one accuser, its closest surviving predecessor, and most nodes send a single ping.
+Each victim thus has one accuser, its closest surviving predecessor, and most nodes send a single ping. Once a
+quarter of the members are suspects, that predecessor has probably been slowed down by its dead relays. A walk then
+continues to the second ack, so that the size of the loss is known before the first verdict.
 
 Much of the first gossip goes to hosts that are not yet known to be dead. The member that acks is therefore sent the
 accusations that are new since the last walk, so each accusation travels around the ring of survivors.
@@ -29,6 +31,8 @@ from shoal.protocol.ulid import MemberId
 
 STEPS_MAX = 16
 """Members pinged per walk. If half of the cluster fails, one node in 65,536 has more dead successors in a row."""
+LARGE_SHARE = 0.25
+"""With this fraction of the members under suspicion, a walk ends at the second ack."""
 STEP_SHARE = 0.2
 """The wait for each ack, as a fraction of the probe timeout. A late ack costs only a probe."""
 REPAIRS_MAX = 64
@@ -62,7 +66,9 @@ class RingCheck:
         """Start a walk."""
         self._began_at = now
         unsuspected = (id for id in ring_successors(self._context) if self._suspicions.suspicion(id) is None)
-        self._step(now, islice((id for id in unsuspected if id not in self._corroborator), STEPS_MAX))
+        successors = islice((id for id in unsuspected if id not in self._corroborator), STEPS_MAX)
+        is_large = len(self._suspicions) >= LARGE_SHARE * self._context.membership.live_count
+        self._step(now, successors, acks_left=2 if is_large else 1)
 
     def _repair(self, now: float, successor: MemberId) -> None:
         ids = filter(self._suspicions.suspicion, dict.fromkeys(self._unsent))
@@ -71,7 +77,7 @@ class RingCheck:
         for start in range(0, len(claims), REPAIRS_PER_PACKET):
             self._gossip.send(now, successor, (), claims[start : start + REPAIRS_PER_PACKET], piggyback=False)
 
-    def _step(self, now: float, successors: Iterator[MemberId]) -> None:
+    def _step(self, now: float, successors: Iterator[MemberId], acks_left: int) -> None:
         context = self._context
         id = next(successors, None)
         if id is None or context.silent or self._pinger.is_busy:
@@ -80,9 +86,11 @@ class RingCheck:
         def done(at: float, answered: bool) -> None:
             if answered:
                 self._repair(at, id)
+                if acks_left > 1:
+                    self._step(at, successors, acks_left - 1)
             else:
                 self._corroborator.check(at, id, Reason.RING)
-                self._step(at, successors)
+                self._step(at, successors, acks_left)
 
         wait_s = max(STEP_SHARE * context.settings.probe_timeout_s, self._pinger.shortest_wait_s(id))
         self._pinger.ask(now, id, wait_s + 2 * context.late_s, done, is_plain=True)

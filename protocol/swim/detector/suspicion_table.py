@@ -77,6 +77,9 @@ class SuspicionTable:
 
     # --- mass failures --------------------------------------------------------------------------
 
+    def __len__(self) -> int:
+        return len(self._suspicions)
+
     def is_in_mass_failure(self, id: MemberId, size: int = 2) -> bool:
         """Return whether a member is one of at least `size` suspects whose hosts are reported to be silent."""
         if id not in self._suspicions or self._suspicions[id].finding > Finding.SILENT:

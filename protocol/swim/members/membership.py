@@ -292,7 +292,7 @@ class Membership:
         if is_new_peer_record and (tags := self.facts.get(member.id, TAGS_KEY)):
             entry = replace(entry, record=with_tags(entry.record, tags))
         member.entry = entry
-        if entry.record.begun != record.begun:
+        if entry.record.start != record.start:
             self.facts.handle_restart(entry.record)
 
         is_new_incarnation = entry.record.incarnation != record.incarnation

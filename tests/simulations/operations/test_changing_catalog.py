@@ -117,6 +117,7 @@ async def test_a_full_catalog_is_reported_and_denies_nothing(cluster, limit):
     await deregister(n2, *numbered("extra", 30), *numbered("app", 20))
     await cluster.converge(20)
     assert await n3.dig("svc-n2.service.consul") == ("NOERROR", [n2.address])
+    await trio.sleep(10)  # the other members' reports are cached
     assert await findings(n3) == {}
 
 
