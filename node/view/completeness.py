@@ -279,7 +279,8 @@ class Completeness:
         if member is not None and member.serf_status is Status.ALIVE:
             if state in (GONE, SILENT):
                 return Input.APPEARED if self._has_missed_facts(member) else Input.JOINED
-            return Input.APPEARED if self._counts.is_behind(member) else None
+            is_stopping = bool(member.record.stop_grace_s)  # its last changes are in flight
+            return Input.APPEARED if self._counts.is_behind(member) and not is_stopping else None
         if member is None and self._members.is_remembered(id):
             return None
         has_left = member is not None and member.serf_status is Status.LEFT
@@ -292,8 +293,8 @@ class Completeness:
             return True
         if self._counts.is_behind(member):
             return True
-        if self._membership.facts.is_republishing(member.id):  # a new process sends everything, as in a join
-            return False
+        if self._membership.facts.is_republishing(member.id):
+            return not _had_left(member)  # a start after a leave is like any join
         contact = self._context.book.get(member.id)
         had_failed = contact is not None and contact.member_s > 0
         was_listed = member.first_seen < member.record_at or self._members.is_from_earlier_run(member.id)
@@ -415,6 +416,12 @@ class Completeness:
     def _arm(self) -> None:
         view_deadline = self._peers.next_deadline(self._driver.now)
         self._timer.deadline = min(view_deadline, self._members.next_deadline, self._counts.next_deadline)
+
+
+def _had_left(member: Member) -> bool:
+    """Return whether a member had left, or was forced to, before its current record."""
+    earlier = [one.status for one in member.evidence if one.incarnation < member.incarnation]
+    return not earlier or earlier[-1] is Status.LEFT
 
 
 def _log_change(before: View, view: View) -> None:

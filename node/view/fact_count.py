@@ -67,7 +67,7 @@ class FactCounts:
         return self._facts.digest(member.id).verified_version >= max(count.version, member.record.fact_version)
 
     def is_behind(self, member: Member) -> bool:
-        """Return whether this node lacks changes that a member made before its last refutation."""
+        """Return whether this node lacks changes that a member made before it signed its record."""
         return bool(member.record.fact_version) and not self._facts.is_current(member.record)
 
     def lacks_some(self, member: Member) -> bool:

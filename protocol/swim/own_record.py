@@ -122,7 +122,6 @@ class OwnRecord:
         self._refutations = Budget(self._refutation_pause_s, REFUTATIONS_BURST)
         self._doubts = Budget(DOUBT_PAUSE * context.settings.probe_interval_s, DOUBTS_BURST)
         self._accused_incarnation = -1
-        self._fact_version = 0
         self.record, self.large_tags = self._compose(profile, incarnation, has_left=False)
         """`large_tags` are those that the signed record has no space for. `record.tags` includes them."""
         self.publish_tags: Callable[[float, bytes | None], None] = lambda _now, _value: None
@@ -179,8 +178,7 @@ class OwnRecord:
         self._publish(now, self.profile, self.incarnation + 1, has_left=True)
 
     def publish_return(self, now: float) -> None:
-        """Publish a record that supersedes a leave or an accusation. It tells peers whether they have missed facts."""
-        self._fact_version = self._context.membership.facts.digest(self.profile.id).changed_version
+        """Publish a record that supersedes this node's leave."""
         self._publish(now, self.profile, self.incarnation + 1, has_left=False)
 
     def announce(self, now: float) -> None:
@@ -269,7 +267,8 @@ class OwnRecord:
             unused = 0 if self._context.settings.watch_connections else CAN_WATCH
             capabilities = profile.capabilities & ~unused
             announce = partial(encode, tags=tags, capabilities=capabilities, stop_grace_s=stop_grace_s)
-            for fact_version in (self._fact_version, 0):
+            changed_version = self._context.membership.facts.digest(profile.id).changed_version
+            for fact_version in (changed_version, 0):
                 announcing = announce(fact_version=fact_version)
                 if SIGNATURE_SIZE + len(announcing) <= RECORD_SIZE_MAX:
                     body = announcing
@@ -392,7 +391,7 @@ class OwnRecord:
             return False
         context.counters.refutations += 1
         context.emit(Refuted())
-        self.publish_return(now)
+        self._publish(now, self.profile, self.incarnation + 1, has_left=False)
         return True
 
     def renamed(self, display_name: str) -> Profile:

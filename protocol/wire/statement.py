@@ -147,7 +147,7 @@ class Record:
     stop_grace_s: int = 0
     """If not 0, the process is stopping, and the member expects to be back within this many seconds."""
     fact_version: int = 0
-    """The version of the member's newest change to its facts when it last refuted or rejoined, or 0."""
+    """The version of the member's newest change to its facts when it signed this record, or 0."""
 
     @property
     def process(self) -> Process:

@@ -144,14 +144,17 @@ async def test_ids_that_were_reused_during_a_split_are_not_denied(cluster, has_t
         assert seen[-1] == ("alive", numbered("app", 3))
 
 
+@pytest.mark.parametrize("tags", [{}, {"new": "record"}])
 @simulated(nodes=5)
-async def test_an_instance_that_was_removed_during_a_split_does_not_pass_again(cluster):
+async def test_an_instance_that_was_removed_during_a_split_does_not_pass_again(cluster, tags):
     n1, *_, n5 = cluster.machines
     await register(n5, "app", "old")
     await trio.sleep(5)
     cluster.links.split("n4", "n5")
     await trio.sleep(15)
     await deregister(n5, "old")
+    with running_on(n5.host):
+        await n5.node.set_tags(tags)
     await trio.sleep(15)
     async with watching(n1, "app", "n5") as seen:
         cluster.links.heal()
