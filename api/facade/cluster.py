@@ -51,6 +51,8 @@ class ClusterOperations:
     async def wait_joined(self, timeout_s: float) -> None:
         """Wait until another member is alive, unless this node has no way to join and remembers no peers.
 
+        Other new nodes do not count while a seed rejects one of them.
+
         Raises:
             TimeoutError: with the reason.
         """
@@ -61,7 +63,9 @@ class ClusterOperations:
         with trio.move_on_after(timeout_s) as scope:
             while node.membership.live_count <= 1:
                 await node.event_log.wait_above(node.event_log.index)
-        if scope.cancelled_caught:
+            await node.presence.wait_established()
+        has_joined = node.membership.live_count > 1 and not node.presence.join_failure  # a seed may still be silent
+        if scope.cancelled_caught and not has_joined:
             raise TimeoutError(node.presence.join_failure or f"no other member is alive after {timeout_s:g} s")
 
     async def leave(self, stay: bool, by: str = "requested by the application") -> None:

@@ -5,13 +5,14 @@ show that a node has found its cluster. A node that joins through seeds is there
 first sync, one of these holds:
 
     a peer is established       it does not say that it awaits anything, as every provisional node does
-    nobody is rejected          this node has tried all of its seeds, and neither it nor a peer was rejected
+    nobody is rejected          this node and its live peers have tried all of their seeds, and no member was rejected
 
 A provisional node is not ready, denies nothing, and stores no member list, so that a restart does not establish it.
 """
 
 from collections.abc import Iterator
 from contextlib import suppress
+from enum import Enum
 from typing import Final
 
 from shoal.node.cluster.seeds import Seeds
@@ -22,11 +23,20 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import FactMerged, Synced
 from shoal.protocol.swim.members.fact_digest import IN_DOUBT_KEY
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.peer_table import LIVE, FirstSync
+from shoal.protocol.swim.peer_table import LIVE, PRESENT, FirstSync
 from shoal.protocol.ulid import MemberId
 
 REJECTED_KEY: Final = b"\x00rejected"
-"""The fact that a provisional node publishes while a seed rejects it. Its peers may have other seeds."""
+"""The fact that a provisional node publishes about its seeds. Its peers may have other seeds."""
+
+
+class _Rejection(Enum):
+    """Whether a seed rejects a provisional node. The value is that of its fact."""
+
+    NONE = b""
+    RECEIVED = b"\x01"
+    POSSIBLE = b"\x02"
+    """Some seeds still have time to respond."""
 
 
 class Founding:
@@ -56,23 +66,37 @@ class Founding:
         """Establish this node if it may be, and tell its peers whether it is rejected."""
         if self._peers.is_provisional and self._may_establish():
             self._completeness.establish()
-        is_rejected = self._peers.is_provisional and bool(self._seeds.rejections.reason)
-        if is_rejected != bool(self._value(self._membership.own_id, REJECTED_KEY)):
+        if self._driver.engine.local.has_left:  # the peers that stay still need the evidence
+            return
+        value = self._own_rejection().value
+        if value != self._value(self._membership.own_id, REJECTED_KEY):
             with suppress(InvalidRequest):  # the quota of facts is used up, so peers go by their own seeds
-                self._driver.publish(REJECTED_KEY, b"\x01" if is_rejected else None, b"")
+                self._driver.publish(REJECTED_KEY, value or None, b"")
+
+    def _own_rejection(self) -> _Rejection:
+        if not self._peers.is_provisional:
+            return _Rejection.NONE
+        if self._seeds.rejections.reason:
+            return _Rejection.RECEIVED
+        return _Rejection.NONE if self._seeds.has_tried_all else _Rejection.POSSIBLE
 
     def _may_establish(self) -> bool:
         if self._peers.first_sync is not FirstSync.DONE:
             were_seeds_removed = self._seeds.has_tried_all and not self._seeds.seeds
             return self._seeds.is_first or were_seeds_removed
-        if any(self._value(id, IN_DOUBT_KEY) != Doubt.AWAITING.value for id in self._peers.ids(LIVE)):
+        if any(map(self._is_established, self._peers.ids(LIVE))):
             return True
-        return self._seeds.has_tried_all and not self.obstacle
+        may_be_rejected = any(self._value(id, REJECTED_KEY) for id in self._peers.ids(*PRESENT))
+        return self._seeds.has_tried_all and not (may_be_rejected or self.obstacle)
+
+    def _is_established(self, id: MemberId) -> bool:
+        return self._value(id, IN_DOUBT_KEY) != Doubt.AWAITING.value and not self._value(id, REJECTED_KEY)
 
     def _rejected_peers(self) -> Iterator[Member]:
+        """Yield those that have failed or left too, since the cluster that rejected them still exists."""
         for member in self._membership:
-            is_peer = member.is_live and member.id != self._membership.own_id
-            if is_peer and self._value(member.id, REJECTED_KEY):
+            is_peer = member.id != self._membership.own_id
+            if is_peer and self._value(member.id, REJECTED_KEY) == _Rejection.RECEIVED.value:
                 yield member
 
     def _value(self, id: MemberId, key: bytes) -> bytes:

@@ -175,6 +175,11 @@ class Presence:
             await self._state.flush("this node has joined")
         return attempts
 
+    async def wait_established(self) -> None:
+        """Wait while this node's peers may all be new nodes that the cluster rejects."""
+        while self._peers.is_provisional:
+            await self._completeness.wait_changed()
+
     async def announce_leave(self, *, stay: bool, why: str) -> None:
         """Gossip this node's leave, and wait until it has spread."""
         _log.info("leaving%s: %s", " and staying out" if stay else "", why)

@@ -26,6 +26,7 @@ RESERVED_KEYS = {
     TAGS_KEY: "its tags",
     IN_DOUBT_KEY: "the state of its view",
     COUNT_KEY: "the number of its facts",
+    b"\x00rejected": "the responses of its seeds",  # see `cluster.founding`
 }
 """What the node publishes under each fixed key."""
 _ENTRY_KINDS = {

@@ -99,6 +99,39 @@ async def test_joining_a_rejected_host_starts_no_cluster(cluster):
     assert "n2" in n3.node.unjoined_reason
 
 
+@pytest.mark.parametrize("ending", ["crash", "leave"])
+@simulated(nodes=1)
+async def test_rejection_of_a_peer_outlasts_that_peer(cluster, ending):
+    n1, n2 = cluster["n1"], cluster.create()
+    await rotate(n1)
+    await n2.start([n1, n2])
+    n3 = await cluster.add([n2])
+    await trio.sleep(5)
+    await getattr(n2, ending)()
+    await stay_unjoined([n3], n1, 30)
+
+
+@simulated(nodes=1)
+async def test_joining_a_host_that_is_about_to_be_rejected_starts_no_cluster(cluster):
+    n1, n2 = cluster["n1"], cluster.create()
+    await rotate(n1)
+    await n1.pause()
+    await n2.start([n1, n2])
+    n3 = await cluster.add([n2])
+    await trio.sleep(1)
+    n1.resume()
+    await stay_unjoined([n2, n3], n1, 20)
+
+
+@simulated(nodes=1)
+async def test_rejected_hosts_that_meet_have_not_joined(cluster):
+    await rotate(cluster["n1"])
+    hosts = [cluster.create(), cluster.create()]
+    await start_together(hosts, cluster.machines)
+    with pytest.raises(TimeoutError, match="cluster key"):
+        await hosts[0].node.facade.cluster.wait_joined(10)
+
+
 @pytest.mark.parametrize("cause", ["another cluster", "name in use", "left"])
 @simulated(nodes=1)
 async def test_any_rejection_shows_that_a_cluster_exists(cluster, cause):
