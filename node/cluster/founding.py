@@ -13,7 +13,6 @@ A provisional node is not ready, denies nothing, and stores no member list, so t
 from collections.abc import Iterator
 from contextlib import suppress
 from enum import Enum
-from typing import Final
 
 from shoal.node.cluster.seeds import Seeds
 from shoal.node.transport.driver import Driver, MembersChanged
@@ -21,17 +20,14 @@ from shoal.node.view.completeness import Completeness
 from shoal.node.view.fact_count import Doubt
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import FactMerged, Synced
-from shoal.protocol.swim.members.fact_digest import IN_DOUBT_KEY
+from shoal.protocol.swim.members.fact_digest import IN_DOUBT_KEY, REJECTED_KEY
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.peer_table import LIVE, PRESENT, FirstSync
 from shoal.protocol.ulid import MemberId
 
-REJECTED_KEY: Final = b"\x00rejected"
-"""The fact that a provisional node publishes about its seeds. Its peers may have other seeds."""
-
 
 class _Rejection(Enum):
-    """Whether a seed rejects a provisional node. The value is that of its fact."""
+    """Whether a seed rejects a provisional node. It publishes the value, because its peers may have other seeds."""
 
     NONE = b""
     RECEIVED = b"\x01"

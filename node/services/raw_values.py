@@ -16,7 +16,7 @@ from shoal.protocol.catalog.parts import head_id
 from shoal.protocol.catalog.service import SERVICE_PREFIX
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.cluster_token import ID_SIZE, RECORD_PREFIX
-from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY, COUNT_KEY, IN_DOUBT_KEY
+from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY, COUNT_KEY, IN_DOUBT_KEY, REJECTED_KEY
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.members.tags import TAGS_KEY
 
@@ -26,7 +26,7 @@ RESERVED_KEYS = {
     TAGS_KEY: "its tags",
     IN_DOUBT_KEY: "the state of its view",
     COUNT_KEY: "the number of its facts",
-    b"\x00rejected": "the responses of its seeds",  # see `cluster.founding`
+    REJECTED_KEY: "the responses of its seeds",
 }
 """What the node publishes under each fixed key."""
 _ENTRY_KINDS = {

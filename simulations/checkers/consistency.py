@@ -9,7 +9,7 @@ from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.view_hash import BUCKET_COUNT, entry_fingerprint
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.fact import Fact, fact_id
+from shoal.protocol.wire.fact import Fact, fact_id, size_without_digest
 from shoal.protocol.wire.statement import Record, Revocation
 from shoal.simulations.checkers.checker import Checker, Report
 from shoal.simulations.world import Node, Step, World
@@ -208,7 +208,7 @@ def _facts(node: Node) -> str:
         return f"{len(facts)} facts are counted, but {count} are stored"
     own, own_facts = facts.of(node.engine.context.own_id), node.engine.facts
     standing = [fact for fact in own.values() if fact.value]
-    if (own_facts._live_count, own_facts._size) != (len(standing), sum(len(fact.raw) for fact in standing)):
+    if (own_facts._live_count, own_facts._size) != (len(standing), sum(map(size_without_digest, standing))):
         return (
             f"{own_facts._live_count} local facts ({own_facts._size} bytes) are counted, but {len(standing)} are live"
         )

@@ -18,6 +18,7 @@ from shoal.protocol.wire.fact import WATERMARK_KEY, Fact, FactId
 
 COUNT_KEY: Final = b"\x00count"
 IN_DOUBT_KEY: Final = b"i"
+REJECTED_KEY: Final = b"\x00rejected"
 COORDINATE_KEY: Final = b"v"
 UNCOVERED_KEYS: Final = frozenset((WATERMARK_KEY, COUNT_KEY, IN_DOUBT_KEY, COORDINATE_KEY))
 _MODULUS: Final = 2**64

@@ -105,11 +105,11 @@ def test_conflicting_facts_split_views_without_the_digest_tiebreak(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
 
-    def first_heard(self: Facts, fact: Fact, known_s: KnownS) -> FactOutcome:
+    def first_heard(self: Facts, fact: Fact, known_s: KnownS, **options) -> FactOutcome:
         held = self.get(fact.owner, fact.key)
         if held is not None and held.version == fact.version:
             return FactOutcome.KNOWN
-        return merge(self, fact, known_s)
+        return merge(self, fact, known_s, **options)
 
     monkeypatch.setattr(Facts, "merge", first_heard)
     harness = AttackHarness("boaster")

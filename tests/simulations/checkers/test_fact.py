@@ -76,11 +76,11 @@ def test_facts_genuine_reports_a_validly_signed_but_unpublished_fact() -> None:
 
 def test_facts_grow_reports_an_old_value_replacing_a_newer_one(monkeypatch: pytest.MonkeyPatch) -> None:
 
-    def take_any(self: Facts, fact: Fact, known_s: KnownS) -> FactOutcome:
+    def take_any(self: Facts, fact: Fact, known_s: KnownS, **options) -> FactOutcome:
         before = self.get(fact.owner, fact.key)
         if before is not None and before.raw != fact.raw:
             self._remove(self._owned[fact.owner], before)
-        return merge(self, fact, known_s)
+        return merge(self, fact, known_s, **options)
 
     harness = CheckerHarness()
     first = publish(harness, 1)
@@ -113,7 +113,7 @@ def test_facts_grow_reports_a_fact_resurrected_below_the_watermark(monkeypatch: 
 
 def test_facts_grow_reports_an_engine_without_events(monkeypatch: pytest.MonkeyPatch) -> None:
 
-    def take(self: FactPublisher, now: float, fact: Fact, relay: object) -> None:
+    def take(self: FactPublisher, now: float, fact: Fact, *_: object) -> None:
         self._context.membership.facts.merge(fact)
 
     harness = CheckerHarness()
@@ -132,14 +132,14 @@ def test_facts_grow_reports_a_fact_that_is_lost() -> None:
     assert harness.complainers() == {"facts-grow"}
 
 
-def _forget_size(self: Facts, owned: object, fact: Fact) -> None:
-    put(self, owned, fact)  # type: ignore[arg-type]
-    owned.size -= 1  # type: ignore[attr-defined]
+def _forget_size(self, owned, fact):
+    owned.size -= 1
+    return put(self, owned, fact)
 
 
-def _forget_to_count(self: Facts, owned: object, fact: Fact) -> None:
-    put(self, owned, fact)  # type: ignore[arg-type]
+def _forget_to_count(self, owned, fact):
     self._count += 1
+    return put(self, owned, fact)
 
 
 def _leave_what_is_below(self: Facts, owned: object, fact: Fact) -> None:

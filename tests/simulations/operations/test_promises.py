@@ -4,30 +4,13 @@ import pytest
 import trio
 
 from shoal.simulations.operations import simulated
+from tests.simulations.operations.lookups import holds_for, rcode, stays
 
 pytestmark = pytest.mark.slow
 
 
-async def rcode(machine, of):
-    return (await machine.dig(f"svc-{of.name}.service.consul"))[0]
-
-
 async def verdict(machine):
     return (await machine.status())["verdict"]
-
-
-async def holds_for(seconds, condition, step_s=0.25):
-    until = trio.current_time() + seconds
-    while trio.current_time() < until:
-        assert await condition(), f"{until - trio.current_time():.2f} s early"
-        await trio.sleep(step_s)
-
-
-async def stays(seconds, machine, of, *rcodes):
-    async def condition():
-        return await rcode(machine, of) in rcodes
-
-    await holds_for(seconds, condition)
 
 
 def embedded_statuses(machine):

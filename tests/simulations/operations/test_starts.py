@@ -9,7 +9,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.security.identity import Identity
 from shoal.protocol.swim.effects import Contact, PersistContact
 from shoal.simulations.operations import simulated
-from tests.simulations.operations.test_promises import holds_for, rcode, stays
+from tests.simulations.operations.lookups import holds_for, rcode, stays
 
 pytestmark = pytest.mark.slow
 

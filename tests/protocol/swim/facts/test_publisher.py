@@ -10,7 +10,7 @@ from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.facts import publisher
 from shoal.protocol.swim.members.fact_store import FactOutcome, Facts
 from shoal.protocol.swim.members.view_hash import ViewHash
-from shoal.protocol.wire.fact import size_without_digest, FACT_KEY_SIZE_MAX, FACT_SIZE_MAX, WATERMARK_KEY, Fact
+from shoal.protocol.wire.fact import FACT_KEY_SIZE_MAX, FACT_SIZE_MAX, WATERMARK_KEY, Fact, size_without_digest
 from shoal.protocol.wire.message import Claim, Packet
 from tests.protocol.swim.bench import ME, PEER, advance, deliver_claim, only, started, statements_to
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
