@@ -15,6 +15,9 @@ is suspected. The scheduler enforces four rules:
 4. **Expensive results are rebuilt less often.** A client that watches a large, frequently changing result would keep
    the node rebuilding it. `Backoff` limits each such result to a tenth of the time.
 
+Rules 1 and 2 bound how long a ping waits, so they measure elapsed time. Rules 3 and 4 charge a job only for the CPU
+time of its own slices: on a busy host, elapsed time would make every small result look expensive.
+
 There is one scheduler per Trio run, shared by all nodes and listeners in it. Times are seconds on Trio's clock.
 """
 
@@ -24,6 +27,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Hasha
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from math import inf
+from time import thread_time
 from types import GeneratorType
 from typing import Any, Final, TypeAlias, TypeVar, cast
 
@@ -40,10 +44,10 @@ POLLING_MAX: Final = 32
 DEBT_ALLOWED_S: Final = 0.05
 """Job time that needs no pause yet. Small responses never add up to it: sending one takes longer than building it."""
 DEBT_MAX_S: Final = 2.0
-"""The longest pause, in case the process was suspended during a job. The largest listing takes about this long."""
+"""The longest pause. The largest listing takes about this long."""
 
 EXPENSIVE_S: Final = 0.1
-"""A result that takes longer to build is subject to `Backoff`."""
+"""A result that takes more CPU time to build is subject to `Backoff`."""
 BACKOFF_FACTOR: Final = 9
 BACKOFF_MAX_S: Final = 20.0
 BACKOFF_KEYS_MAX: Final = 256
@@ -87,7 +91,13 @@ class _QueuedJob:
 
 class _Scheduler(trio.abc.Instrument):
     def __init__(self) -> None:
-        self._now = trio.lowlevel.current_clock().current_time
+        clock = trio.lowlevel.current_clock()
+        self._now = clock.current_time
+        is_real_time = type(clock).__name__ == "SystemClock"  # Trio does not export the class
+        self._cpu_time = thread_time if is_real_time else self._now
+        """On a virtual clock, work costs only the virtual time that it takes, so simulations are deterministic."""
+        self._slice_end_cpu_s = 0.0
+        self._cpu_outside_jobs_s = 0.0
         self._iteration_start = self._now()
         self._polling_slots = trio.Semaphore(POLLING_MAX)
         self._waiting: OrderedDict[trio.lowlevel.Task, None] = OrderedDict()
@@ -103,6 +113,10 @@ class _Scheduler(trio.abc.Instrument):
         del timeout
         self._iteration_start = self._now()
         self._has_head_run = False
+
+    def job_time(self) -> float:
+        """Return the CPU seconds that all jobs have used. Call it from a job; no other runs until that one ends."""
+        return self._cpu_time() - self._cpu_outside_jobs_s
 
     def is_over_budget(self) -> bool:
         return self._now() - self._iteration_start > BUDGET_S
@@ -182,6 +196,8 @@ class _Scheduler(trio.abc.Instrument):
     def _run_slice(self, began: float, start: Callable[[A], T | Steps[T]], argument: A) -> T | Steps[T]:
         """Run at least one step. Return the job's result, or the job if it has not finished."""
         now = self._now
+        began_cpu_s = self._cpu_time()
+        self._cpu_outside_jobs_s += began_cpu_s - self._slice_end_cpu_s
         try:
             job = start(argument)
             if isinstance(job, GeneratorType):
@@ -194,9 +210,10 @@ class _Scheduler(trio.abc.Instrument):
                     return end.value  # type: ignore[no-any-return]
             return job
         finally:
-            ended = now()
-            debt_s = max(0.0, self._debt_repaid_at - began) + ended - began
-            self._debt_repaid_at = ended + min(debt_s, DEBT_MAX_S)
+            self._slice_end_cpu_s = self._cpu_time()
+            cost_s = self._slice_end_cpu_s - began_cpu_s
+            debt_s = max(0.0, self._debt_repaid_at - began) + cost_s
+            self._debt_repaid_at = now() + min(debt_s, DEBT_MAX_S)
 
 
 _current: trio.lowlevel.RunVar[_Scheduler | None] = trio.lowlevel.RunVar("shoal-scheduler", default=None)
@@ -264,13 +281,15 @@ class Backoff:
         return 0.0 if built == version else until - trio.current_time()
 
     def measure(self, key: Hashable, version: object, steps: Steps[T]) -> Steps[T]:
-        """Run the steps, and extend the key's backoff if they were expensive."""
-        began = trio.current_time()
+        """Run the steps as part of a job, and extend the key's backoff if they were expensive."""
+        scheduler = _current.get() or _install()
+        began = scheduler.job_time()
         result = yield from steps
-        now = trio.current_time()
-        if now - began > EXPENSIVE_S:
+        cost_s = scheduler.job_time() - began
+        if cost_s > EXPENSIVE_S:
+            now = trio.current_time()
             _, until = self._expensive.pop(key, (version, now))
-            until = max(until, now) + BACKOFF_FACTOR * (now - began)
+            until = max(until, now) + BACKOFF_FACTOR * cost_s
             put_bounded(self._expensive, key, (version, min(until, now + BACKOFF_MAX_S)), BACKOFF_KEYS_MAX)
         return result
 

@@ -1,12 +1,23 @@
 """However many tasks become ready together, loop iterations stay short and every task gets to run."""
 
+import time
 from contextlib import suppress
 
 import pytest
 import trio
 from trio.testing import MockClock, assert_no_checkpoints, wait_all_tasks_blocked
 
-from shoal.node.runtime.scheduler import BUDGET_S, DEBT_ALLOWED_S, POLLING_MAX, SLICE_S, run_job, yield_if_busy
+from shoal.node.runtime.scheduler import (
+    BACKOFF_FACTOR,
+    BUDGET_S,
+    DEBT_ALLOWED_S,
+    EXPENSIVE_S,
+    POLLING_MAX,
+    SLICE_S,
+    Backoff,
+    run_job,
+    yield_if_busy,
+)
 from tests.support.rounds import counting_rounds
 
 TASKS = 4 * POLLING_MAX
@@ -120,3 +131,47 @@ async def test_backlog_of_cheap_jobs_clears_at_once_and_in_order(autojump_clock:
     await trio.sleep(DEBT_ALLOWED_S)
     with assert_no_checkpoints():
         await run_job(abs, 1)
+
+
+async def test_backoff_does_not_charge_for_other_tasks(autojump_clock: MockClock) -> None:
+    def job():
+        for _ in range(3):
+            autojump_clock.jump(SLICE_S)
+            yield
+
+    async def hog() -> None:
+        for _ in range(10):
+            autojump_clock.jump(1)
+            await trio.lowlevel.checkpoint()
+
+    backoff = Backoff()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(hog)
+        await run_job(iter, backoff.measure("key", 1, job()))
+        assert backoff.remaining_s("key", 2) <= 0
+
+
+async def test_job_is_not_charged_while_other_processes_have_the_cpu() -> None:
+    def preempted():
+        time.sleep(2 * EXPENSIVE_S)
+        yield from ()
+
+    backoff = Backoff()
+    await run_job(iter, backoff.measure("key", 1, preempted()))
+    assert backoff.remaining_s("key", 2) <= 0
+    with assert_no_checkpoints():
+        await run_job(abs, 1)
+
+
+async def test_job_is_charged_for_the_cpu_time_of_all_its_slices() -> None:
+    def job():
+        for _ in range(10):
+            until = time.thread_time() + EXPENSIVE_S / 8
+            while time.thread_time() < until:
+                pass
+            yield
+
+    backoff = Backoff()
+    began = trio.current_time()
+    await run_job(iter, backoff.measure("key", 1, job()))
+    assert backoff.remaining_s("key", 2) + trio.current_time() - began > BACKOFF_FACTOR * EXPENSIVE_S
