@@ -34,7 +34,8 @@ def tombstones_displace_values(patch):
 
     def merge_and_evict(self, fact, *arguments, **options):
         outcome = merge(self, fact, *arguments, **options)
-        if len(self) > fact_store.FACTS_TOTAL_MAX and fact.owner != self._own_id:
+        can_give_way = fact.owner != self._own_id and len(self.of(fact.owner)) > 1
+        if len(self) > fact_store.FACTS_TOTAL_MAX and can_give_way:
             self._enforce_quota(self._owned[fact.owner])
         return outcome
 
