@@ -7,7 +7,7 @@ from dataclasses import replace
 from random import Random
 
 from shoal.simulations.operations import bounds
-from shoal.simulations.operations.history import History, Operation, Step
+from shoal.simulations.operations.history import NODES_MAX, History, Operation, Step
 
 SIZES = (2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 6)
 EPISODE_COUNTS = (2, 3)
@@ -16,6 +16,8 @@ DEPLOYING_MAX = 2
 """Machines in one deploy. Every node verifies the signature of every change, which takes CPU time."""
 LOSS_PERCENTS = (2, 5, 10)
 LIMITED_SHARE = 0.35
+CROWDING_SIZE = 24
+"""With this many instances, a departed member and its replacement do not both fit in a limited catalog."""
 ROTATING_SHARE = 0.2
 NEWCOMER_S = 65
 """Members ignore the key changes of a node that joined less than a minute ago."""
@@ -42,7 +44,11 @@ def add_episodes(history: History, rng: Random) -> History:
     for episode in chosen:
         episode()
         script.wait(AFTER_HEAL)
-    limit = script.peak_entries if rng.random() < LIMITED_SHARE else None
+    limit = None
+    if rng.random() < LIMITED_SHARE:
+        if script.deploy_size >= CROWDING_SIZE:
+            script.autoscaling()
+        limit = script.peak_entries
     return replace(history, steps=tuple(script.steps), catalog_limit=limit)
 
 
@@ -57,7 +63,7 @@ class _Script:
         self._created = history.nodes
         self._sizes = {f"n{number + 1}": 0 for number in range(history.nodes)}
         """The number of deployed instances on each machine."""
-        self._deploy_size = rng.choice(DEPLOY_SIZES)
+        self.deploy_size = rng.choice(DEPLOY_SIZES)
 
     # --- episodes -------------------------------------------------------------------------------
 
@@ -106,6 +112,8 @@ class _Script:
 
     def autoscaling(self) -> None:
         """Replace a machine and its instances with new ones."""
+        if self._created == NODES_MAX:
+            return
         name = self.choose_owners()[0]
         self._add(self._rng.choice((Operation.LEAVE, Operation.SCALE_DOWN, Operation.LOSE)), name)
         del self._sizes[name]
@@ -124,7 +132,8 @@ class _Script:
         self.deploy(Operation.DEPLOY, [issuer])
         self._add(Operation.START, other)
         self.wait({(3, 6): 1})
-        self._add(Operation.START, self._add_machine(Operation.TRY_OLD_KEY))
+        if self._created < NODES_MAX:
+            self._add(Operation.START, self._add_machine(Operation.TRY_OLD_KEY))
 
     # --- steps ----------------------------------------------------------------------------------
 
@@ -142,7 +151,7 @@ class _Script:
         self.wait(BEFORE_HEAL)
 
     def deploy(self, operation: Operation, owners: list[str]) -> None:
-        size = 0 if operation is Operation.UNDEPLOY else self._deploy_size
+        size = 0 if operation is Operation.UNDEPLOY else self.deploy_size
         self._sizes |= dict.fromkeys(owners, size)
         self._add(operation, *sorted(owners), amount=size)
 
