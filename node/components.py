@@ -38,6 +38,7 @@ from shoal.node.runtime.host import new_rng, wall_time
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.external_registry import ExternalRegistry
+from shoal.node.services.ordered_facts import OrderedFacts
 from shoal.node.services.raw_values import RawValues
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.services.restore import restore_services
@@ -112,6 +113,7 @@ class Components:
         self.member_list = MemberList(driver, state)
         self.completeness = Completeness(driver, self.member_list, self._on_sync_state)
         self._split_facts = SplitFacts(membership, driver.publish, self.catalog.handle_fact)
+        self._ordered_facts = OrderedFacts(membership, self._split_facts.handle_fact)
         self.raw_values = RawValues(membership, driver.publish)
         self._connect()
 
@@ -237,6 +239,7 @@ class Components:
         nursery.start_soon(self.state.tokens.run)
         nursery.start_soon(self.services.run)
         nursery.start_soon(self.catalog.run, lambda: self.completeness.is_readable, self.history.wait_for_capacity)
+        nursery.start_soon(self._ordered_facts.run)
         nursery.start_soon(self.completeness.run)
         nursery.start_soon(self.external.run)
         nursery.start_soon(idle_loop.serve, self.driver)
@@ -283,7 +286,7 @@ class Components:
 
         on_event(self.catalog.nodes.handle_change)
         on_effect(self.catalog.nodes.handle_members_changed, MembersChanged)
-        on_effect(self._split_facts.handle_fact, FactMerged, FactDropped)
+        on_effect(self._ordered_facts.handle_fact, FactMerged, FactDropped)
 
     def _on_changed(self, effect: Changed) -> None:
         if self.member_list.is_news(effect.change):

@@ -68,6 +68,7 @@ class Driver:
         self.engine = engine
         self.cipher = cipher
         self.verifier = verifier
+        engine.fact_inbox.open_statement = verifier.open_statement
         self.keyring = keyring
         self.datagrams = datagrams
         self.drops: dict[DropReason, int] = dict.fromkeys(DropReason, 0)

@@ -8,6 +8,7 @@ Read in this order:
     settings, timers    the tunables, and the queue of deadlines
     own_record          this node's record, incarnation and refutations
     updates             merging claims into the member list; dispatch handles the other messages
+    fact_inbox          merging the facts that arrive through the relay tree
     reaper              removing members; revocation_handler applies revocations
     lifecycle, leave    starting, rejoining and leaving
     stop                announcing a restart
@@ -17,6 +18,6 @@ Read in this order:
     seat_conflict       two new members competing for a license's last seat
 
 The subpackages are `members` (the list), `detector` (probes and suspicion), `gossip` (dissemination), `sync`
-(push-pull), `facts` (replicated key-value pairs), `keys` (cluster keys), `messaging` (events, queries and direct
-messages) and `values` (what effects carry).
+(push-pull), `facts` (replicated key-value pairs), `relay` (their route), `keys` (cluster keys), `messaging` (events,
+queries and direct messages) and `values` (what effects carry).
 """

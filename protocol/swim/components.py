@@ -1,7 +1,7 @@
 """Construction of the engine's components, in dependency order.
 
 A component is given the components that it calls directly, all of which are built before it. To reach one that is built
-later, it publishes a `MemberEvent`. The one exception is `FactPublisher.push`.
+later, it publishes a `MemberEvent`.
 """
 
 from functools import cached_property
@@ -22,6 +22,7 @@ from shoal.protocol.swim.detector.stall import StallDetector
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.detector.watch import Watches
 from shoal.protocol.swim.duplicate_identity import DuplicateCheck
+from shoal.protocol.swim.fact_inbox import FactInbox
 from shoal.protocol.swim.facts.coordinate_tracker import CoordinateTracker
 from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.facts.vivaldi import Coordinate
@@ -39,6 +40,8 @@ from shoal.protocol.swim.messaging.unicast import Unicast
 from shoal.protocol.swim.own_record import OwnRecord, Profile
 from shoal.protocol.swim.reaper import Reaper
 from shoal.protocol.swim.reconnect import Reconnector
+from shoal.protocol.swim.relay.fallback import Fallback
+from shoal.protocol.swim.relay.tree import FactTree
 from shoal.protocol.swim.revocation_handler import RevocationHandler
 from shoal.protocol.swim.seat_conflict import SeatConflict
 from shoal.protocol.swim.settings import Settings
@@ -72,12 +75,15 @@ class Components:
         self.gossip = gossip = Gossiper(context, capacity or default_capacity, credit)
         self.local = local = OwnRecord(context, gossip, profile, incarnation, sign)
         self.pinger = pinger = Pinger(context, gossip)
-        self.facts = facts = FactPublisher(context, gossip, local, sign)
+        self.datagram_check = check = DatagramCheck(context, gossip, pinger)
+        self.tunnels = Tunnels(context, gossip, check)
+        self.fact_tree = tree = FactTree(context, gossip, self.tunnels)
+        self.fact_fallback = Fallback(context, gossip, tree)
+        self.facts = facts = FactPublisher(context, tree, local, sign)
         self.keys = keys = KeySharing(context, gossip)
         self.key_repair = KeyRepair(context, keys)
         self.coordinates = CoordinateTracker(context, gossip, facts)
         measure = self.coordinates.measure
-        self.datagram_check = check = DatagramCheck(context, gossip, pinger)
         self.late_accusations = late = LateAccusations(context, gossip, pinger)
         self.suspicions = suspicions = SuspicionTable(context, gossip, pinger, late, sign)
         self.stall_detector = StallDetector(context, suspicions.postpone)
@@ -88,14 +94,13 @@ class Components:
         self.watches = Watches(context, corroborator)
         self.restarts = PlannedRestarts(context, prober, corroborator, self.watches)
         self.stop_sequence = StopSequence(context, local, pinger, self.watches)
-        self.tunnels = Tunnels(context, gossip, check)
         self.reaper = reaper = Reaper(context, gossip, facts, keys, suspicions)
         self.revocation_handler = RevocationHandler(context, gossip, keys, reaper)
         self.updates = updates = UpdateHandler(
             context, gossip, local, facts, suspicions, reaper, self.revocation_handler, self.restarts, late
         )
         self.streams = streams = Streams(context, gossip, local, pinger, prober, check, updates, keys)
-        facts.push = streams.push.record_fact
+        self.fact_inbox = FactInbox(context, tree, facts, updates)
         self.reconnector = Reconnector(context, gossip, pinger, streams)
         self.leave_sequence = LeaveSequence(context, gossip, local, pinger, prober, suspicions, self.watches)
         self.duplicates = DuplicateCheck(context, pinger)

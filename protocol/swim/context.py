@@ -123,6 +123,8 @@ class Context:
         self.answered_at = float("-inf")
         """When this node last received a response from any member."""
         self.answered_by: MemberId | None = None
+        self.facts_moved_at = float("-inf")
+        """When facts last passed through this node. While they are in flight, views differ."""
         self._last_stream = 0
         self._outbox: list[Effect] = []
 

@@ -22,10 +22,11 @@ from shoal.protocol.wire.message import (
     TwinPing,
     Unknown,
 )
+from shoal.protocol.wire.relay import FactAck, FactBatch, FactPiece, FactRequest
 from shoal.protocol.wire.segment import LogHash, LogHeads, SegmentPush, SegmentRequest
 from shoal.protocol.wire.transfer import Fragment, FragmentAck
 
-QUESTIONS = frozenset((Ping, PingReq, RecordReq, ShowKeys, TwinPing, Fragment))
+QUESTIONS = frozenset((Ping, PingReq, RecordReq, ShowKeys, TwinPing, Fragment, FactRequest))
 """Messages that trigger a response. Only the first of them in a packet is handled."""
 
 
@@ -57,6 +58,7 @@ def handle(node: Components, now: float, sender: MemberId, message: Message) -> 
         case Ack():
             if sender in node.gossip.proofs.asked:  # the ack may verify the sender's address
                 node.gossip.proofs.record_response(sender, message.number)
+                node.fact_tree.handle_proven(now, sender)
             node.datagram_check.handle_ack(now, sender)
             was_awaited = node.pinger.handle_response(now, sender, message.number, PathResult.ACK)
             # The view hash in a late or unsolicited ack may be stale, and must not trigger a sync.
@@ -85,7 +87,11 @@ def handle(node: Components, now: float, sender: MemberId, message: Message) -> 
             node.events.handle(now, sender, message)
         case Fragment() | FragmentAck():
             node.unicast.handle(now, sender, message)
-        case Padding():
+        case FactAck():
+            node.fact_tree.handle_ack(now, sender, message)
+        case FactRequest():
+            node.fact_fallback.handle_request(now, sender, message)
+        case Padding() | FactBatch() | FactPiece():  # these count only in their own position in a packet
             pass
         case Unknown():
             node.context.counters.unknown_messages[message.kind] += 1

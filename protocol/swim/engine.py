@@ -34,6 +34,7 @@ from shoal.protocol.swim.values.evidence import PathResult
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import KeyChange, KeyStep
 from shoal.protocol.wire.message import Claim, Packet, StreamMessage
+from shoal.protocol.wire.relay import FactBatch
 from shoal.protocol.wire.statement import Record, Revocation
 
 
@@ -74,7 +75,7 @@ class Engine(Components):
 
     def _build_reactions(self) -> Reactions:
         """Return the handlers of each member event, in the order in which they run."""
-        forget_path = (self.datagram_check.forget, self.tunnels.close_with)
+        forget_path = (self.datagram_check.forget, self.tunnels.close_with, self.fact_tree.forget)
         return {
             MemberEvent.ALIVE: (
                 self.reconnector.handle_alive,
@@ -82,6 +83,7 @@ class Engine(Components):
                 self.watches.handle_alive,
                 self.streams.handle_alive,
                 self.tunnels.handle_alive,
+                self.fact_tree.handle_alive,
                 self.seat_conflict.handle_alive,
             ),
             MemberEvent.SUSPECTED: (
@@ -92,7 +94,12 @@ class Engine(Components):
             ),
             MemberEvent.FAILED: (self.watches.forget, *forget_path, self.reaper.handle_failed),
             MemberEvent.UNREACHABLE: (self.reconnector.handle_failed,),
-            MemberEvent.LEFT: (self.reconnector.forget, self.watches.forget, self.datagram_check.forget),
+            MemberEvent.LEFT: (
+                self.reconnector.forget,
+                self.watches.forget,
+                self.datagram_check.forget,
+                self.fact_tree.forget,
+            ),
             MemberEvent.REVOKED: (self.streams.close_with, self.reconnector.forget, self.watches.forget, *forget_path),
             MemberEvent.REMOVED: (
                 self.reaper.forget_peer_state,
@@ -103,6 +110,8 @@ class Engine(Components):
             MemberEvent.LONG_LIVED: (self.reconnector.handle_long_lived,),
             MemberEvent.PATH_DISTRUSTED: (self.events.send_hash,),
             MemberEvent.PATH_TRUSTED: (self.tunnels.close_with,),
+            MemberEvent.LACKS_FACTS: (self.streams.dial_sync,),
+            MemberEvent.SYNC_FAILED: (self.fact_fallback.handle_sync_failed,),
             MemberEvent.SEATS_CHANGED: (self.seat_conflict.settle,),
             MemberEvent.SELF_REVOKED: (self.leave_sequence.handle_revoked,),
             MemberEvent.SELF_INVITED: (self._rejoin,),
@@ -123,7 +132,9 @@ class Engine(Components):
             Timer.PROBE: self.prober.handle_timer,
             Timer.RING: self.ring_check.handle_timer,
             Timer.GOSSIP: self.gossip.handle_timer,
-            Timer.DIRECT_FACTS: self.facts.direct.flush,
+            Timer.FACT_OUTBOX: self.fact_tree.send_outbox,
+            Timer.FACT_BATCH: self.fact_tree.handle_batch_timer,
+            Timer.FACT_LINK: self.fact_tree.handle_link_timer,
             Timer.SYNC: self.streams.handle_sync_timer,
             Timer.RETRY: self.reconnector.handle_timer,
             Timer.CHECK: self.late_accusations.handle_timer,
@@ -226,6 +237,7 @@ class Engine(Components):
         self.check_stall(now)
         self.streams.cancel_joins(now)
         self.events.writer.flush(now)
+        self.fact_tree.flush(now)
         self.leave_sequence.begin(now)
         return self.context.drain()
 
@@ -239,7 +251,7 @@ class Engine(Components):
         """
         self.check_stall(now)
         self.events.writer.flush(now)
-        self.facts.direct.flush(now)
+        self.fact_tree.flush(now)
         self.stop_sequence.begin(now, grace_s)
         return self.context.drain()
 
@@ -380,7 +392,7 @@ class Engine(Components):
     def flush_queued(self, now: float) -> list[Effect]:
         """Send the queued events and facts regardless of rate limits, because this node is about to stop."""
         self.events.writer.flush(now)
-        self.facts.direct.flush(now)
+        self.fact_tree.flush(now)
         return self.context.drain()
 
     flush_events = flush_queued
@@ -442,12 +454,16 @@ class Engine(Components):
         """Handle an authenticated datagram whose claims have been verified."""
         context = self.context
         self.check_stall(now)
-        if packet.claims:
-            self.updates.accept_gossip(now, sender, packet.claims)
-        if len(packet.messages) > 1:
-            dispatch.handle_several(self, now, sender, packet.messages)
-        elif packet.messages:
-            dispatch.handle(self, now, sender, packet.messages[0])
+        first = packet.messages[0] if packet.messages else None
+        if type(first) is FactBatch:
+            self.fact_inbox.handle(now, sender, first, packet)
+        else:
+            if packet.claims:
+                self.updates.accept_gossip(now, sender, packet.claims)
+            if len(packet.messages) > 1:
+                dispatch.handle_several(self, now, sender, packet.messages)
+            elif first is not None:
+                dispatch.handle(self, now, sender, first)
         if replies := self.updates.pop_replies():
             self.gossip.send(now, sender, (), replies, piggyback=False)
         return context.drain()

@@ -23,8 +23,12 @@ class Timer(IntEnum):
     """A suspicion has timed out."""
     GOSSIP = auto()
     """The next round of gossip."""
-    DIRECT_FACTS = auto()
-    """Send this node's new facts to every member."""
+    FACT_OUTBOX = auto()
+    """Hand this node's new facts to the relay tree."""
+    FACT_BATCH = auto()
+    """Pass on the facts that this node has collected as the head of a datacenter."""
+    FACT_LINK = auto()
+    """Ask a member to acknowledge the facts that it was sent."""
     SYNC = auto()
     """The periodic sync."""
     RETRY = auto()

@@ -14,7 +14,7 @@ from shoal.protocol.swim.detector.planned_restart import PlannedRestarts
 from shoal.protocol.swim.detector.suspicion import configured_timeout_s
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.effects import ChangeKind, KeyChangeReceived
-from shoal.protocol.swim.facts.publisher import FactPublisher, Relay
+from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.member import NEVER, Member
@@ -27,7 +27,7 @@ from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact, fact_id
 from shoal.protocol.wire.key_change import KeyChange
-from shoal.protocol.wire.message import SENT_TO_ALL, Claim, Forgotten
+from shoal.protocol.wire.message import Claim, Forgotten
 from shoal.protocol.wire.statement import (
     OTHER_STATEMENTS,
     Accusation,
@@ -47,7 +47,7 @@ RECORDS_PERIOD = 0.25
 member needs under constant accusation. Each record costs a log line, an event and a broadcast."""
 
 BULK_FACTS_MIN = 32
-"""A sync message with this many facts is part of a bulk transfer. They would fill five rounds of gossip."""
+"""A sync message with this many facts is part of a bulk transfer. They are not passed on."""
 
 CORRECTIONS_BURST = 1
 """Corrections per sender and subject in a burst; after that, one per probe interval."""
@@ -117,13 +117,13 @@ class UpdateHandler:
         is not announced, and users see it as failed while this node verifies that with its own suspicion.
         """
         self._begin(claims)
-        relay = Relay.SYNC if is_bulk(claims) else Relay.GOSSIP
+        spreads = not is_bulk(claims)  # if the tree missed this node, it may have missed others
         forgotten = []
         for claim in claims:
             statement = claim.statement
             if type(statement) is Fact:
                 if self._facts.allows_synced(now, statement):
-                    self._accept_fact(now, sender, statement, relay)
+                    self._accept_fact(now, sender, statement, spreads=spreads)
             elif type(statement) is Revocation:
                 # It is always merged, but gossiped only within the rate limit, so that a flood cannot delay other news.
                 self._accept_revocation(now, sender, statement, relays=self._revocations.allows(now, statement))
@@ -138,9 +138,8 @@ class UpdateHandler:
         for claim in claims:
             statement = claim.statement
             if type(statement) is Fact:
-                relay = Relay.PIGGYBACK if claim.age_s == SENT_TO_ALL else Relay.GOSSIP
                 if self._facts.allows_gossiped(now, statement):
-                    self._accept_fact(now, sender, statement, relay)
+                    self._accept_fact(now, sender, statement, spreads=True)
             elif type(statement) is not Revocation or self._revocations.allows(now, statement):
                 self.accept(now, sender, claim)
         self._end(now)
@@ -257,7 +256,7 @@ class UpdateHandler:
         if isinstance(statement, Revocation):
             self._accept_revocation(now, sender, statement, relays=True)
         elif isinstance(statement, Fact):
-            self._accept_fact(now, sender, statement, Relay.GOSSIP)
+            self._accept_fact(now, sender, statement, spreads=True)
         else:
             self._context.emit(KeyChangeReceived(sender, statement))
 
@@ -267,8 +266,8 @@ class UpdateHandler:
             self._context.counters.corrections += 1
             self._replies.append(better)
 
-    def _accept_fact(self, now: float, sender: MemberId, fact: Fact, relay: Relay) -> None:
-        better = self._facts.merge(now, fact, relay, sender)
+    def _accept_fact(self, now: float, sender: MemberId, fact: Fact, *, spreads: bool) -> None:
+        better = self._facts.merge(now, fact, sender, spreads=spreads)
         if better is not None and self._may_correct(now, sender, fact_id(fact.owner, fact.key)):
             self._replies.append(better)
 

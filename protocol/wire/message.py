@@ -11,6 +11,7 @@ from typing import TypeVar, dataclass_transform
 from shoal.protocol.address import Address
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import KeyChange
+from shoal.protocol.wire.relay import RelayMessage
 from shoal.protocol.wire.segment import SegmentMessage
 from shoal.protocol.wire.statement import Process, Statement
 from shoal.protocol.wire.transfer import Fragment, FragmentAck
@@ -120,16 +121,12 @@ class Padding:
     """The number of filler bytes."""
 
 
-SENT_TO_ALL = 1
-"""In place of a fact's age: its owner has sent it to every member, so it needs no gossip. Older releases ignore it."""
-
-
 @light_value
 class Claim:
     """A verified statement in transit, with its age.
 
     `age_s` is how long ago the subject failed, left or was accused, according to the sender. It is 0 for an alive
-    record. The age is not signed, and the greater age wins. A fact has no age, so its field is 0 or `SENT_TO_ALL`.
+    record. The age is not signed, and the greater age wins. A fact has no age.
     """
 
     statement: Statement
@@ -158,6 +155,7 @@ Message = (
     | SegmentMessage
     | Fragment
     | FragmentAck
+    | RelayMessage
     | Unknown
 )
 

@@ -19,6 +19,7 @@ from shoal.protocol.wire.field import (
     U32_MAX,
     U64_MAX,
     expect_blob,
+    expect_bool,
     expect_chunks,
     expect_fields,
     expect_host,
@@ -48,6 +49,7 @@ from shoal.protocol.wire.message import (
     TwinPing,
     Unknown,
 )
+from shoal.protocol.wire.relay import PIECE_SIZE, PIECES_MAX, FactAck, FactBatch, FactPiece, FactRequest
 from shoal.protocol.wire.segment import (
     SEGMENT_KINDS,
     LogHash,
@@ -195,6 +197,7 @@ def _read_keys_shown(item: tuple[Any, ...]) -> Message:
     return KeysShown(expect_chunks(ids, "key ids", KEY_ID_SIZE, KEY_COUNT_MAX), expect_int(view_hash, "hash", U64_MAX))
 
 
+_expect_u64 = partial(expect_int, what="number", largest=U64_MAX)
 _LAYOUTS: Layouts[Message] = Layouts(
     {
         kinds.PING_REQ: (
@@ -206,6 +209,18 @@ _LAYOUTS: Layouts[Message] = Layouts(
         kinds.FORGOTTEN: (Forgotten, [expect_id, expect_incarnation]),
         kinds.SHOW_KEYS: (ShowKeys, []),
         kinds.NO_SEAT: (NoSeat, [expect_id]),
+        kinds.FACT_BATCH: (FactBatch, [_expect_u64, _expect_u64, _expect_u64, partial(expect_bool, what="wants ack")]),
+        kinds.FACT_ACK: (FactAck, [_expect_u64, _expect_u64]),
+        kinds.FACT_PIECE: (
+            FactPiece,
+            [
+                _expect_u64,
+                partial(expect_int, what="piece index", largest=PIECES_MAX - 1),
+                partial(expect_int, what="piece count", largest=PIECES_MAX),
+                lambda data: expect_blob(data, "piece", PIECE_SIZE),
+            ],
+        ),
+        kinds.FACT_REQUEST: (FactRequest, [_expect_u64]),
     }
 )
 _PACKET_READERS: dict[int, Callable[[tuple[Any, ...]], Message]] = {

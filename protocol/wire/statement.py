@@ -90,7 +90,9 @@ STREAM_PACKETS = 8
 """The capability bit for accepting packets over a stream when datagrams do not get through."""
 CAN_LARGE_VALUES = 16
 """The capability bit for reading tags that do not fit in a record, and large services."""
-CAPABILITIES = CAN_EVENTS | CAN_TRANSFERS | CAN_WATCH | STREAM_PACKETS | CAN_LARGE_VALUES
+RELAYS_FACTS = 128
+"""The capability bit for the messages of the relay tree."""
+CAPABILITIES = RELAYS_FACTS | CAN_EVENTS | CAN_TRANSFERS | CAN_WATCH | STREAM_PACKETS | CAN_LARGE_VALUES
 """The capabilities of this release's engine."""
 COUNTS_FACTS = 32
 """The capability bit for publishing the number of one's facts. The node adds it, because the engine does not count."""

@@ -10,7 +10,7 @@ from shoal.protocol.swim.detector.ping import PINGS_MAX, RELAYS_EACH_MAX, RELAYS
 from shoal.protocol.swim.detector.relayed_ack import ROUNDS as RELAYED_ACK_ROUNDS
 from shoal.protocol.swim.facts.coordinate_tracker import PEERS_MAX
 from shoal.protocol.swim.gossip.broadcast_queue import BROADCASTS_MAX
-from shoal.protocol.swim.gossip.gossiper import FACT_BROADCASTS_MAX, FORMER_KEYS_MAX, Gossiper
+from shoal.protocol.swim.gossip.gossiper import FORMER_KEYS_MAX
 from shoal.protocol.swim.members.address_book import CONTACTS_MAX
 from shoal.protocol.swim.members.admission import RECENT_MAX
 from shoal.protocol.swim.members.fact_overflow import OVERFLOW_SIZE_MAX, OVERFLOW_TOTAL_MAX
@@ -26,6 +26,7 @@ from shoal.protocol.swim.members.membership import FORGOTTEN_MAX, LIST_FACTOR_MA
 from shoal.protocol.swim.members.merge import ACCUSATIONS_MAX
 from shoal.protocol.swim.members.revocations import FORMER_MEMBERS_MAX, REVOCATIONS_MAX
 from shoal.protocol.swim.messaging.tunnels import TUNNELS_MAX
+from shoal.protocol.swim.relay.link import QUEUED_MAX as FACTS_QUEUED_MAX
 from shoal.protocol.swim.sync.streams import PEER_STREAMS_MAX, STREAMS_MAX
 from shoal.protocol.swim.sync.sync_limiter import BACKOFFS_MAX, SETTLED_MAX
 from shoal.protocol.swim.timers import STALE_MIN
@@ -59,9 +60,11 @@ class Bounds(Checker):
                 self.violate(self.world.now, node, f"{there} exceeds the limit of {bound} set by {name}")
 
 
-def _measure_fact_queues(gossip: Gossiper) -> Iterator[Measure]:
-    for queue in (gossip.fact_queue, gossip.piggyback_queue):
-        yield "FACT_BROADCASTS_MAX", len(queue), FACT_BROADCASTS_MAX
+def _fact_tree(node: Node) -> Iterator[Measure]:
+    tree = node.engine.fact_tree
+    yield "QUEUED_MAX (outbox)", len(tree.outbox), FACTS_QUEUED_MAX
+    yield "QUEUED_MAX (links)", max((link.queued_count for link in tree.links.values()), default=0), FACTS_QUEUED_MAX
+    yield "the member list (links)", len(tree.links), len(node.engine.membership)
 
 
 def _fact_store(node: Node) -> Iterator[Measure]:
@@ -89,7 +92,7 @@ def _measures(node: Node) -> Iterator[Measure]:
     yield "RECENT_MAX (promises)", len(membership.admission._promised), RECENT_MAX
     yield "FORMER_KEYS_MAX", len(engine.gossip._former_keys), FORMER_KEYS_MAX
     yield "BROADCASTS_MAX", len(engine.gossip.queue), BROADCASTS_MAX
-    yield from _measure_fact_queues(engine.gossip)
+    yield from _fact_tree(node)
     yield from _fact_store(node)
     probe_numbers = len(engine.corroborator) + 2 * (engine.prober.current is not None)  # these never wait for a slot
     yield "PINGS_MAX", len(pinger._outstanding) - probe_numbers, PINGS_MAX

@@ -4,8 +4,9 @@ from typing import get_args
 
 from shoal.protocol.swim.effects import Send
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.relay import FactBatch, FactRequest
 from shoal.protocol.wire.segment import SegmentMessage
-from shoal.protocol.wire.statement import CAN_EVENTS, CAN_TRANSFERS
+from shoal.protocol.wire.statement import CAN_EVENTS, CAN_TRANSFERS, RELAYS_FACTS
 from shoal.protocol.wire.transfer import Fragment, FragmentAck
 from shoal.simulations.checkers.checker import Checker
 from shoal.simulations.world import Step
@@ -13,6 +14,8 @@ from shoal.simulations.world import Step
 CAPABILITY_OF: dict[type, int] = dict.fromkeys(get_args(SegmentMessage), CAN_EVENTS) | {
     Fragment: CAN_TRANSFERS,
     FragmentAck: CAN_TRANSFERS,
+    FactBatch: RELAYS_FACTS,
+    FactRequest: RELAYS_FACTS,
 }
 
 

@@ -44,8 +44,6 @@ class PartsAgree(Checker):
             _names(node, members),
             _ring(node),
             _broadcasts(node.engine.gossip.queue),
-            _broadcasts(node.engine.gossip.fact_queue),
-            _broadcasts(node.engine.gossip.piggyback_queue),
             _facts(node),
             self._timers(node, members),
         ):

@@ -7,7 +7,7 @@ from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import MemberId, compose_ulid
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.protocol.wire.packet import encode_packet
-from shoal.protocol.wire.statement import Record, Revocation
+from shoal.protocol.wire.statement import Record, Revocation, Statement, decode_statement
 from shoal.simulations.world.later_version import add_message, is_later
 from shoal.simulations.world.node import Node
 from shoal.simulations.world.signature_oracle import hash_signer, make_key, readable
@@ -98,6 +98,12 @@ class ObjectTransport:
         size = _datagram_size(packet, introduction) if network.limits_size else 0
         for delay_s in network.datagram_delays(node, target, size):
             schedule.plan(schedule.now + delay_s, self._arrive, parcel)
+
+    def open_statement(self, node: Node, raw: bytes) -> Statement | None:
+        """Verify a statement that a node has reassembled."""
+        del node
+        statement = decode_statement(raw)
+        return statement if self._world.signatures.is_genuine(statement) else None
 
     def inject(self, node: Node, target: Node, packet: Packet, introduction: Record | None = None) -> None:
         """Send a packet that bypasses the engine."""

@@ -22,7 +22,7 @@ from shoal.protocol.swim.members.address_proof import Credit
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.protocol.wire.packet import decode_packet, encode_packet
-from shoal.protocol.wire.statement import Record, Revocation
+from shoal.protocol.wire.statement import Record, Revocation, Statement
 from shoal.simulations.world.later_version import add_message, is_later
 from shoal.simulations.world.node import Node
 from shoal.simulations.world.sealed_guard import Guard
@@ -139,6 +139,10 @@ class SealedTransport:
         if effect.is_answer:
             gate.spend(effect.to, len(datagram))
         self._carry(node, effect.address, datagram)
+
+    def open_statement(self, node: Node, raw: bytes) -> Statement | None:
+        """Verify a statement that a node has reassembled."""
+        return self.guard_of(node).verifier.open_statement(raw)
 
     def inject(self, node: Node, target: Node, packet: Packet, introduction: Record | None = None) -> None:
         """Seal and send a packet that bypasses the engine. Its statements are sent unchanged, even if forged.

@@ -14,7 +14,7 @@ from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.members.address_proof import Credit
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Packet
-from shoal.protocol.wire.statement import Record, Revocation
+from shoal.protocol.wire.statement import Record, Revocation, Statement
 from shoal.simulations.world.node import Node
 
 
@@ -55,6 +55,9 @@ class Transport(Identities, Protocol):
 
     def send(self, node: Node, effect: Send) -> None:
         """Send a datagram."""
+
+    def open_statement(self, node: Node, raw: bytes) -> Statement | None:
+        """Verify a statement that a node has reassembled."""
 
     def inject(self, node: Node, target: Node, packet: Packet, introduction: Record | None = None) -> None:
         """Send an attacker's datagram, bypassing the engine."""

@@ -179,6 +179,7 @@ class World:
             shared_view=shared_view,
             credit=self.transport.credit(index),
         )
+        engine.fact_inbox.open_statement = lambda raw: self.transport.open_statement(self.nodes[index], raw)
         if self._lazy_probes is not None:
             engine.prober.settle = self._lazy_probes.of(index)
         return engine

@@ -122,7 +122,7 @@ class DatagramCheck:
         if id in self._underway or (id in self._found_at and now < self._found_at[id] + PAUSE_S):
             return
         if self._may_check(id) and len(self._underway) < CHECKS_MAX:
-            check = self._underway[id] = _Check(id, needs_size_test=self._gossip.queued_size >= GOSSIP_SIZE_MIN)
+            check = self._underway[id] = _Check(id, needs_size_test=self._gossip.queue.size >= GOSSIP_SIZE_MIN)
             self._ask(now, check)
 
     def handle_slow_probe(self, now: float, id: MemberId, *, has_events: bool) -> None:

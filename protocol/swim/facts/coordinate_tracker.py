@@ -18,8 +18,6 @@ PUBLISH_DOUBLINGS_MAX = 6
 """Caps the pause at 640 intervals. If every change were published, a hundred members would gossip constantly."""
 BUSY_S = 0.002
 """If timers are this late on average, round-trip times reflect the host's load and are ignored."""
-QUEUED_MAX = 2
-"""The coordinate is not published while more facts than this are waiting to be gossiped."""
 PEERS_MAX = 4_096
 """The size of the cache of decoded coordinates, about 1 MB. It is cleared when full."""
 NEAR_ONE_IN = 4
@@ -69,12 +67,12 @@ class CoordinateTracker:
                 self._vivaldi.observe(times, rtt_s, None)  # only feeds the latency filter
                 return
         self._vivaldi.observe(times, rtt_s, theirs)
-        if now < self._publish_at or len(self._gossip.fact_queue) > QUEUED_MAX:
+        if now < self._publish_at:
             return
         if self._vivaldi.is_worth_publishing():
             self._publish_at = now + PUBLISH_PAUSE * 2 ** min(self._published_count, PUBLISH_DOUBLINGS_MAX) * interval_s
             try:
-                self._facts.put(now, 0, COORDINATE_KEY, self._vivaldi.own.encode(), direct=False)
+                self._facts.put(now, 0, COORDINATE_KEY, self._vivaldi.own.encode())
             except InvalidRequest:  # this node's fact quota is used up
                 return
             self._published_count += 1

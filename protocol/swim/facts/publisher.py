@@ -1,15 +1,12 @@
 """Publishing and compacting this node's facts, and merging and relaying the facts of other members."""
 
-from collections.abc import Callable
-from enum import Enum, auto
+from dataclasses import replace
 from itertools import chain
 
 from shoal.protocol.budget import Budget
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.effects import ChangeKind, FactDropped, FactMerged, FactsTruncated
-from shoal.protocol.swim.gossip.direct_facts import DirectFacts
-from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.members.fact_digest import digest_term
 from shoal.protocol.swim.members.fact_store import (
     FACTS_MAX,
@@ -20,6 +17,7 @@ from shoal.protocol.swim.members.fact_store import (
 )
 from shoal.protocol.swim.members.tags import TAGS_KEY
 from shoal.protocol.swim.own_record import OwnRecord
+from shoal.protocol.swim.relay.tree import FactTree
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import (
@@ -44,7 +42,7 @@ VERSION_SIZE_MAX = 9
 TOMBSTONES_MIN = 64
 """Up to this many tombstones trigger no compaction. The allowance is lower in a cluster of over 1,024 members."""
 WATERMARK_INTERVALS = 30
-"""Probe intervals between republishing the live facts and publishing the watermark. The watermark is small and would
+"""Probe intervals between republishing the live facts and publishing the watermark. On older releases, it would
 otherwise overtake them."""
 REPUBLISHED_AT_ONCE = 128
 """Facts republished per batch, about 20 ms of work."""
@@ -56,33 +54,20 @@ FACTS_PERIOD = 0.0625
 is dropped."""
 SYNCED_BURST = 2 * FACTS_MAX
 SYNCED_PERIOD = FACTS_PERIOD / 4
-"""The same for syncs. The burst is twice an owner's quota."""
+"""The same for syncs and the relay tree. The burst is twice an owner's quota."""
 WATERMARKS_BURST = 8
 WATERMARKS_PERIOD = WATERMARK_INTERVALS / 4
 """The same for watermarks from any source. Each one requires a scan of its owner's facts."""
 
 
-class Relay(Enum):
-    """How a node passes on a new fact of another member."""
-
-    GOSSIP = auto()
-    PIGGYBACK = auto()
-    """Its owner has sent it to every member."""
-    SYNC = auto()
-    """It came in bulk, which gossip could not carry."""
-
-
 class FactPublisher:
     """Writes this node's facts and merges incoming ones. `now` is engine time, and `unix_ms` is wall-clock time."""
 
-    def __init__(self, context: Context, gossip: Gossiper, local: OwnRecord, sign: Sign) -> None:
+    def __init__(self, context: Context, tree: FactTree, local: OwnRecord, sign: Sign) -> None:
         self._context = context
-        self._gossip = gossip
+        self._tree = tree
         self._local = local
         self._sign = sign
-        self.push: Callable[[float, Fact], None]
-        """Receives each new fact (`FactPush.record_fact`). `Components` sets it, because syncs depend on this class."""
-        self.direct = DirectFacts(context, gossip, self._spread)
         self.merged_count = 0
         """How many new facts of other members have been merged."""
         self._version = local.incarnation
@@ -106,12 +91,8 @@ class FactPublisher:
 
     # --- this node's own ------------------------------------------------------------------------
 
-    def put(
-        self, now: float, unix_ms: int, key: bytes, value: bytes | None, metadata: bytes = b"", *, direct: bool = True
-    ) -> None:
+    def put(self, now: float, unix_ms: int, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
         """Publish a value, or delete the key if `value` is None. An unchanged value is not published again.
-
-        Without `direct`, the value spreads by random gossip alone, which is cheaper but occasionally slow.
 
         Raises:
             InvalidRequest: the key or value is empty or exceeds a limit. Nothing is changed.
@@ -137,7 +118,7 @@ class FactPublisher:
             self._republish(now, unix_ms, len(self._stale_keys))
             self.handle_timer(now)
             fact = self._compose(unix_ms, key, value, metadata)
-        self._publish(now, fact, direct=direct)
+        self._publish(now, fact)
 
     def _is_crowded(self, fact: Fact) -> bool:
         """Return whether tombstones have filled the quota, so that peers would evict this node's oldest facts."""
@@ -152,7 +133,7 @@ class FactPublisher:
         held = self._context.membership.facts.get(self._context.own_id, key)
         if held is None or not held.value or key == WATERMARK_KEY:
             return False
-        self._publish(now, self._compose(unix_ms, key, b""), direct=True)
+        self._publish(now, self._compose(unix_ms, key, b""))
         self._compact_if_worth(now, unix_ms)
         return True
 
@@ -210,7 +191,7 @@ class FactPublisher:
         id = fact_id(own_id, key)
         return facts.digest(own_id).replacing(id, facts.get(own_id, key), digest_term(id, key, version, value))
 
-    def _publish(self, now: float, fact: Fact, *, direct: bool = False) -> None:
+    def _publish(self, now: float, fact: Fact) -> None:
         facts = self._context.membership.facts
         held = facts.get(fact.owner, fact.key)
         self._version = max(self._version, fact.version)
@@ -221,24 +202,7 @@ class FactPublisher:
                 self._live_count += sign
                 self._size += sign * size_without_digest(said)
         self._context.emit(FactMerged(fact.owner, fact))
-        if direct and self.direct.offer(now, fact, is_new_key=held is None):
-            self._gossip.forget_fact(fact)
-        else:
-            self.direct.forget(fact)
-            self._spread(now, fact)
-
-    def _spread(self, now: float, fact: Fact) -> None:
-        self._gossip.broadcast_fact(now, fact)
-        self.push(now, fact)
-
-    def _relay(self, now: float, fact: Fact, relay: Relay) -> None:
-        match relay:
-            case Relay.GOSSIP:
-                self._spread(now, fact)
-            case Relay.PIGGYBACK:
-                self._gossip.piggyback_fact(fact)
-            case Relay.SYNC:
-                self.push(now, fact)
+        self._tree.submit(now, fact)
 
     def _merge(self, now: float, fact: Fact, sender: MemberId | None = None) -> FactOutcome:
         """Merge a fact, and emit an effect for each fact that it evicts."""
@@ -269,13 +233,20 @@ class FactPublisher:
         """Charge a gossiped fact to its owner's rate limit if it is new. Return whether to merge it."""
         return self._spend(now, fact, self._gossiped) and not self._is_early_watermark(fact)
 
+    def allows_relayed(self, now: float, fact: Fact) -> bool:
+        """Charge a fact from the relay tree to its owner's rate limit if it is new. Return whether to merge it."""
+        return self._spend(now, fact, self._synced) and not self._is_early_watermark(fact)
+
     def _is_early_watermark(self, fact: Fact) -> bool:
         """Return whether a watermark has overtaken the facts that were republished for it. A sync keeps their order."""
         if fact.key != WATERMARK_KEY or fact.owner == self._context.own_id:
             return False
         facts = self._context.membership.facts
-        values = (held for held in facts.of(fact.owner).values() if held.value)
-        return facts.digest(fact.owner).signed is not None and any(held.version <= fact.version for held in values)
+        digest = replace(facts.digest(fact.owner))
+        covered = [held for held in facts.of(fact.owner).values() if held.value and held.version <= fact.version]
+        for held in covered:
+            digest.discard(fact_id(held.owner, held.key), held)
+        return bool(covered) and digest.signed not in (None, digest.stored)
 
     def allows_synced(self, now: float, fact: Fact) -> bool:
         """Charge a synced fact to its owner's rate limit if it is new. Return whether to merge it."""
@@ -314,10 +285,8 @@ class FactPublisher:
         self._ending += count
         return True
 
-    def merge(
-        self, now: float, fact: Fact, relay: Relay = Relay.GOSSIP, sender: MemberId | None = None
-    ) -> Claim | None:
-        """Merge a verified fact. If it is stale, return the claim that supersedes it."""
+    def merge(self, now: float, fact: Fact, sender: MemberId, *, spreads: bool) -> Claim | None:
+        """Merge a verified fact, and with `spreads` send it to everyone. If it is stale, return the newer claim."""
         context = self._context
         if fact.owner == context.own_id:
             return self._answer_own(now, fact)
@@ -327,7 +296,8 @@ class FactPublisher:
         if outcome is FactOutcome.NEWS:
             self.merged_count += 1
             context.emit(FactMerged(fact.owner, fact))
-            self._relay(now, fact, relay)
+            if spreads:
+                self._tree.submit(now, fact)
         elif outcome is FactOutcome.STALE:
             better = context.membership.facts.beats(fact)
             return None if better is None else Claim(better)

@@ -89,8 +89,8 @@ class BroadcastQueue:
             if held.raw == statement.raw:
                 self._count_sent(key, limit)
 
-    def forget(self, statement: Record | Fact) -> None:
-        """Remove any queued record of the same member, or fact with the same owner and key."""
+    def forget(self, statement: Record) -> None:
+        """Remove any queued record of the same member."""
         self._remove(_key_of(statement))
 
     def forget_revocation(self, subject: MemberId) -> None:

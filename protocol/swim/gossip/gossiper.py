@@ -25,9 +25,7 @@ from shoal.protocol.swim.members.address_proof import AddressProofs, Credit
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.claim import encoded_claim_size
-from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.message import (
-    SENT_TO_ALL,
     Ack,
     Claim,
     Forgotten,
@@ -48,15 +46,6 @@ PACKET_OVERHEAD = 4
 """Bytes of a packet that are neither messages nor claims."""
 ACCUSATIONS_MAX = 1
 """Accusations sent to their subject. If it does not know the accuser, `request_refutation` follows."""
-FACT_BROADCASTS_MAX = 256
-"""The size of the fact queue, which has lower priority than claims about members. Syncs deliver the excess."""
-FACT_RETRANSMITS = 6
-"""Transmissions of a fact per member, regardless of cluster size. Syncs repair any misses. With memberlist's 12, one
-change per second would cost each of 100 members 5,400 B/s."""
-FACT_BROADCAST_SIZE_MAX = 1_150
-"""Bytes. A larger fact does not fit one datagram and is pushed by sync (`fact_push`)."""
-PIGGYBACK_RETRANSMITS = 3
-"""Transmissions of a fact that its owner has sent to every member. They only make up for a lost datagram."""
 PIGGYBACKS_BURST = 3
 """How many pings and acks in a burst may carry one of a claim's last `RETRANSMITS_MIN` transmissions; after that, one
 per gossip round. Without this limit, a member that pings continuously would receive every copy."""
@@ -93,9 +82,6 @@ class Gossiper:
         self.proofs = AddressProofs(credit, context.shared_view.contacts)
         self.queue = BroadcastQueue()
         """Claims about members."""
-        self.fact_queue = BroadcastQueue(FACT_BROADCASTS_MAX)
-        self.piggyback_queue = BroadcastQueue(FACT_BROADCASTS_MAX)
-        """Facts that ride only on pings and acks, and start no rounds."""
         self.quiet_since = 0.0
         """When the queue last became empty."""
         self._last_round_at = float("-inf")
@@ -134,6 +120,17 @@ class Gossiper:
             packed = self._pack(now, to, len(messages), claims, introduce=introduce, piggyback=piggyback)
         if messages or packed:
             context.emit(Send(to, address, Packet(messages, packed), introduce))
+
+    def is_proven(self, id: MemberId) -> bool:
+        """Return whether a peer is known to listen at its current address."""
+        address = self._context.address(id)
+        return address is not None and self.proofs.is_proven(id, address)
+
+    def challenge(self, now: float, id: MemberId) -> None:
+        """Ping a peer, so that its ack proves its address."""
+        if (address := self._context.address(id)) is not None:
+            number = self.proofs.pending_challenge(id, address) or self._context.number()
+            self.send(now, id, (Ping(number),), piggyback=False)
 
     def _is_unresponsive(self, id: MemberId) -> bool:
         """Return whether gossip is probably wasted on a peer. Without corroboration, a suspect depends on gossip."""
@@ -216,16 +213,6 @@ class Gossiper:
             chosen = [claim for claim in chosen if type(claim.statement) is not Accusation]
         if had_claims and not len(self.queue):
             self.quiet_since = now
-
-        # Membership claims come first. The other queues share the space that remains.
-        if len(self.fact_queue):
-            space = capacity - sum(map(encoded_claim_size, chosen))
-            fact_limit = min(limit, FACT_RETRANSMITS) if is_counted else None
-            chosen += self.fact_queue.take(space, fact_limit, reserve=reserve)
-        if len(self.piggyback_queue) and not is_round:
-            space = capacity - sum(map(encoded_claim_size, chosen))
-            piggyback_limit = PIGGYBACK_RETRANSMITS if is_counted else None
-            chosen += self.piggyback_queue.take(space, piggyback_limit, reserve=reserve)
         return chosen
 
     def send_to_former(self, id: MemberId, public_key: bytes, address: Address, claim: Claim) -> None:
@@ -264,21 +251,7 @@ class Gossiper:
     @property
     def has_broadcasts(self) -> bool:
         """Whether anything is queued."""
-        return self.queue.size > 0 or self.fact_queue.size > 0 or self.piggyback_queue.size > 0
-
-    @property
-    def has_facts(self) -> bool:
-        """Whether facts are being spread, which is enough to make views differ."""
-        return self.fact_queue.size > 0 or self.piggyback_queue.size > 0
-
-    @property
-    def _needs_round(self) -> bool:
-        return self.queue.size > 0 or self.fact_queue.size > 0
-
-    @property
-    def queued_size(self) -> int:
-        """The encoded size of all queued claims, in bytes."""
-        return self.queue.size + self.fact_queue.size + self.piggyback_queue.size
+        return self.queue.size > 0
 
     def broadcast(self, now: float, *claims: Claim) -> None:
         """Queue claims about members and schedule a gossip round."""
@@ -292,25 +265,6 @@ class Gossiper:
             limit = retransmit_limit(self._context.settings.retransmit_mult, self._context.membership.live_count)
             self.queue.record_heard(statement, limit)
 
-    def broadcast_fact(self, now: float, fact: Fact) -> None:
-        """Queue a fact and schedule a gossip round, if the fact fits in a datagram."""
-        self.forget_fact(fact)
-        if len(fact.raw) <= FACT_BROADCAST_SIZE_MAX:
-            self.fact_queue.add(Claim(fact))
-            self.arm(now)
-
-    def piggyback_fact(self, fact: Fact) -> None:
-        """Queue a fact that its owner has sent to every member."""
-        if self.fact_queue.size:
-            self.fact_queue.forget(fact)
-        self.piggyback_queue.add(Claim(fact, SENT_TO_ALL))
-
-    def forget_fact(self, fact: Fact) -> None:
-        """Stop sending any version of a fact."""
-        for queue in (self.fact_queue, self.piggyback_queue):
-            if queue.size:
-                queue.forget(fact)
-
     def arm(self, now: float) -> None:
         """Schedule the next round one interval after the last, or immediately if that time has passed."""
         context = self._context
@@ -323,15 +277,15 @@ class Gossiper:
         """Run a gossip round, and schedule another if claims remain."""
         context = self._context
         self._last_round_at = now
-        if context.silent or not self._needs_round:
+        if context.silent or not self.has_broadcasts:
             return
         context.counters.gossip_rounds += 1
         targets = self._choose_targets(now)
         if targets:
-            context.trace("gossip", members=len(targets), queued=len(self.queue) + len(self.fact_queue))
+            context.trace("gossip", members=len(targets), queued=len(self.queue))
         for id in targets:
             self.send(now, id, ())
-        if self._needs_round:
+        if self.has_broadcasts:
             if context.membership.live_count > 1:
                 self.arm(now)
             else:

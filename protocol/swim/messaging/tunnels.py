@@ -1,4 +1,4 @@
-"""Tunnels: streams that carry events, queries and direct messages when a path drops their datagrams.
+"""Tunnels: streams that carry facts, events, queries and direct messages when a path drops their datagrams.
 
 A tunnel is dialed when there is something to send to a member whose path `DatagramCheck` distrusts. Both sides then use
 it, until it has been idle for `IDLE_S` or the path has recovered. It is as unreliable as a datagram: packets are lost
@@ -21,6 +21,7 @@ from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim, Message, Packet, StreamMessage, TunnelPacket, Unknown
+from shoal.protocol.wire.relay import RelayMessage
 from shoal.protocol.wire.segment import SegmentMessage
 from shoal.protocol.wire.statement import STREAM_PACKETS
 from shoal.protocol.wire.transfer import Fragment, FragmentAck
@@ -38,7 +39,7 @@ DIAL_PERIOD_S = 0.5
 DIALS_BURST = 2
 """The rate limit on dials to one member."""
 
-_Carried = SegmentMessage | Fragment | FragmentAck | Unknown
+_Carried = SegmentMessage | Fragment | FragmentAck | RelayMessage | Unknown
 
 
 @dataclass(slots=True, eq=False)
@@ -167,7 +168,7 @@ class Tunnels:
         if not isinstance(message, TunnelPacket):
             raise MalformedMessage(f"unexpected {type(message).__name__} on a stream opened for another purpose")
         if not all(isinstance(one, _Carried) for one in message.packet.messages):
-            raise MalformedMessage("a tunnel carries only packets of user events and transfers")
+            raise MalformedMessage("a tunnel carries only packets of facts, user events and transfers")
         tunnel.used_at = now
         self._preferred.setdefault(tunnel.peer, tunnel)
         return tunnel.peer, message.packet

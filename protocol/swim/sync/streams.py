@@ -15,7 +15,6 @@ from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.duplicate_identity import IdRefusal
 from shoal.protocol.swim.effects import Dial, JoinEnded, StreamClose, StreamSend, Synced
-from shoal.protocol.swim.gossip.fact_push import FactPush
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
@@ -85,7 +84,6 @@ class Streams:
         self._keys = keys
         self._streams: dict[int, StreamState] = {}
         self.limiter = SyncLimiter(context, gossip)
-        self.push = FactPush(context, self.dial_extra_sync, self.limiter.load.is_running)
         self.id_refusal = IdRefusal(context, pinger)
         self._agreed_at = self._disagreed_at = float("-inf")
         """When an ack last showed a matching view hash, and a different one."""
@@ -125,7 +123,7 @@ class Streams:
         context.counters.syncs += 1
         context.trace("sync", peer, result="begun", why="periodic" if pair is None else "views differ")
 
-    def dial_extra_sync(self, peer: MemberId, why: str = "large facts") -> int | None:
+    def dial_extra_sync(self, peer: MemberId, why: str) -> int | None:
         """Open a sync for a caller that has its own limits. It takes no slot from the other syncs."""
         context = self._context
         address = context.address(peer)
@@ -252,7 +250,6 @@ class Streams:
             state.expecting = Expecting.JOIN_ANSWER
             context.emit(StreamSend(stream, Join(Claim(self._local.record))))
         elif state.purpose is Purpose.SYNC:
-            self.push.handle_opened(stream)
             self._open_sync(now, stream, state, peer)
         else:
             self._close(stream)
@@ -312,6 +309,8 @@ class Streams:
         if state is None:
             return
         self._end_sync(now, stream, finished=False)
+        if state.purpose is Purpose.SYNC and state.expecting is Expecting.DIALLED and state.peer is not None:
+            self._context.publish(now, MemberEvent.SYNC_FAILED, state.peer)
         if refusal is Refusal.ID_IN_USE and state.expecting is Expecting.DIALLED:
             self.id_refusal.begin(now)
         if state.purpose in JOINS and not state.has_joined:
@@ -441,7 +440,6 @@ class Streams:
 
     def _end_sync(self, now: float, stream: int, *, finished: bool) -> None:
         sync = self.limiter.end(now, stream, finished=finished)
-        self.push.handle_ended(now, stream, finished=finished)
         if sync is None:
             return
         self._context.trace("sync", sync.peer, result="done" if finished else "aborted", took_s=now - sync.began_at)

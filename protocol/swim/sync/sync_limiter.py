@@ -121,13 +121,15 @@ class SyncLimiter:
             self._differs_since = now
         queue = self._gossip.queue
         is_quiet = not len(queue) and now - self._gossip.quiet_since >= MISMATCH_QUIET_S
-        if is_quiet and self._gossip.has_facts:
-            pause_s = max(FACTS_SYNC_PAUSE_S, BACKOFF_FACTOR * self._last_took_s)
-            is_quiet = now - self._differs_since >= pause_s
         is_congested = queue.size - queue.accusations_size > CONGESTED_SIZE  # ring checks repair accusations
         awaits_facts = self._context.peers.doubted_count and not self._context.membership.facts.is_full
-        if is_quiet or is_congested or awaits_facts:
+        if is_congested or awaits_facts:
             return True
+        if is_quiet:
+            if now - self._context.facts_moved_at >= MISMATCH_QUIET_S:
+                return True
+            pause_s = max(self._context.awareness.scale(FACTS_SYNC_PAUSE_S), BACKOFF_FACTOR * self._last_took_s)
+            return now - self._differs_since >= min(pause_s, UNQUIET_LONGEST_S)
         if self._waits_since is None:
             self._waits_since = now
         return now - self._waits_since >= UNQUIET_LONGEST_S

@@ -1,0 +1,124 @@
+"""The live members in the order of their positions, and arcs of that ring.
+
+    position = 16 bits of the datacenter's hash || the last 48 bits of the member ID
+
+An arc travels as two positions, not as a list of members. Arcs that are cut from another cover all of it, so a member
+that the sender has not heard of yet is still served by whoever knows it.
+"""
+
+from bisect import bisect_left, insort
+from collections.abc import Iterator
+from functools import lru_cache
+from hashlib import blake2b
+from itertools import chain, pairwise
+from math import ceil
+from typing import NamedTuple
+
+from shoal.protocol.swim.members.membership import Membership
+from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.field import U64_MAX
+from shoal.protocol.wire.statement import Record
+
+FANOUT = 8
+"""An arc is cut into at most this many. Three levels reach 512 members, and five reach any cluster."""
+DATACENTERS_CACHED = 256
+_ID_BYTES = 6
+_DATACENTER_SPAN = 1 << 8 * _ID_BYTES
+
+
+class Arc(NamedTuple):
+    """A range of positions, including both ends."""
+
+    first: int
+    last: int
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether it consists of whole datacenters, which only the top of the tree handles."""
+        return self.first % _DATACENTER_SPAN == 0 and (self.last + 1) % _DATACENTER_SPAN == 0
+
+
+EVERYONE = Arc(0, U64_MAX)
+
+
+def position_of(record: Record) -> int:
+    """Return a member's position."""
+    datacenter = dict(record.tags).get("dc", "")
+    return _first_position(datacenter) + int.from_bytes(record.id[-_ID_BYTES:])
+
+
+@lru_cache(DATACENTERS_CACHED)
+def _first_position(datacenter: str) -> int:
+    return int.from_bytes(blake2b(datacenter.encode(), digest_size=2).digest()) * _DATACENTER_SPAN
+
+
+class Ring:
+    """The members that are expected to respond, including this node. It follows the member list on demand."""
+
+    def __init__(self, membership: Membership) -> None:
+        self._membership = membership
+        self._generation: int | None = None
+        self._sorted: list[tuple[int, MemberId]] = []
+        self._positions: dict[MemberId, int] = {}
+
+    def __getitem__(self, index: int) -> MemberId:
+        return self._sorted[index][1]
+
+    def indexes(self, arc: Arc) -> range:
+        """Return the indexes of an arc's members. They are valid until the member list changes."""
+        self._refresh()
+        return range(bisect_left(self._sorted, (arc.first,)), bisect_left(self._sorted, (arc.last + 1,)))
+
+    def includes_self(self, arc: Arc) -> bool:
+        """Return whether this node is in an arc."""
+        self._refresh()
+        return arc.first <= self._positions.get(self._membership.own_id, -1) <= arc.last
+
+    def cut(self, arc: Arc) -> list[Arc]:
+        """Cut an arc of two or more members into smaller ones. Nodes with the same view make the same cuts."""
+        indexes = self.indexes(arc)
+        size = len(indexes)
+        count = size if size <= FANOUT else min(FANOUT, ceil(size / FANOUT))
+        starts = [self._sorted[indexes[size * part // count]][0] for part in range(1, count)]
+        return _cut_at(arc, starts)
+
+    def by_datacenter(self, arc: Arc) -> list[Arc]:
+        """Cut an arc into one for each datacenter in it."""
+        starts = []
+        rest = arc
+        while indexes := self.indexes(rest):
+            position = self._sorted[indexes[0]][0]
+            starts.append(position - position % _DATACENTER_SPAN)
+            rest = Arc(starts[-1] + _DATACENTER_SPAN, arc.last)
+        return _cut_at(arc, starts[1:])
+
+    def after(self, arc: Arc) -> Iterator[MemberId]:
+        """Yield the members outside an arc, starting with the one that follows it."""
+        inside = self.indexes(arc)
+        return map(self.__getitem__, chain(range(inside.stop, len(self._sorted)), range(inside.start)))
+
+    def _refresh(self) -> None:
+        membership = self._membership
+        if self._generation == membership.generation:
+            return
+        changed = None if self._generation is None else membership.changed_since(self._generation)
+        self._generation = membership.generation
+        for id in (*self._positions, *membership.live_ids()) if changed is None else changed:
+            if id in self._positions:
+                del self._sorted[bisect_left(self._sorted, (self._positions.pop(id), id))]
+            member = membership.get(id)
+            if member is not None and membership.is_available(id):
+                self._add(member.record)
+
+    def _add(self, record: Record) -> None:
+        position = position_of(record)
+        index = bisect_left(self._sorted, (position,))
+        # No cut could separate two members with one position. The second is left to syncs.
+        is_taken = index < len(self._sorted) and self._sorted[index][0] == position
+        if not is_taken:
+            self._positions[record.id] = position
+            insort(self._sorted, (position, record.id))
+
+
+def _cut_at(arc: Arc, starts: list[int]) -> list[Arc]:
+    return [Arc(start, following - 1) for start, following in pairwise((arc.first, *starts, arc.last + 1))]

@@ -1,0 +1,300 @@
+"""Who passes facts to whom.
+
+To *hand* facts to an arc, a node sends them to the arc's head, which cuts the arc, hands them to each part, and then
+acknowledges. An owner hands its changes to each datacenter. All owners choose the same heads, so their changes share
+datagrams, and nothing is elected.
+
+    owner --> head of the datacenter --+--> head of an arc --+--> member
+              (collects changes)       +--> ...              +--> ...
+
+The head is the arc's first member, or else its last. If neither responds, the sender cuts the arc itself. A member that
+does not respond keeps its queue until it fails, and a neighbor tries to reach it too, in case only one path is cut.
+"""
+
+from collections.abc import Iterable
+from itertools import islice
+from math import inf
+
+from shoal.protocol.budget import Budget
+from shoal.protocol.status import Status
+from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.messaging.tunnels import Tunnels
+from shoal.protocol.swim.relay.link import BATCH_SHARE, QUEUED_MAX, Lane, Link, Role
+from shoal.protocol.swim.relay.older_releases import send_to_older
+from shoal.protocol.swim.relay.parcels import NEWCOMER_INTERVALS, Parcel, to_parcels
+from shoal.protocol.swim.relay.receipts import Receipts
+from shoal.protocol.swim.relay.ring import EVERYONE, FANOUT, Arc, Ring, position_of
+from shoal.protocol.swim.timers import Timer
+from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.fact import Fact
+from shoal.protocol.wire.relay import FactAck
+from shoal.protocol.wire.statement import RELAYS_FACTS, Record
+
+BATCHES_BURST = 4
+"""Changes that the head of a datacenter passes on at once, before it starts to collect them."""
+COLLECTED_MAX = 1_024
+"""It stops collecting at this many facts."""
+UNRESPONSIVE_MAX = 32
+"""If this many members do not respond, the fault is probably this node's, and it stops trying further ones."""
+GIVE_UP_INTERVALS = 30
+"""Probe intervals after which the queue of a live but silent member is left to syncs."""
+
+
+class FactTree:
+    """This node's part of the tree. No timer runs while nothing changes."""
+
+    def __init__(self, context: Context, gossip: Gossiper, tunnels: Tunnels) -> None:
+        self.ring = Ring(context.membership)
+        self.receipts = Receipts()
+        self.links: dict[MemberId, Link] = {}
+        self.outbox: dict[tuple[MemberId, bytes], Fact] = {}
+        """The facts that enter the tree here, by owner and key. They wait while this node is alone."""
+        self._context = context
+        self._gossip = gossip
+        self._tunnels = tunnels
+        self._collected: dict[Arc, list[Fact]] = {}
+        self._owed_acks: dict[MemberId, None] = {}
+        """The senders of the collected facts."""
+        self._batch_s = BATCH_SHARE * context.settings.gossip_interval_s
+        self._batches = Budget(self._batch_s, BATCHES_BURST)
+        self._unresponsive: set[MemberId] = set()
+        self._joined_at = -inf
+        """When this node last stopped being alone."""
+
+    # --- entering the tree ----------------------------------------------------------------------
+
+    def submit(self, now: float, fact: Fact) -> None:
+        """Send a fact to everyone. It waits for a timer that is due at once, so that a change shares a datagram."""
+        is_catching_up = fact.owner != self._context.own_id and self._is_newcomer(now)
+        if is_catching_up:  # the others have it already
+            return
+        self.outbox.pop((fact.owner, fact.key), None)
+        if len(self.outbox) < QUEUED_MAX:
+            self.outbox[fact.owner, fact.key] = fact
+        self._schedule(now)
+
+    def handle_alive(self, now: float, id: MemberId) -> None:
+        """Send the facts that waited for a first peer."""
+        del id
+        if self._context.membership.live_count == 2:
+            self._joined_at = now
+        self._schedule(now)
+
+    def _schedule(self, now: float) -> None:
+        context = self._context
+        if self.outbox and context.membership.live_count > 1 and context.timers.deadline(Timer.FACT_OUTBOX) is None:
+            context.timers.arm(now, Timer.FACT_OUTBOX)
+
+    def send_outbox(self, now: float) -> None:
+        """Hand the submitted facts to each datacenter."""
+        if self._context.silent or self._context.membership.live_count <= 1 or not self.outbox:
+            return
+        facts = list(self.outbox.values())
+        self.outbox.clear()
+        self._context.facts_moved_at = now
+        parcels = to_parcels(facts)
+        for arc in self.ring.by_datacenter(EVERYONE):
+            self._hand(now, arc, parcels, Role.LEAF)
+
+    def send_directly(self, now: float, peer: Record, facts: Iterable[Fact]) -> None:
+        """Send facts to one member alone, unless it has a backlog already."""
+        position = position_of(peer)
+        if not self._link(peer.id).queued_count:
+            self._send(now, peer.id, Lane(Arc(position, position), Role.LAST_RESORT), to_parcels(facts))
+
+    @property
+    def has_unsent(self) -> bool:
+        """Whether `flush` has anything to do."""
+        has_peers = self._context.membership.live_count > 1
+        is_queued = any(link.queued_count for link in self.links.values())
+        return has_peers and bool(self.outbox or self._collected or is_queued)
+
+    def flush(self, now: float) -> None:
+        """Send whatever waits, because this node is about to stop."""
+        if not self._context.silent:
+            self.send_outbox(now)
+            self.send_collected(now)
+            for link in self.links.values():
+                link.flush(now)
+
+    # --- as the head of an arc ------------------------------------------------------------------
+
+    def serve(self, now: float, arc: Arc, facts: list[Fact]) -> None:
+        """Pass on the facts that another member has handed to an arc."""
+        for part in self.ring.by_datacenter(arc) if arc.is_whole else (arc,):
+            if not self.ring.includes_self(part):  # the sender could not reach it
+                self._hand(now, part, to_parcels(facts), Role.LAST_RESORT)
+            elif part.is_whole:
+                self._collect(now, part, facts)
+            else:
+                self._cut(now, part, to_parcels(facts))
+
+    def acknowledge(self, now: float, sender: MemberId) -> None:
+        """Send an ack once everything has been passed on, so that the sender takes over if this node dies first."""
+        if self._collected:
+            self._owed_acks[sender] = None
+        elif (ack := self.receipts.pop_ack(sender)) is not None:
+            self._tunnels.send(now, sender, (ack,))
+
+    def _pop_ack(self, sender: MemberId) -> FactAck | None:
+        return None if self._collected else self.receipts.pop_ack(sender)
+
+    def _collect(self, now: float, arc: Arc, facts: Iterable[Fact]) -> None:
+        is_first = not self._collected
+        self._collected.setdefault(arc, []).extend(facts)
+        is_full = sum(map(len, self._collected.values())) >= COLLECTED_MAX
+        if is_full or (is_first and self._batches.take(now)):
+            self.send_collected(now)
+        elif is_first:
+            self._context.timers.arm(now + self._batch_s, Timer.FACT_BATCH)
+
+    def handle_batch_timer(self, now: float) -> None:
+        """Stop collecting."""
+        self._batches.take(now)
+        self.send_collected(now)
+
+    def send_collected(self, now: float) -> None:
+        """Pass on the collected facts, and acknowledge them."""
+        self._context.timers.disarm(Timer.FACT_BATCH)
+        collected, self._collected = self._collected, {}
+        senders, self._owed_acks = self._owed_acks, {}
+        for arc, facts in collected.items():
+            self._cut(now, arc, to_parcels(facts))
+        for sender in senders:
+            self.acknowledge(now, sender)
+
+    def _cut(self, now: float, arc: Arc, parcels: list[Parcel]) -> None:
+        if len(self.ring.indexes(arc)) <= 1:
+            return
+        for part in self.ring.cut(arc):
+            if self.ring.includes_self(part):
+                self._cut(now, part, parcels)
+            else:
+                self._hand(now, part, parcels, Role.LEAF)
+
+    # --- handing facts to an arc ----------------------------------------------------------------
+
+    def _hand(self, now: float, arc: Arc, parcels: list[Parcel], leaf_role: Role) -> None:
+        indexes = self.ring.indexes(arc)
+        heads = self._heads(indexes)
+        head = min(filter(self._is_fit, heads), key=lambda id: self._handicap(now, id), default=None)
+        if not heads:
+            for index in indexes[:FANOUT]:  # their gossip reaches the rest
+                send_to_older(self._context, self._gossip, now, self.ring[index], parcels)
+        elif head == self._context.own_id:
+            self._collect(now, arc, dict.fromkeys(parcel.fact for parcel in parcels))
+            if len(indexes) == 1 and self._is_newcomer(now):  # so far, it knows only members of other datacenters
+                self._detour(now, arc, parcels)
+        elif len(indexes) == 1:
+            self._hand_to_leaf(now, heads[0], Lane(arc, leaf_role), parcels)
+        elif head is not None or self._is_cut_off:
+            self._send(now, head or heads[0], Lane(arc, Role.RELAY), parcels)
+        else:
+            self._cut(now, arc, parcels)
+
+    def _hand_to_leaf(self, now: float, leaf: MemberId, lane: Lane, parcels: list[Parcel]) -> None:
+        parcels = [parcel for parcel in parcels if parcel.fact.owner != leaf]
+        if not parcels:
+            return
+        if leaf in self._unresponsive and lane.role is Role.LEAF:
+            self._detour(now, lane.arc, parcels)
+            lane = Lane(lane.arc, Role.LAST_RESORT)
+        self._send(now, leaf, lane, parcels)
+
+    def _detour(self, now: float, arc: Arc, parcels: list[Parcel]) -> None:
+        """Ask a member outside an arc to serve it."""
+        if self._is_cut_off:
+            return
+        for id in islice(self.ring.after(arc), FANOUT):
+            if id != self._context.own_id and self._can_relay(id) and self._is_fit(id):
+                self._send(now, id, Lane(arc, Role.RELAY), parcels)
+                return
+
+    def _heads(self, indexes: range) -> list[MemberId]:
+        """Return the first and the last member of an arc, skipping those of older releases."""
+        heads: list[MemberId] = []
+        for order in (indexes, indexes[::-1]):
+            heads += islice(filter(self._can_relay, map(self.ring.__getitem__, order)), 1)
+        return heads
+
+    def _can_relay(self, id: MemberId) -> bool:
+        return self._context.is_capable(id, RELAYS_FACTS)
+
+    def _is_fit(self, id: MemberId) -> bool:
+        member = self._context.membership.get(id)
+        return member is not None and member.status is Status.ALIVE and id not in self._unresponsive
+
+    def _handicap(self, now: float, id: MemberId) -> tuple[bool, ...]:
+        """Rank a possible head. One that has just started or returned may not know all members of its arc yet."""
+        context = self._context
+        member = context.membership.get(id)
+        has_new_record = member is not None and self._is_recent(now, member.record_at)
+        return id == context.own_id and self._is_newcomer(now), id in context.paths, has_new_record
+
+    def _is_newcomer(self, now: float) -> bool:
+        return self._is_recent(now, self._joined_at)
+
+    def _is_recent(self, now: float, at: float) -> bool:
+        return now - at < NEWCOMER_INTERVALS * self._context.settings.probe_interval_s
+
+    @property
+    def _is_cut_off(self) -> bool:
+        return len(self._unresponsive) >= UNRESPONSIVE_MAX
+
+    # --- links ----------------------------------------------------------------------------------
+
+    def _link(self, peer: MemberId) -> Link:
+        if peer not in self.links:
+            self.links[peer] = Link(self._context, self._gossip, self._tunnels, peer, self._pop_ack)
+        return self.links[peer]
+
+    def _send(self, now: float, peer: MemberId, lane: Lane, parcels: list[Parcel]) -> None:
+        if not self._context.silent:
+            link = self._link(peer)
+            link.add(lane, parcels)
+            link.send(now)
+
+    def handle_ack(self, now: float, sender: MemberId, ack: FactAck) -> None:
+        """Handle a member's ack."""
+        link = self.links.get(sender)
+        if link is not None and not self._context.silent:
+            link.handle_ack(now, ack)
+            if not link.is_unresponsive:
+                self._unresponsive.discard(sender)
+
+    def handle_proven(self, now: float, id: MemberId) -> None:
+        """Handle a member's response to an address challenge."""
+        link = self.links.get(id)
+        if link is not None and self._gossip.is_proven(id) and not self._context.silent:
+            self._unresponsive.discard(id)
+            link.handle_proven(now)
+
+    def handle_link_timer(self, now: float, peer: MemberId) -> None:
+        """Poll a member, and find another path for its facts if it is unresponsive."""
+        context = self._context
+        link = self.links[peer]
+        is_hopeless = now - link.waiting_since >= GIVE_UP_INTERVALS * context.settings.probe_interval_s
+        if context.silent or is_hopeless or not context.membership.is_available(peer):
+            self.forget(now, peer)
+            return
+        link.handle_timer(now)
+        if link.is_unresponsive:
+            self._unresponsive.add(peer)
+            if not self._is_cut_off:
+                self._fail_over(now, link)
+
+    def forget(self, now: float, id: MemberId) -> None:
+        """Drop the link to a member, and let others serve its arcs."""
+        link = self.links.pop(id, None)
+        if link is not None:
+            self._context.timers.disarm(Timer.FACT_LINK, id)
+            self._unresponsive.discard(id)
+            self._fail_over(now, link)
+
+    def _fail_over(self, now: float, link: Link) -> None:
+        for lane, facts in link.pop_for_failover().items():
+            if lane.role is Role.RELAY:
+                self._hand(now, lane.arc, to_parcels(facts), Role.LEAF)
+            elif self.ring.indexes(lane.arc):
+                self._detour(now, lane.arc, to_parcels(facts))
