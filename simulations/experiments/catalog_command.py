@@ -39,7 +39,7 @@ def _lines(without: Costs, with_facts: Costs) -> list[tuple[str, str, str]]:
     return [
         ("idle traffic per node, B/s", f"{without.idle_bytes:,.0f}", f"{with_facts.idle_bytes:,.0f}"),
         ("all facts published at once reach every node", "-", _seconds(with_facts.filled_s)),
-        ("then, until gossip ends", "-", _seconds(with_facts.quiet_s)),
+        ("then, until the last ack", "-", _seconds(with_facts.quiet_s)),
         ("traffic per node during that time, B/s", "-", f"{with_facts.tail_bytes:,.0f}"),
         (f"one change, slowest of {len(ones)}", "-", _seconds(slowest)),
         (f"{with_facts.many} simultaneous changes", "-", _seconds(with_facts.many_changes_s)),

@@ -3,10 +3,11 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from shoal.protocol.security.datagram import SEALED_OVERHEAD
 from shoal.protocol.swim.effects import Dial, Send, StreamSend
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.wire.packet import encode_packet
 from shoal.protocol.wire.stream import encode_stream_message
-from shoal.simulations.experiments.lifeguard_experiment import packet_size
 from shoal.simulations.world import Latency, Node, Step, World
 from shoal.simulations.world.object_transport import ObjectTransport
 
@@ -31,9 +32,9 @@ class Costs:
     filled_s: float | None
     """Propagation time when all members publish all their facts at once."""
     quiet_s: float | None
-    """Additional time until gossip about those facts stops."""
+    """Additional time until all of those facts are acknowledged."""
     tail_bytes: float
-    """Bytes per second per node during that redundant gossip."""
+    """Bytes per second per node during that time."""
     idle_bytes: float
     """Bytes per second per idle node, including datagrams and streams."""
     one_change_s: tuple[float | None, ...]
@@ -59,7 +60,7 @@ class _ByteCounter:
         """Count the bytes sent."""
         for effect in step.effects:
             if type(effect) is Send:
-                self.bytes += packet_size(effect.packet)
+                self.bytes += SEALED_OVERHEAD + len(encode_packet(effect.packet))
             elif type(effect) is StreamSend:
                 self.bytes += len(encode_stream_message(effect.message)) + FRAME_OVERHEAD
             elif type(effect) is Dial:
@@ -95,10 +96,9 @@ class CatalogExperiment:
         return len({node.engine.membership.hash.digest for node in self.nodes}) == 1
 
     def quiet_s(self) -> float | None:
-        """Run until no broadcast is left; return how long that took."""
-        return self.world.run_until(
-            lambda: not any(node.engine.gossip.has_broadcasts for node in self.nodes), SPREAD_LONGEST_S, POLL_S
-        )
+        """Run until every batch is acknowledged; return how long that took."""
+        trees = [node.engine.fact_tree for node in self.nodes]
+        return self.world.run_until(lambda: all(tree.is_idle for tree in trees), SPREAD_LONGEST_S, POLL_S)
 
     def idle_bytes(self, for_s: float) -> float:
         """Return the bytes sent per second by an idle node."""

@@ -251,8 +251,7 @@ class Link:
         if self._is_waiting:
             self._poll_count += 1
             self.is_unresponsive = self.is_unresponsive or now >= self._failover_at
-        has_facts = self._queues or any(sent.parcels for sent in self._in_flight.values())
-        if has_facts and now - self.waiting_since >= self._context.settings.probe_timeout_s:
+        if self.has_facts and now - self.waiting_since >= self._context.settings.probe_timeout_s:
             self._tunnels.doubt(now, self._peer)
         self._poll(now)
 
@@ -271,6 +270,11 @@ class Link:
             if lane.role is Role.LEAF:
                 self.add(Lane(lane.arc, Role.LAST_RESORT), queue)
         return {lane: list(dict.fromkeys(parcel.fact for parcel in parcels)) for lane, parcels in found.items()}
+
+    @property
+    def has_facts(self) -> bool:
+        """Whether any are queued or unacknowledged."""
+        return bool(self._queues) or any(sent.parcels for sent in self._in_flight.values())
 
     @property
     def _is_waiting(self) -> bool:

@@ -104,11 +104,10 @@ class FactTree:
             self._send(now, peer.id, Lane(Arc(position, position), Role.LAST_RESORT), to_parcels(facts))
 
     @property
-    def has_unsent(self) -> bool:
-        """Whether `flush` has anything to do."""
-        has_peers = self._context.membership.live_count > 1
-        is_queued = any(link.queued_count for link in self.links.values())
-        return has_peers and bool(self.outbox or self._collected or is_queued)
+    def is_idle(self) -> bool:
+        """Whether nothing waits to be sent or acknowledged."""
+        can_send = bool(self.outbox) and self._context.membership.live_count > 1
+        return not (can_send or self._collected or any(link.has_facts for link in self.links.values()))
 
     def flush(self, now: float) -> None:
         """Send whatever waits, because this node is about to stop."""

@@ -8,7 +8,6 @@ from shoal.protocol.swim.effects import Effect, FactMerged, Send
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.facts import publisher
 from shoal.protocol.swim.facts.publisher import FACTS_BURST, SYNCED_PERIOD, WATERMARKS_BURST
-from shoal.protocol.swim.gossip.gossiper import FACT_BROADCAST_SIZE_MAX, FACT_BROADCASTS_MAX
 from shoal.protocol.swim.sync.push_pull import PushPullSync, SyncStage
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.claim import encoded_claim_size
@@ -59,12 +58,12 @@ def held(engine: Engine, who: Author = SUBJECT) -> set[bytes]:
 # --- accepting --------------------------------------------------------------------------------------
 
 
-def test_fact_of_a_member_is_stored_published_and_broadcast() -> None:
+def test_fact_of_a_member_is_stored_published_and_handed_to_the_tree() -> None:
     engine = quiet_engine()
     fact = sign_fact(SUBJECT, b"web", T, b"80")
-    assert published(deliver_claim(engine, 1.0, fact)) == [fact]
-    assert len(engine.gossip.fact_queue) == 1
-    assert deliver_claim(engine, 1.1, fact) == []
+    assert published(deliver_claim(engine, 3.0, fact)) == [fact]
+    assert list(engine.fact_tree.outbox.values()) == [fact]
+    assert not published(deliver_claim(engine, 3.1, fact))
     assert held(engine) == {fact.raw}
 
 
@@ -179,53 +178,6 @@ def test_facts_below_a_watermark_cost_no_budget() -> None:
 def sent_until(engine: Engine, until: float) -> list[Send]:
     """Run the engine's timers up to a time; return what it sent."""
     return only(Send, advance(engine, until))
-
-
-def test_large_fact_is_not_gossiped() -> None:
-    """A fact too large for a datagram is stored but not broadcast; one that just fits is broadcast."""
-    engine = quiet_engine()
-    room = FACT_BROADCAST_SIZE_MAX - len(sign_fact(SUBJECT, b"k", T, bytes(1_000)).raw) + 1_000
-    fits, large = sign_fact(SUBJECT, b"k", T, bytes(room)), sign_fact(SUBJECT, b"l", T + 1, bytes(room + 1))
-    for fact in (fits, large):
-        deliver_claim(engine, 1.0, fact)
-    assert held(engine) == {fits.raw, large.raw}
-    broadcast = {claim.statement for send in sent_until(engine, 5.0) for claim in send.packet.claims}
-    assert fits in broadcast
-    assert large not in broadcast
-
-
-def test_members_come_first_and_facts_fill_what_is_left() -> None:
-    """Records and accusations are packed before facts, and facts never make a datagram too large."""
-    engine = quiet_engine()
-    for n in range(60):
-        deliver_claim(engine, 1.0, sign_fact(SUBJECT, b"%d" % n, T + n, bytes(150)))
-    newcomers = [author(n).record() for n in range(20, 24)]
-    engine.handle_packet(1.0, PEER.id, Packet((), tuple(Claim(record) for record in newcomers)))
-    first = next(send for send in sent_until(engine, 1.5) if send.packet.claims)
-    kinds = [isinstance(claim.statement, Fact) for claim in first.packet.claims]
-    assert kinds == sorted(kinds)
-    assert set(newcomers) <= {claim.statement for claim in first.packet.claims}
-    assert len(encode_packet(first.packet)) <= 1_300
-
-
-def test_queue_of_facts_is_bounded_and_separate() -> None:
-    """The queue of facts is bounded and separate, so facts never push a member's broadcast out."""
-    engine = quiet_engine()
-    deliver_claim(engine, 1.0, STRANGER.record())
-    for n in range(FACT_BROADCASTS_MAX + 100):
-        deliver_claim(engine, 1.0, sign_fact(SUBJECT, b"%d" % n, T + n, b"v"))
-    assert len(engine.gossip.fact_queue) == FACT_BROADCASTS_MAX
-    assert len(engine.gossip.queue) == 1
-
-
-def test_later_fact_replaces_the_broadcast_of_an_earlier_one() -> None:
-    """A later fact replaces the queued broadcast of an earlier one, even if the later one is too large to broadcast."""
-    engine = quiet_engine()
-    deliver_claim(engine, 1.0, sign_fact(SUBJECT, b"web", T, b"80"))
-    deliver_claim(engine, 1.0, sign_fact(SUBJECT, b"web", T + 1, b"81"))
-    assert len(engine.gossip.fact_queue) == 1
-    deliver_claim(engine, 1.0, sign_fact(SUBJECT, b"web", T + 2, bytes(2_000)))
-    assert len(engine.gossip.fact_queue) == 0
 
 
 def test_fact_set_after_a_leave_is_not_sent() -> None:

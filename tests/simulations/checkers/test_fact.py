@@ -6,10 +6,10 @@ import pytest
 
 from shoal.protocol.swim.facts import publisher as publisher_module
 from shoal.protocol.swim.facts.publisher import FactPublisher
-from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.members.fact_overflow import KnownS
 from shoal.protocol.swim.members.fact_store import FactOutcome, Facts
 from shoal.protocol.swim.members.view_hash import ViewHash
+from shoal.protocol.swim.relay.tree import FactTree
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact, encode_fact
 from shoal.protocol.wire.message import Claim
@@ -113,7 +113,7 @@ def test_facts_grow_reports_a_fact_resurrected_below_the_watermark(monkeypatch: 
 
 def test_facts_grow_reports_an_engine_without_events(monkeypatch: pytest.MonkeyPatch) -> None:
 
-    def take(self: FactPublisher, now: float, fact: Fact, *_: object) -> None:
+    def take(self: FactPublisher, now: float, fact: Fact, *_: object, spreads: bool) -> None:
         self._context.membership.facts.merge(fact)
 
     harness = CheckerHarness()
@@ -184,9 +184,8 @@ def test_parts_agree_reports_inconsistent_fact_bookkeeping(
 
 def test_bounds_reports_an_oversized_fact_queue(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = CheckerHarness()
-    monkeypatch.setattr(Gossiper, "arm", lambda self, now: None)
-    monkeypatch.setattr("shoal.protocol.swim.gossip.direct_facts.DIRECT_PEERS_MAX", 0)  # as in a large cluster
-    harness.nodes[1].engine.gossip.fact_queue._broadcasts_max = 10_000
+    monkeypatch.setattr(FactTree, "_schedule", lambda self, now: None)
+    monkeypatch.setattr("shoal.simulations.checkers.bound.FACTS_QUEUED_MAX", 256)
     for n in range(300):
         publish(harness, 1, b"%d" % n, b"v", 0.0)
     assert "bounds" in harness.complainers()

@@ -8,7 +8,8 @@ import trio
 
 from shoal.node.runtime.host import current_host, running_on
 from shoal.node.transport.connection import StreamConnection
-from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.facts.publisher import FactPublisher
+from shoal.protocol.swim.relay.tree import FactTree
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.wire.fact import Fact
 from shoal.simulations.operations import simulated
@@ -83,14 +84,13 @@ async def test_a_lost_update_is_repaired_during_continuous_change(cluster, monke
     owner, victims = machines[0], machines[1:] if is_lost_for_all else machines[1:2]
     for machine in machines:
         await register(machine, 1)
-    accept, hosts = UpdateHandler.accept_gossip, {machine.host for machine in victims}
+    accept, hosts = FactPublisher.allows_relayed, {machine.host for machine in victims}
 
-    def drop_the_update(self, now, sender, claims):
-        if current_host() in hosts:
-            claims = [claim for claim in claims if b"unlucky" not in claim.statement.raw]
-        accept(self, now, sender, claims)
+    def drop_the_update(self, now, fact):
+        is_lost = current_host() in hosts and b"unlucky" in fact.raw
+        return not is_lost and accept(self, now, fact)
 
-    monkeypatch.setattr(UpdateHandler, "accept_gossip", drop_the_update)
+    monkeypatch.setattr(FactPublisher, "allows_relayed", drop_the_update)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(change_continuously, machines)
         await trio.sleep(10)
@@ -124,7 +124,7 @@ async def test_a_load_fetches_each_fact_once_and_gossips_none(cluster, monkeypat
     machine = cluster["n5"] if how == "restart" else cluster.create()
     others = {one.host for one in cluster.running if one is not machine}
     counts = Counter()
-    accept, broadcast = UpdateHandler.accept_all, Gossiper.broadcast_fact
+    accept, broadcast = UpdateHandler.accept_all, FactTree.submit
 
     def count_fetched(self, now, sender, claims):
         if current_host() not in others:
@@ -136,7 +136,7 @@ async def test_a_load_fetches_each_fact_once_and_gossips_none(cluster, monkeypat
         broadcast(self, now, fact)
 
     monkeypatch.setattr(UpdateHandler, "accept_all", count_fetched)
-    monkeypatch.setattr(Gossiper, "broadcast_fact", count_gossiped)
+    monkeypatch.setattr(FactTree, "submit", count_gossiped)
     await (machine.restart() if how == "restart" else machine.start([cluster["n1"]]))
     await cluster.until(lambda: agree(cluster.machines))
     needed = len(others) * 2 * 200
@@ -165,7 +165,7 @@ async def test_a_burst_of_changes_just_before_a_stop_is_not_lost(cluster, announ
 
 @pytest.mark.slow
 @simulated(nodes=8)
-async def test_gossip_repairs_a_lone_change_at_once(cluster):
+async def test_a_lone_change_bypasses_a_cut_link_at_once(cluster):
     owner = cluster["n1"]
     await trio.sleep(10)
     for number, cut_off in enumerate(cluster.machines[1:]):

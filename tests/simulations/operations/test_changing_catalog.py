@@ -138,10 +138,9 @@ async def test_ids_that_were_reused_during_a_split_are_not_denied(cluster, has_t
             cluster.links.block("n4", "tcp")
             cluster.links.block("n5", "tcp")
         await cluster.until(lambda: n1.statuses()["n5"] == "alive")
-        await trio.sleep(10)
+        await trio.sleep(10 if has_tcp else 20)
     assert ("alive", []) not in seen
-    if has_tcp:
-        assert seen[-1] == ("alive", numbered("app", 3))
+    assert seen[-1] == ("alive", numbered("app", 3))
 
 
 @pytest.mark.parametrize("tags", [{}, {"new": "record"}])
@@ -197,3 +196,15 @@ async def test_a_plain_restart_keeps_every_instance_listed(cluster):
         await n3.restart()
         await trio.sleep(10)
     assert all(ids == numbered("app", 10) for _, ids in seen)
+
+
+@pytest.mark.parametrize("blocked", ["n1", "n3"])
+@simulated(nodes=3)
+async def test_a_rebooted_member_with_fewer_facts_is_listed_without_tcp(cluster, blocked):
+    n1, _, n3 = cluster.machines
+    with running_on(n3.host):
+        n3.node.driver.publish(b"not stored", b"value")
+    await trio.sleep(5)
+    cluster.links.block(blocked, "tcp")
+    await n3.reboot(30)
+    await cluster.until(lambda: passing(n1, "svc-n3"), 30)

@@ -5,7 +5,7 @@ import pytest
 from shoal.protocol.security.datagram import DATAGRAM_SIZE_MAX
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.facts import publisher
-from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY, NEAR_ONE_IN, PUBLISH_FIRST, QUEUED_MAX
+from shoal.protocol.swim.facts.coordinate_tracker import COORDINATE_KEY, NEAR_ONE_IN, PUBLISH_FIRST
 from shoal.protocol.swim.facts.vivaldi import NEAR_S, Coordinate
 from shoal.protocol.swim.settings import Settings
 from tests.protocol.swim.bench import ACCUSER, ME, PEER, advance, deliver_claim, started
@@ -109,16 +109,3 @@ def test_round_trips_of_a_busy_host_move_no_coordinate() -> None:
     advance(engine, 60.0)
     engine.coordinates.measure(60.0, PEER.id, 0.08)
     assert engine.coordinate != Coordinate()
-
-
-def test_coordinate_waits_while_other_facts_are_gossiped() -> None:
-    """A coordinate is published once few facts are queued: all that start together would otherwise publish at once."""
-    engine = engine_after(PUBLISH_FIRST)
-    for number in range(QUEUED_MAX + 1):
-        engine.facts.put(0.0, 1, b"k%d" % number, b"v", direct=False)
-    engine.coordinates.measure(PUBLISH_FIRST + 2.0, PEER.id, 0.08)
-    assert engine.membership.facts.get(ME.id, COORDINATE_KEY) is None
-    while len(engine.gossip.fact_queue):
-        engine.gossip.fact_queue.take(DATAGRAM_SIZE_MAX, 1)
-    engine.coordinates.measure(PUBLISH_FIRST + 3.0, PEER.id, 0.08)
-    assert engine.membership.facts.get(ME.id, COORDINATE_KEY) is not None

@@ -1,0 +1,143 @@
+"""Changes reach the last member in time, whatever fails. Times are virtual; `pytest -s` prints them."""
+
+from dataclasses import replace
+from functools import partial
+
+import pytest
+
+from shoal.protocol.swim.effects import Send
+from shoal.protocol.swim.timers import Timer
+from shoal.protocol.wire.relay import FactBatch
+from shoal.protocol.wire.statement import CAPABILITIES, RELAYS_FACTS
+from tests.simulations.workloads import Fleet
+from tests.support.effort import long_cases
+
+pytestmark = pytest.mark.slow
+
+briefly = partial(Fleet.change_steadily, duration_s=2.0)
+
+
+def measure(fleet, workload):
+    outcome = fleet.measure(workload)
+    print(f"\n{len(fleet.nodes)} members, {getattr(workload, 'func', workload).__name__}: {outcome}")
+    return outcome
+
+
+class Batches:
+    """Records the number of facts in each batch that one node is sent."""
+
+    def __init__(self, receiver):
+        self.receiver, self.sizes = receiver, []
+
+    def see_step(self, step):
+        for send in step.effects:
+            if type(send) is Send and send.to == self.receiver.id and FactBatch in map(type, send.packet.messages):
+                self.sizes.append(len(send.packet.claims))
+
+    def see_event(self, *_):
+        pass
+
+
+@pytest.mark.parametrize("size", [2, 30, 34, *long_cases(1_000)])
+def test_steady_changes(size):
+    assert measure(Fleet(size, 0), Fleet.change_steadily).longest_s <= 0.5
+
+
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_steady_changes_with_loss(seed):
+    assert measure(Fleet(30, 1, loss=0.02, seed=seed), Fleet.change_steadily).longest_s <= 0.5
+
+
+@pytest.mark.parametrize("size", [30, *long_cases(300)])
+def test_bursts_and_dead_heads(size):
+    fleet = Fleet(size, 5)
+    assert measure(fleet, Fleet.flip_everywhere).longest_s <= 0.5
+    deploy = measure(fleet, Fleet.deploy)
+    assert deploy.longest_s <= 0.5
+    assert deploy.syncs < 1
+    assert deploy.sent_bytes <= 2e6 * size / 300
+    assert measure(fleet, Fleet.lose_hosts).longest_s <= 1.5
+
+
+@pytest.mark.parametrize("index", [0, 3, 6])
+def test_a_member_catches_up_after_an_outage(index):
+    assert measure(Fleet(12, 1), partial(Fleet.interrupt, index=index)).longest_s <= 2
+
+
+@pytest.mark.parametrize("sizes", [(3_500,), (1_200, 100), (600, 600, 600), (100,) * 30])
+def test_a_large_registration_needs_no_sync(sizes):
+    def register(fleet):
+        for number, size in enumerate(sizes):
+            fleet.world.put_fact(fleet.nodes[7], b"%d" % number, bytes(size))
+
+    outcome = Fleet(20, 0).measure(register)
+    assert outcome.longest_s <= 0.3
+    assert outcome.syncs == 0
+
+
+@pytest.mark.parametrize(("one", "other"), [(0, 1), (0, 6), (0, 19), (6, 7), (6, 12)])
+def test_a_cut_link_is_bypassed(one, other):
+    fleet = Fleet(20, 0)
+    fleet.world.network.cut([fleet.nodes[one]], [fleet.nodes[other]])
+    assert measure(fleet, briefly).longest_s <= 1
+
+
+@pytest.mark.parametrize("index", [0, 3, 6])
+def test_a_member_without_udp_gets_and_sends_changes(index):
+    fleet = Fleet(12, 0)
+    fleet.world.network.block_datagrams(fleet.nodes[index])
+    assert measure(fleet, briefly).longest_s <= 3
+    assert measure(fleet, briefly).longest_s <= 1
+
+
+@pytest.mark.parametrize("index", [0, 6])
+def test_a_relay_that_acknowledges_and_drops_loses_nothing(index):
+    fleet = Fleet(20, 0)
+    fleet.nodes[index].engine.fact_tree.serve = lambda *_: None
+    assert measure(fleet, Fleet.change_steadily).longest_s <= 15
+
+
+def test_a_slow_member_gets_fewer_batches_and_delays_nobody():
+    fleet = Fleet(8, 0)
+    slow = fleet.nodes.pop(3)
+    to_slow, to_quick = Batches(slow), Batches(fleet.nodes[1])
+    for batches in (to_slow, to_quick):
+        fleet.world.watch(batches)
+    for turn in range(25):
+        fleet.world.after(0.4 * turn, partial(fleet.world.pause, slow, 0.38))
+    assert measure(fleet, Fleet.change_steadily).longest_s <= 0.5
+    assert len(to_slow.sizes) < 0.75 * len(to_quick.sizes)
+
+
+def test_no_timer_remains_when_changes_stop():
+    fleet = Fleet(12, 1, loss=0.1)
+    fleet.measure(Fleet.lose_hosts)
+    fleet.world.run(35.0)
+    armed = {timer for node in fleet.nodes for timer, _ in node.engine.context.timers._armed}
+    assert armed.isdisjoint({Timer.FACT_OUTBOX, Timer.FACT_BATCH, Timer.FACT_LINK})
+
+
+def test_a_datacenter_does_not_wait_for_another():
+    fleet = Fleet(24, 0)
+    here, there = fleet.nodes[::2], fleet.nodes[1::2]
+    for node in there:
+        fleet.world.perform_request(node, node.engine.set_tags(node.now(fleet.world.now), {"dc": "dc2"}, ()))
+    fleet.world.run(5.0)
+    assert measure(fleet, briefly).longest_s <= 0.5
+    fleet.world.network.cut(here, there)
+    for fleet.nodes in (here, there):
+        assert measure(fleet, partial(briefly, duration_s=1.0)).longest_s <= 0.15
+
+
+def test_an_older_release_gets_every_change_but_no_batch():
+    fleet = Fleet(12, 0)
+    older = fleet.nodes[0]
+    profile = replace(older.engine.local.profile, capabilities=CAPABILITIES & ~RELAYS_FACTS)
+    older.engine.local.update(older.now(fleet.world.now), profile)
+    fleet.world.perform_request(older, older.engine.context.drain())
+    fleet.world.run(5.0)
+    batches = Batches(older)
+    fleet.world.watch(batches)
+    assert measure(fleet, briefly).longest_s <= 0.5
+    assert measure(fleet, lambda _: fleet.world.put_fact(fleet.nodes[5], b"large", bytes(3_000))).longest_s <= 0.5
+    assert not batches.sizes
