@@ -1,21 +1,24 @@
-"""Encrypted clusters of Shoal or Consul on loopback, and a client for the API that both serve."""
+"""Encrypted clusters of Shoal or Consul, and a client for the API that both serve."""
 
 import json
 import os
+import select
 import subprocess
 from base64 import b64encode
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass
+from functools import partial
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
 
+from shoal.benchmarks.compare.network import ClusterNetwork
 from shoal.benchmarks.dns.servers import find_consul
 from shoal.benchmarks.process import Process
 from shoal.benchmarks.process_cost import read_cpu_s
 from shoal.benchmarks.release import SHOAL
-from shoal.simulations.processes.agent_process import AgentProcess, ExpectationFailed, wait_until
+from shoal.simulations.processes.agent_process import AgentProcess, EnterNetwork, ExpectationFailed, wait_until
 from shoal.simulations.processes.cluster import Cluster, measured_cluster
 from shoal.simulations.processes.port_block import free_port
 
@@ -37,18 +40,31 @@ class Reply:
 class Api:
     """One keep-alive connection to Consul's API."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, enter: EnterNetwork = nullcontext) -> None:
+        self._enter = enter
         self._connection = HTTPConnection("127.0.0.1", port, timeout=REQUEST_MAX_S)
 
     def request(self, method: str, path: str, body: object = None) -> Reply:
         """Send a request. The status is 0 if the agent cannot be reached."""
         try:
+            self._connect()
             self._connection.request(method, path, None if body is None else json.dumps(body).encode())
             response = self._connection.getresponse()
             return Reply(response.status, response.read(), int(response.getheader("X-Consul-Index", "0")))
         except (OSError, HTTPException):
             self._connection.close()
             return Reply(0, b"", 0)
+
+    def _connect(self) -> None:
+        """Connect in the agent's network, unless the previous connection is still open."""
+        previous = self._connection.sock
+        if previous is not None:
+            closed_by_agent, _, _ = select.select([previous], [], [], 0)
+            if not closed_by_agent:
+                return
+            self._connection.close()
+        with self._enter():
+            self._connection.connect()
 
     def put(self, path: str, body: object = None) -> None:
         """Send a change, and raise `ExpectationFailed` unless it is accepted."""
@@ -74,6 +90,7 @@ class Agent:
     pid: int
     port: int
     """Serves Consul's API."""
+    enter: EnterNetwork = nullcontext
 
 
 def total_cpu_s(agents: Iterable[Agent]) -> float:
@@ -126,18 +143,22 @@ class ShoalAgents:
         process.environ = {"PYTHONPATH": str(self._tree)}
         return process
 
-    def start(self) -> list[Agent]:
+    def start(self, batch_size: int = 1) -> list[Agent]:
         """Start the agents that were made, and wait until they list each other."""
         seed, *others = self.cluster.agents
         seed.start()
-        for process in others:
-            process.start(join=[seed.gossip])
+        for first in range(0, len(others), batch_size):
+            batch = others[first : first + batch_size]
+            for process in batch:
+                process.spawn(join=[seed.gossip])
+            for process in batch:
+                process.wait_listening()
         self.cluster.wait_all_alive(START_MAX_S)
         return [self.describe(process) for process in self.cluster.agents]
 
     def describe(self, process: AgentProcess) -> Agent:
         """Return an agent's current process and port."""
-        return Agent(process.name, process.pid, self._ports[process.name])
+        return Agent(process.name, process.pid, self._ports[process.name], process.ask_from)
 
 
 @contextmanager
@@ -151,17 +172,19 @@ def open_shoal(directory: Path, tree: Path) -> Iterator[ShoalAgents]:
 
 
 @contextmanager
-def running_consul(directory: Path, count: int) -> Iterator[Sequence[Agent]]:
+def running_consul(
+    directory: Path, count: int, network: ClusterNetwork | None = None, log_level: str = "err"
+) -> Iterator[Sequence[Agent]]:
     """Run `count` agents, of which the first three are servers, until the block ends."""
     directory.mkdir()
+    network = network or ClusterNetwork(None)
     gossip_ports = [free_port() for _ in range(count)]
     shared = {
-        "bind_addr": "127.0.0.1",
         "client_addr": "127.0.0.1",
         "encrypt": b64encode(os.urandom(32)).decode(),
-        "retry_join": [f"127.0.0.1:{gossip_ports[0]}"],
+        "retry_join": [f"{network.host(1)}:{gossip_ports[0]}"],
         "retry_interval": "1s",
-        "log_level": "err",
+        "log_level": log_level,
         "disable_update_check": True,
         "performance": {"raft_multiplier": 1},
         "limits": {"rpc_max_conns_per_client": 10 * count},  # all clients have one address
@@ -172,21 +195,24 @@ def running_consul(directory: Path, count: int) -> Iterator[Sequence[Agent]]:
             name = f"n{number + 1}"
             ports = {"http": free_port(), "serf_lan": gossip_port, "server": free_port(), "serf_wan": -1, "dns": -1}
             settings = shared | {"node_name": name, "data_dir": str(directory / name), "ports": ports}
+            settings["bind_addr"] = network.host(number + 1)
             if number < CONSUL_SERVER_COUNT:
                 settings |= {"server": True, "bootstrap_expect": CONSUL_SERVER_COUNT}
             file = directory / f"{name}.json"
             file.write_text(json.dumps(settings))
             command = (find_consul(), "agent", "-config-file", str(file))
             environ = {"CHECKPOINT_DISABLE": "1"}
-            process = Process(command, subprocess.DEVNULL, subprocess.DEVNULL, environ, is_foreign=True)
-            agents.append(Agent(name, stack.enter_context(process).pid, ports["http"]))
+            enter = partial(network.inside, number + 1)
+            with enter(), (directory / f"{name}.log").open("wb") as log:
+                process = Process(command, log.fileno(), subprocess.DEVNULL, environ, is_foreign=True)
+            agents.append(Agent(name, stack.enter_context(process).pid, ports["http"], enter))
         for agent in agents:
             _wait_for_nodes(agent, count)
         yield agents
 
 
 def _wait_for_nodes(agent: Agent, count: int) -> None:
-    api = Api(agent.port)
+    api = Api(agent.port, agent.enter)
 
     def lists_all() -> bool:
         return api.request("GET", "/v1/catalog/nodes").body.count(b'"Node":') == count

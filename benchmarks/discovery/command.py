@@ -1,27 +1,37 @@
-"""`python -m benchmarks discovery [--only PART]... [--alone] [--tiny] [--json]`."""
+"""`python -m benchmarks discovery [--only PART]... [--agents N] [--product NAME]... [--row ROW]... [--json]`."""
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from statistics import median
 from tempfile import TemporaryDirectory
+from time import monotonic
 
 import click
 
 from shoal.benchmarks.arguments import json_option, tiny_option
+from shoal.benchmarks.compare.network import why_no_switch
 from shoal.benchmarks.discovery.agents import open_shoal, running_consul
 from shoal.benchmarks.discovery.changes import Samples, Sizes, measure_changes
+from shoal.benchmarks.discovery.hosts import running_hosts
 from shoal.benchmarks.discovery.load import Catalog, fill, measure_newcomer, measure_restart
+from shoal.benchmarks.discovery.propagation import WORKLOADS, Plan, measure_propagation
 from shoal.benchmarks.dns.servers import consul_version
 from shoal.benchmarks.figure import Figure, figure, format_figures
 from shoal.benchmarks.progress import Progress
 from shoal.benchmarks.release import trees_with_release
+from shoal.client.error import ClientError
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.machine import ROOT, this_machine
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from shoal.simulations.processes.child import signals_interrupt
 
 RELEASE = "e2c9dfd5"
-PARTS = ("changes", "load", "limit")
+PARTS = ("changes", "load", "limit", "propagation")
+PROPAGATION_RELEASE = "625f3f83"
+PRODUCTS = {"shoal": "Shoal", PROPAGATION_RELEASE: "Shoal 0.4.0", "consul": "Consul"}
 
 SIZES = Sizes(agent_count=20, instance_count=200, rest_s=10, change_count=200, watch_count=20, read_s=2)
 TINY_SIZES = Sizes(agent_count=5, instance_count=5, rest_s=0.5, change_count=5, watch_count=2, read_s=1)
@@ -52,7 +62,25 @@ LIMIT_ROWS = (
     ("limit restart wrong", "Incomplete responses", ""),
     ("limit restart suspicions", "Suspicions", ""),
 )
+PROPAGATION_ROWS = (
+    ("lone", "A lone status change (median)", "s"),
+    ("steady", "One among ten a second (median)", "s"),
+    ("steady worst", "One among ten a second (worst)", "s"),
+    ("steady cpu", "CPU per node and status change, at ten a second", "ms"),
+    ("burst", "A check fails on every host", "s"),
+    ("rack", "A rack returns", "s"),
+    ("deploy", "A deploy that is spread over 10 s", "s"),
+    ("deploy cpu", "Deploy: CPU per node", "s"),
+    ("deploy change cpu", "Deploy: CPU per node and registration or deregistration", "ms"),
+    ("deploy syncs", "Deploy: syncs started", "/node"),
+    ("deploy datagrams", "Deploy: UDP datagrams sent", "/node"),
+    ("deploy packets", "Deploy: packets sent, including TCP", "/node"),
+    ("deploy bytes", "Deploy: bytes sent", "kB/node"),
+    ("deploy verdicts", "Deploy: false verdicts", ""),
+    ("deploy generator cpu", "Deploy: CPU of the load generator", "s"),
+)
 TARGET_RATIOS = {
+    "lone": 1.0, "steady": 1.5, "burst": 3.0, "rack": 1.0, "deploy": 1.5, "deploy cpu": 1.5,
     "register": 2.5, "register cpu": 2.5, "change cpu": 1.2, "watch": 2.5,
     "restart": 0.35, "newcomer": 0.35, "newcomer cpu": 0.35,
 }  # fmt: skip
@@ -62,39 +90,101 @@ TARGET_RATIOS = {
 @click.command("discovery")
 @click.option("--only", multiple=True, type=click.Choice(PARTS), help="Measure only this part. Repeatable.")
 @click.option("--alone", "is_alone", is_flag=True, help="Measure only this tree, without Consul or the release.")
+@click.option("--agents", type=click.IntRange(5, 100), help="The cluster's size. Default: 20.")
+@click.option("--product", "products", multiple=True, type=click.Choice(list(PRODUCTS)),
+              help="Measure only this product. Repeatable.")  # fmt: skip
+@click.option("--row", "rows", multiple=True, type=click.Choice(list(WORKLOADS)),
+              help="Run only this workload. Repeatable.")  # fmt: skip
+@click.option("--loss", type=click.IntRange(0, 50), default=0, help="Drop this percentage of packets between hosts.")
 @tiny_option
 @json_option
-def command(only: tuple[str, ...], is_alone: bool, is_tiny: bool, as_json: bool) -> int:
+def command(
+    *,
+    only: tuple[str, ...],
+    is_alone: bool,
+    agents: int | None,
+    products: tuple[str, ...],
+    rows: tuple[str, ...],
+    loss: int,
+    is_tiny: bool,
+    as_json: bool,
+) -> int:
     """Measure changes to the catalog beside Consul, and loading it beside release 0.3.0.
 
     Each part takes three to five minutes, and `changes` needs Consul (`make clients`). `limit` restarts an agent
     beside the largest catalog that is supported.
+
+    `propagation` times changes until watchers on other hosts have them, beside Consul and release 0.4.0. It needs root.
+    --agents, --product, --row and --loss apply to that part, and select it. `report --from` publishes its JSON.
     """
     machine = this_machine()
-    parts = only or PARTS
+    parts = {*only, "propagation"} if agents or products or rows or loss else set(only or PARTS)
+    if is_alone and products:
+        raise click.UsageError("--alone cannot be combined with --product")
+    products = ("shoal",) if is_alone else products or tuple(PRODUCTS)
+    agents = agents or (TINY_SIZES if is_tiny else SIZES).agent_count
+    plan = Plan(rows or tuple(WORKLOADS), loss)
+    if is_tiny:
+        plan = replace(plan, lone_count=2, steady_s=1, deploy_s=1)
+    needs_consul = ("changes" in parts and not is_alone) or ("propagation" in parts and "consul" in products)
+    if "propagation" in parts and (reason := why_no_switch()):
+        raise click.ClickException(f"cannot measure propagation: {reason}; choose other parts with --only")
+    failures: list[str] = []
     figures: list[Figure] = []
     try:
-        versions = {"consul": consul_version()} if "changes" in parts and not is_alone else {}
+        versions = {"consul": consul_version()} if needs_consul else {}
         with signals_interrupt(), TemporaryDirectory(prefix="shoal-") as name:
             directory = Path(name)
             if "changes" in parts:
                 samples = _measure_changes(directory, TINY_SIZES if is_tiny else SIZES, with_consul=not is_alone)
-                figures += _summarize(samples, CHANGE_ROWS)
+                figures += _summarize(samples, CHANGE_ROWS, "consul")
             if "load" in parts:
                 trees = {"shoal": ROOT} if is_alone else trees_with_release(RELEASE, directory)
                 samples = _measure_load(directory, trees, TINY_CATALOG if is_tiny else LARGE_CATALOG)
-                figures += _summarize(samples, LOAD_ROWS)
+                figures += _summarize(samples, LOAD_ROWS, RELEASE)
             if "limit" in parts:
                 samples = _measure_limit(directory, TINY_CATALOG if is_tiny else FULL_CATALOG)
-                figures += _summarize(samples, LIMIT_ROWS)
+                figures += _summarize(samples, LIMIT_ROWS, RELEASE)
+            if "propagation" in parts:
+                samples, failures = _measure_products(directory, products, agents, plan)
+                figures += _summarize(samples, PROPAGATION_ROWS, "consul")
     except (InvalidRequest, ExpectationFailed) as error:
         raise click.ClickException(str(error)) from None
     if as_json:
-        report = {"machine": machine.as_json(), "is_tiny": is_tiny, "versions": versions}
+        report = {"machine": machine.as_json(), "is_tiny": is_tiny, "versions": versions, "failures": failures}
+        if "propagation" in parts:
+            report |= {"agents": agents, "loss_percent": loss}
         print(json.dumps(report | {"figures": [one.as_json() for one in figures]}, indent=2))
-    else:
+    elif figures:
         print(f"{machine.as_line()}\n\n{format_figures(figures)}")
+    if failures:
+        raise click.ClickException("; ".join(failures))
     return 0
+
+
+def _measure_products(
+    directory: Path, products: Sequence[str], agent_count: int, plan: Plan
+) -> tuple[dict[str, Samples], list[str]]:
+    """Return the samples and the failures. A product that fails keeps its finished rows, and the others still run."""
+    trees = trees_with_release(PROPAGATION_RELEASE, directory) if PROPAGATION_RELEASE in products else {"shoal": ROOT}
+    samples: dict[str, Samples] = {name: {} for name in products if name in (*trees, "consul")}
+    failures = []
+    for name, own in samples.items():
+        progress = Progress(f"{name}, {agent_count} agents")
+        progress.report("starting")
+        cluster = running_hosts(directory / f"hosts-{name}", agent_count, trees.get(name))
+        try:
+            measure_propagation(cluster, plan, partial(_record, own, progress, monotonic()))
+        except (ExpectationFailed, ClientError, OSError) as error:
+            progress.report(f"failed: {error}")
+            failures.append(f"{name}: {error}")
+    return samples, failures
+
+
+def _record(samples: Samples, progress: Progress, began_at: float, new: Samples) -> None:
+    samples.update(new)
+    medians = ", ".join(f"{key} {median(values):.4g}" for key, values in new.items())
+    progress.report(f"after {monotonic() - began_at:.0f} s: {medians}")
 
 
 def _measure_changes(directory: Path, sizes: Sizes, *, with_consul: bool) -> dict[str, Samples]:
@@ -128,13 +218,15 @@ def _measure_limit(directory: Path, catalog: Catalog) -> dict[str, Samples]:
         return {"shoal": {f"limit {key}": values for key, values in measure_restart(shoal, catalog).items()}}
 
 
-def _summarize(samples: Mapping[str, Samples], rows: Sequence[tuple[str, str, str]]) -> Iterator[Figure]:
-    """Yield each row's figures. The other product's comes first, because it sets the target."""
+def _summarize(samples: Mapping[str, Samples], rows: Sequence[tuple[str, str, str]], baseline: str) -> Iterator[Figure]:
+    """Yield each measured row's figures. The other products come first, because `baseline` sets the target."""
     for key, _, unit in rows:
         at_most = 0.0 if not unit else None  # the counts are of faults
-        for name in samples.keys() - {"shoal"}:
+        measured = {name for name in samples if key in samples[name]}
+        for name in sorted(measured - {"shoal"}):
             reference = figure(f"{name}: {key}", unit, samples[name][key])
             yield reference
-            if key in TARGET_RATIOS:
+            if name == baseline and key in TARGET_RATIOS:
                 at_most = TARGET_RATIOS[key] * reference.median
-        yield figure(f"shoal: {key}", unit, samples["shoal"][key], at_most=at_most)
+        if "shoal" in measured:
+            yield figure(f"shoal: {key}", unit, samples["shoal"][key], at_most=at_most)

@@ -1,4 +1,4 @@
-"""`python -m benchmarks report [--only PART]... [--render] [--tiny]`."""
+"""`python -m benchmarks report [--only PART]... [--from FILE]... [--render] [--tiny]`."""
 
 import shutil
 from collections.abc import Sequence
@@ -11,7 +11,7 @@ import click
 from shoal.benchmarks.compare.command import read_peers
 from shoal.benchmarks.progress import Progress
 from shoal.benchmarks.report.pages import CHART_FILE, PAGES, write_pages
-from shoal.benchmarks.report.parts import PARTS, PUBLISHED, UNPUBLISHED, PartFailed
+from shoal.benchmarks.report.parts import PARTS, PUBLISHED, UNPUBLISHED, PartFailed, read_run
 from shoal.benchmarks.report.results import RESULTS_FILE, Results, read_results, write_results
 from shoal.benchmarks.report.tables import build_tables, missed_targets
 from shoal.protocol.error import InvalidRequest
@@ -26,9 +26,11 @@ OUTPUTS = (RESULTS_FILE, CHART_FILE, *PAGES)
 @click.command("report")
 @click.option("--only", multiple=True, type=click.Choice(list(PARTS)),
               help="Measure this part and keep the saved results of the others. Repeatable.")  # fmt: skip
+@click.option("--from", "files", multiple=True, type=click.Path(exists=True, dir_okay=False, path_type=Path),
+              help="Publish the output of `discovery --agents N --json` instead of measuring. Repeatable.")  # fmt: skip
 @click.option("--render", is_flag=True, help="Measure nothing; regenerate the pages from the saved results.")
 @click.option("--tiny", "is_tiny", is_flag=True, help="Run a smoke test that writes to a temporary copy of the pages.")
-def command(only: tuple[str, ...], render: bool, is_tiny: bool) -> int:
+def command(only: tuple[str, ...], files: tuple[Path, ...], render: bool, is_tiny: bool) -> int:
     """Measure the published figures and regenerate their tables and chart.
 
     Updates docs/performance.md, its chart and the table in README.md. A full run takes about an hour. Run it as root
@@ -38,14 +40,17 @@ def command(only: tuple[str, ...], render: bool, is_tiny: bool) -> int:
     exit code is 1; repeat the failed part with --only. Missed targets are printed, but do not change the exit code.
     A part that no page shows runs only with --only, and prints its table.
     """
-    if render and only:
-        raise click.UsageError("--render measures nothing, so it cannot be combined with --only")
-    names = [] if render else list(dict.fromkeys(only or PUBLISHED))
+    if (render or files) and only:
+        raise click.UsageError("--render and --from measure nothing, so they cannot be combined with --only")
+    names = [] if render or files else list(dict.fromkeys(only or PUBLISHED))
     try:
         results = read_results(ROOT)
         if peers := ",".join(PARTS[name].peers for name in names if PARTS[name].peers):
             _check_peers(peers)
         root = _copy_outputs() if is_tiny else ROOT
+        if files:
+            results.update(map(read_run, files))
+            write_results(root, _published(results))
         with signals_interrupt():
             failed = _measure(root, results, names, is_tiny=is_tiny)
         if missing := [name for name in PUBLISHED if name not in results and not PARTS[name].is_optional]:

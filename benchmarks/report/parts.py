@@ -6,10 +6,12 @@ import subprocess
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from shoal.benchmarks.compare.command import USUAL_PEERS
 from shoal.benchmarks.report.results import PartResult, Reading
+from shoal.protocol.error import InvalidRequest
 from shoal.simulations.machine import Machine
 from shoal.simulations.processes.child import start_child
 
@@ -18,6 +20,7 @@ Readings = dict[str, Reading]
 PRODUCTS = {"shoal": "Shoal", "serf": "Serf", "kinship": "kinship"}
 TOOLS = PRODUCTS | {"consul": "Consul"}
 NODE_COUNT = 20
+PROPAGATION_PARTS = {count: f"propagation{count}" for count in (5, 20, 60)}
 
 
 class PartFailed(Exception):
@@ -43,14 +46,39 @@ class Part:
         Raises:
             PartFailed: it exited with an error, or some of its measurements are missing.
         """
-        arguments = f"{self.arguments} {'--tiny' if is_tiny else self.sizes}".split()
-        output = _run([sys.executable, "-m", "shoal.benchmarks", *arguments, "--json"])
+        output = _run([sys.executable, "-m", "shoal.benchmarks", *self._words(is_tiny=is_tiny), "--json"])
+        return self.to_result(output, machine, is_tiny=is_tiny)
+
+    def _words(self, *, is_tiny: bool) -> list[str]:
+        return f"{self.arguments} {'--tiny' if is_tiny else self.sizes}".split()
+
+    def to_result(self, output: Output, machine: Machine, *, is_tiny: bool) -> PartResult:
+        """Return what is saved of the benchmark's output."""
         versions = output.get("versions", {}).items()  # what follows a tilde is Debian's revision
         tools = {TOOLS[name]: version.partition("~")[0] for name, version in versions if name != "shoal"}
         if "client" in output:
             tools["wrk" if output["client"] == "wrk" else "the built-in HTTP client"] = ""
-        command = f"python -m benchmarks {' '.join(arguments)}"
+        command = f"python -m benchmarks {' '.join(self._words(is_tiny=is_tiny))}"
         return PartResult(command, f"{machine.hardware}, {machine.python}", machine.commit, tools, self.read(output))
+
+
+def read_run(file: Path) -> tuple[str, PartResult]:
+    """Return the part and result that `discovery --agents N --json` wrote to a file.
+
+    Raises:
+        InvalidRequest: it is another file, or its run is not one that the page describes.
+    """
+    try:
+        output = json.loads(file.read_bytes())
+        name = PROPAGATION_PARTS.get(output["agents"])
+        if name is None or output["is_tiny"] or output["loss_percent"]:
+            sizes = ", ".join(map(str, PROPAGATION_PARTS))
+            raise InvalidRequest(f"{file}: only runs without --tiny or --loss are published, at these sizes: {sizes}")
+        if output["failures"]:
+            raise InvalidRequest(f"{file} is from a run that failed: {'; '.join(output['failures'])}")
+        return name, PARTS[name].to_result(output, Machine(**output["machine"]), is_tiny=False)
+    except (ValueError, KeyError, TypeError):
+        raise InvalidRequest(f"{file} is not the output of `discovery --agents N --json`") from None
 
 
 def _run(command: list[str]) -> Any:
@@ -156,6 +184,10 @@ PARTS = {
     "load": Part("http --only alarm", "--alarm-s 10", _read_alarms),
     "discovery": Part("discovery --only changes --only load", "", _read_figures, is_optional=True),
     "limit": Part("discovery --only limit", "", _read_figures, is_optional=True),
+    **{
+        name: Part("discovery --only propagation", f"--agents {count}", _read_figures, is_optional=True)
+        for count, name in PROPAGATION_PARTS.items()
+    },
     "dns": Part("dns", "", _read_figures, is_optional=True),
     "status": Part("status", "--members 100", _read_figures),
     "journal": Part("journal", "", _read_figures),

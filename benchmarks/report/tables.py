@@ -9,7 +9,7 @@ from shoal.benchmarks import journal, startup
 from shoal.benchmarks.compare.row import FAULTS, ROWS, Row
 from shoal.benchmarks.discovery import command as discovery
 from shoal.benchmarks.dns import measure as dns
-from shoal.benchmarks.report.parts import PRODUCTS
+from shoal.benchmarks.report.parts import PRODUCTS, PROPAGATION_PARTS
 from shoal.benchmarks.report.results import PartResult, Reading, Results
 from shoal.simulations.report.wording import figure
 
@@ -230,8 +230,8 @@ def _dns(part: PartResult) -> Table:
 
 
 def _discovery(part: PartResult, rows: Rows) -> Table:
-    """List Shoal and Consul. The figures of the older release only set the targets."""
-    titles = {"shoal": "Shoal", "consul": "Consul"}
+    """List the measured products. The figures of release 0.3.0 only set the targets."""
+    titles = discovery.PRODUCTS
     return _by_group(part, {group: titles[group] for group in titles if group in part.groups()}, rows)
 
 
@@ -277,6 +277,7 @@ def build_tables(results: Results) -> dict[str, Table]:
         "load": lambda part: _by_group(part, {key: LOADS[key] for key in part.groups()}, LOAD),
         "discovery": partial(_discovery, rows=(*discovery.CHANGE_ROWS, *discovery.LOAD_ROWS)),
         "limit": partial(_discovery, rows=discovery.LIMIT_ROWS),
+        **dict.fromkeys(PROPAGATION_PARTS.values(), partial(_discovery, rows=discovery.PROPAGATION_ROWS)),
         "dns": _dns,
         "status": _status,
         "journal": _journal,

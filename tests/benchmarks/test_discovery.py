@@ -2,6 +2,8 @@
 
 import pytest
 
+from shoal.benchmarks.compare.network import why_no_switch
+from shoal.benchmarks.discovery.command import PRODUCTS, PROPAGATION_ROWS
 from shoal.benchmarks.report.pages import render_blocks
 from shoal.benchmarks.report.parts import PARTS
 from shoal.benchmarks.report.results import read_results
@@ -21,3 +23,13 @@ def test_tiny_run_fills_the_table():
     assert readings["shoal: restart"].at_most == pytest.approx(0.35 * readings["e2c9dfd5: restart"].median, rel=0.001)
     assert readings["shoal: restart wrong"].median == readings["shoal: newcomer wrong"].median == 0
     assert "|  | Shoal | Consul |\n" in render_blocks(read_results(ROOT) | {"discovery": part})["discovery"]
+
+
+def test_propagation_measures_every_row_of_every_product():
+    find_program("consul")
+    if reason := why_no_switch():
+        pytest.skip(reason)
+    readings = PARTS["propagation5"].measure(this_machine(), is_tiny=True).readings
+    expected = {f"{name}: {key}" for name in PRODUCTS for key, _, _ in PROPAGATION_ROWS}
+    assert set(readings) == expected - {"consul: deploy syncs"}
+    assert readings["shoal: burst"].at_most == pytest.approx(3 * readings["consul: burst"].median, rel=0.001)

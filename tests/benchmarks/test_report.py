@@ -1,5 +1,6 @@
 """`python -m benchmarks report` keeps the pages in step with the saved results."""
 
+import json
 import shutil
 from html import escape
 
@@ -12,7 +13,7 @@ from shoal.benchmarks.report.pages import BLOCK, CHART_FILE, PAGES, render_block
 from shoal.benchmarks.report.results import RESULTS_FILE, PartResult, Reading, read_results
 from shoal.benchmarks.report.summary import SUMMARY, render_summary
 from shoal.benchmarks.report.tables import missed_targets
-from shoal.simulations.machine import ROOT
+from shoal.simulations.machine import ROOT, Machine
 
 PING = "a ping, answered by a sealed ack"
 
@@ -170,3 +171,36 @@ def test_damaged_results_are_reported_and_left_alone(checkout, capsys):
     assert main(["report", "--only", "micro"]) == 1
     assert RESULTS_FILE in capsys.readouterr().err
     assert (checkout / RESULTS_FILE).read_text() == "{"
+
+
+def save_run(directory, **changes):
+    run = {
+        "machine": Machine("cpu", 2, "Linux", "CPython", "abc").as_json(),
+        "agents": 60,
+        "is_tiny": False,
+        "loss_percent": 0,
+        "failures": [],
+        "figures": [{"name": "shoal: rack", "median": 7.77, "low": 7.77, "high": 7.77, "at_most": 9}],
+    }
+    file = directory / "run.json"
+    file.write_text(json.dumps(run | changes))
+    return str(file)
+
+
+@pytest.mark.slow
+def test_saved_run_is_published_without_measuring(checkout, monkeypatch):
+    monkeypatch.delattr(parts, "_run")
+    before = read_results(checkout)
+    assert main(["report", "--from", save_run(checkout)]) == 0
+    after = read_results(checkout)
+    assert after["propagation60"].commit == "abc"
+    assert after == before | {"propagation60": after["propagation60"]}
+    assert "| A rack returns | 7.77 s |" in (checkout / PAGES[0]).read_text()
+
+
+@pytest.mark.parametrize(
+    "changes", [{"agents": 7}, {"is_tiny": True}, {"loss_percent": 2}, {"failures": ["timed out"]}, {"machine": None}]
+)
+def test_run_that_the_page_does_not_describe_is_rejected(checkout, changes):
+    assert main(["report", "--from", save_run(checkout, **changes)]) == 1
+    assert read_results(checkout) == read_results(ROOT)
