@@ -70,6 +70,7 @@ PROPAGATION_ROWS = (
     ("burst", "A check fails on every host", "s"),
     ("rack", "A rack returns", "s"),
     ("deploy", "A deploy that is spread over 10 s", "s"),
+    ("deploy window", "Deploy: the period over which its costs are counted", "s"),
     ("deploy cpu", "Deploy: CPU per node", "s"),
     ("deploy change cpu", "Deploy: CPU per node and registration or deregistration", "ms"),
     ("deploy syncs", "Deploy: syncs started", "/node"),

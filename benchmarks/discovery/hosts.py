@@ -16,8 +16,10 @@ from shoal.simulations.processes.agent_process import AgentProcess
 from shoal.simulations.processes.network import NamespaceNetwork
 
 START_BATCH_SIZE = 4
-QUIET_CPU_SHARE = 0.008
+QUIET_CPU_SHARE = 0.01
 """A cluster is quiet once the average agent uses less than this share of a core for a second."""
+SERVERS_CPU_SHARE = 0.05
+"""Added once per cluster, because Consul's idle servers exchange Raft heartbeats."""
 QUIET_MAX_S = 15
 VERDICT = re.compile(rb'"event": ?"member-failed"|serf: EventMemberFailed')
 SYNCS = re.compile(r"^shoal_syncs_total(?:\{.*\})? (\S+)$", re.MULTILINE)
@@ -57,10 +59,11 @@ class Hosts:
 
     def settle(self) -> None:
         """Wait until the cluster is quiet, or warn that it is not."""
+        quiet_share = QUIET_CPU_SHARE + SERVERS_CPU_SHARE / len(self.agents)
         for _ in range(QUIET_MAX_S):
             before_s = self.cpu_s()
             time.sleep(1)
-            if self.cpu_s() - before_s < QUIET_CPU_SHARE:
+            if self.cpu_s() - before_s < quiet_share:
                 return
         Progress("discovery").report(f"continuing, although the cluster is still busy after {QUIET_MAX_S} s")
 

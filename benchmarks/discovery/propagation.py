@@ -169,6 +169,7 @@ class Workloads:
         samples = {"deploy": [self._converge(DEPLOYED) - began_at]}
         self._hosts.settle()
         used_s = self._hosts.cpu_s() - before_s
+        samples["deploy window"] = [time.monotonic() - began_at]
         samples["deploy cpu"] = [used_s]
         samples["deploy change cpu"] = [1e3 * used_s / (2 * len(steps))]
         samples["deploy generator cpu"] = [time.process_time() - generator_s]
