@@ -6,8 +6,9 @@ and increases whenever the topic's data may have changed.
 Iterators are lazy and survive concurrent changes: they skip nodes that were removed and may miss nodes that were added.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 from math import inf
 from typing import Literal
 from uuid import UUID
@@ -28,6 +29,12 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.facts.vivaldi import ORIGIN, Coordinate
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId, format_ulid, parse_ulid
+
+CONVERTED_IDS_MAX = 1_024
+"""Node IDs whose other forms are cached. Every listing converts each of its nodes' IDs to text and back."""
+
+_format_id = lru_cache(CONVERTED_IDS_MAX)(format_ulid)
+_parse_id = lru_cache(CONVERTED_IDS_MAX)(parse_ulid)
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,8 +137,8 @@ class CatalogView:
         if not is_local and coordinate is not None:  # without measurements there are no coordinates
             coordinate = facts.coordinate or ORIGIN
         return CatalogNode(
-            id=str(UUID(bytes=member.id)),
-            member_id=format_ulid(member.id),
+            id=_format_uuid(member.id),
+            member_id=_format_id(member.id),
             name=self._node.membership.shown_name(member),
             address=member.address,
             datacenter=datacenter_of(member),
@@ -167,15 +174,31 @@ class CatalogView:
 
     def services_of(self, node: CatalogNode) -> Sequence[Indexed[Service]]:
         """Return a node's services in ID order."""
-        held = self._catalog.of(MemberId(parse_ulid(node.member_id))).services
+        held = self._catalog.of(MemberId(_parse_id(node.member_id))).services
         return [held[id] for id in sorted(held)]
 
     def instances(self, service: str) -> Iterator[Offer]:
         """Yield the nodes that offer a service, in name order, each with its instances. Case-insensitive."""
         for id in self._catalog.shown_ids(service):
-            view = self._view_of(id)
-            if view is not None:
-                yield view, self._catalog.instances(service, id)
+            if (offer := self.offer(service, id)) is not None:
+                yield offer
+
+    def offer(self, service: str, id: MemberId) -> Offer | None:
+        """Return a node with its instances of a service, or None if the node is gone."""
+        view = self._view_of(id)
+        return None if view is None else (view, self._catalog.instances(service, id))
+
+    def node_versions(self, service: str) -> Iterator[tuple[MemberId, Hashable]]:
+        """Yield the IDs of the nodes that offer a service, in name order, each with a version.
+
+        The version changes with the node, its services and its checks, but not with its coordinate.
+        """
+        listings = self._catalog.listings
+        own_id = self._node.membership.own_id
+        for id in self._catalog.shown_ids(service):
+            index = listings.topics.index(listings.node_topic(id))
+            # The output of a local check changes without a new index.
+            yield id, (index, self._node.services.result_count) if id == own_id else index
 
     def _view_of(self, id: MemberId) -> CatalogNode | None:
         external = self._catalog.external_node(id)
@@ -190,7 +213,7 @@ class CatalogView:
         Args:
             service: A service name. The checks of the node's other services are then skipped, at no cost.
         """
-        owner = MemberId(parse_ulid(node.member_id))
+        owner = MemberId(_parse_id(node.member_id))
         facts = self._catalog.of(owner)
         is_local = node.member_id == self._own_id
         ids: Iterable[str] = facts.checks
@@ -279,6 +302,11 @@ def own_service(node: CatalogNode) -> Indexed[Service]:
     """Return a member's `consul` service."""
     service = Service(OWN_SERVICE, OWN_SERVICE, port=node.address.port)
     return Indexed(service, node.create_index, node.create_index)
+
+
+@lru_cache(CONVERTED_IDS_MAX)
+def _format_uuid(id: MemberId) -> str:
+    return str(UUID(bytes=id))
 
 
 def _topic(watch: TopicWatch) -> Topic:

@@ -72,6 +72,8 @@ class TopicIndex:
         if computed is not None and computed[:2] == (own, self._source_changed):
             return computed[2]
         sources = self._sources(topic)
+        if not sources:
+            return own
         index = max((own, *(self._changed.get(source, self.floor) for source in sources)))
         if len(sources) >= SOURCES_MIN:
             put_bounded(self._computed, topic, (own, self._source_changed, index), TOPICS_MAX)

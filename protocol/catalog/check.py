@@ -5,6 +5,7 @@ Add new fields at the end of the encoding: older nodes ignore them, and readers 
 
 from dataclasses import dataclass, replace
 from enum import Enum
+from functools import cache
 from typing import Any, Self
 
 from shoal.protocol.catalog.bounds import (
@@ -163,6 +164,7 @@ def check_key(id: str) -> bytes:
     return CHECK_PREFIX + id.encode()
 
 
+@cache
 def serf_health(is_failed: bool) -> Check:
     """Return the check that shows whether a member is alive."""
     status = CheckStatus.CRITICAL if is_failed else CheckStatus.PASSING

@@ -17,6 +17,7 @@ from shoal.node.runtime.scheduler import Steps, gather, sort
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.service import Service
+from shoal.protocol.ulid import MemberId
 
 Listed = TypeVar("Listed")
 
@@ -56,10 +57,23 @@ class Directory:
         service = None if name.lower() == OWN_SERVICE else name  # the catalog does not index `consul`
         checks_of = partial(self._catalog.checks_of, service=service) if with_checks else lambda _: ()
         instances = yield from read_instances(self._offers(name), checks_of)
-        if wanted := {tag.lower() for tag in self._options.query.every("tag")}:
-            instances = yield from gather(instances, lambda one: wanted <= set(map(str.lower, one.service.value.tags)))
+        instances = yield from self._tagged(instances)
         yield from limit_repeats([one.node_checks for one in instances])
         return (yield from self._ordered(instances, lambda one: one.node))
+
+    def node_instances(self, name: str, id: MemberId) -> Steps[list[Instance]]:
+        """Like `instances`, for one node and with all its checks."""
+        offer = self._catalog.offer(name, id)
+        if offer is None or not self._options.wants(offer[0]):
+            return []
+        instances = yield from read_instances([offer], partial(self._catalog.checks_of, service=name))
+        return (yield from self._tagged(instances))
+
+    def _tagged(self, instances: list[Instance]) -> Steps[list[Instance]]:
+        wanted = {tag.lower() for tag in self._options.query.every("tag")}
+        if not wanted:
+            return instances
+        return (yield from gather(instances, lambda one: wanted <= set(map(str.lower, one.service.value.tags))))
 
     def node(self, name: str) -> CatalogNode | None:
         """Find a node by name, ignoring case and the `node-meta` option."""

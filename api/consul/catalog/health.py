@@ -5,14 +5,18 @@ from typing import Final
 
 from shoal.api.consul.answers import Checks, HealthEntries
 from shoal.api.consul.catalog.directory import Directory, node_watches, selection_watches, service_watches
+from shoal.api.consul.catalog.instance_cache import InstanceCache, Shapes
 from shoal.api.consul.catalog.listing import Listing, Plan
 from shoal.api.consul.filters import CHECK, ENTRY
 from shoal.api.consul.handlers import NODE_NAME_MISSING
 from shoal.api.consul.query_options import Options, read_options
 from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import check_shape, entry_shapes
+from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch, redact_checks
+from shoal.api.facade.service_health import Instance
 from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
 from shoal.api.http.encoding import JsonList
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
@@ -32,6 +36,10 @@ def _list_checks(checks: Iterable[ListedCheck], request: Request, options: Optio
 
 class HealthRoutes(Handlers):
     """/v1/health."""
+
+    def __init__(self, facade: Facade, access: Access) -> None:
+        super().__init__(facade, access)
+        self._instances = InstanceCache(facade.catalog)
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks, is_discovery=True)
     def node(self, request: Request, name: str) -> Plan:
@@ -82,11 +90,15 @@ class HealthRoutes(Handlers):
 
         is_peered = bool(options.query.first("peer"))  # Shoal has no peered clusters, so the result is empty
 
-        def build(directory: Directory) -> Steps[JsonList]:
-            instances = [] if is_peered else (yield from directory.instances(name, with_checks=True))
+        def serialize(instances: list[Instance]) -> Steps[Shapes]:
             if is_passing:
                 instances = yield from gather(instances, lambda one: one.status is CheckStatus.PASSING)
-            return JsonList(entry_shapes(instances, request.is_redacted), options.keep)
+            return entry_shapes(instances, request.is_redacted)
+
+        def build(directory: Directory) -> JsonList | Steps[JsonList]:
+            if is_peered:
+                return JsonList(())
+            return self._instances.build(directory, name, options, serialize, (key, request.is_redacted))
 
         key = ("health service", name.lower(), tuple(options.query.every("tag")), is_passing, is_peered)
         # every node offers `consul`, so it depends on every node's checks

@@ -48,7 +48,7 @@ class CatalogHarness:
             config=SimpleNamespace(datacenter="dc1"),
             engine=SimpleNamespace(coordinate=vivaldi.ORIGIN),
             local=SimpleNamespace(id=AUTHORS[0].id),
-            services=SimpleNamespace(check=lambda id: None),
+            services=SimpleNamespace(check=lambda id: None, result_count=0),
             members=lambda *statuses: [member for member in self.membership if member.status in statuses],
         )
         self.view: CatalogView = CatalogView(cast(Node, node))
