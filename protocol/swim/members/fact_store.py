@@ -196,7 +196,7 @@ class Facts:
     def beats(self, fact: Fact) -> Fact | None:
         """Return the stored fact or watermark that supersedes a fact, if there is one."""
         held = self.get(fact.owner, fact.key)
-        if held is not None and held.raw != fact.raw and _rank(held) > _rank(fact):
+        if held is not None and held.raw != fact.raw and _outranks(held, fact):
             return held
         owned = self._owned.get(fact.owner)
         if owned is None:
@@ -220,7 +220,8 @@ class Facts:
         if fact.key == WATERMARK_KEY:
             self._merge_watermark(owned, fact)
             return FactOutcome.NEWS
-        if _rank(fact) <= owned.floor:  # the owner's quota has already evicted a fact that ranks at least as high
+        # The owner's quota may already have evicted a fact that ranks at least as high.
+        if owned.floor != NOTHING_RANK and _rank(fact) <= owned.floor:
             return FactOutcome.REFUSED
         previous = self.get(fact.owner, fact.key)
         may_be_deleted = previous is None and fact.version <= owned.purged_version
@@ -331,10 +332,9 @@ class Facts:
         return [Summary(topic, id, held[id][0].version, held[id][1]) for id in sorted(ids)]
 
     def _put(self, owned: _Owned, fact: Fact) -> FactId:
-        held = owned.facts.get(fact.key)
-        if held is not None:
-            self._remove(owned, held)
         id = fact_id(fact.owner, fact.key)
+        held = owned.facts.get(fact.key)
+        old_mark = NO_FINGERPRINT if held is None else self._pop(owned, id, held)
         mark = blake2b(fact.raw, digest_size=DIGEST_SIZE, person=_MARK_PERSON).digest()
         owned.facts[fact.key] = fact
         if self.overflow.size:
@@ -346,7 +346,7 @@ class Facts:
             self._watermarks[id[-1]].add(id)
         self._count += 1
         self._shares_of(fact).add(fact.owner, _weigh(fact))
-        self._hash.replace(id, NO_FINGERPRINT, mark)
+        self._hash.replace(id, old_mark, mark)
         return id
 
     def _shares_of(self, fact: Fact) -> Shares:
@@ -354,6 +354,10 @@ class Facts:
 
     def _remove(self, owned: _Owned, fact: Fact) -> None:
         id = fact_id(fact.owner, fact.key)
+        self._hash.replace(id, self._pop(owned, id, fact), NO_FINGERPRINT)
+
+    def _pop(self, owned: _Owned, id: FactId, fact: Fact) -> bytes:
+        """Remove a fact from everything but the view hash, and return its fingerprint."""
         _, mark = self._by_id[id[-1]].pop(id)
         if fact.key == WATERMARK_KEY:
             self._watermarks[id[-1]].discard(id)
@@ -361,7 +365,7 @@ class Facts:
         owned.size -= len(fact.raw)
         self._count -= 1
         self._shares_of(fact).add(fact.owner, -_weigh(fact))
-        self._hash.replace(id, mark, NO_FINGERPRINT)
+        return mark
 
     def _remove_all(self, owner: MemberId, facts: Sequence[Fact]) -> None:
         """Remove many facts in one pass."""
@@ -394,6 +398,11 @@ def _weigh(fact: Fact) -> int:
     if fact.key == WATERMARK_KEY:  # an owner has only one, which is never evicted
         return 0
     return max(len(fact.raw), TOMBSTONES_TOTAL_SIZE_MAX // TOMBSTONES_TOTAL_MAX)
+
+
+def _outranks(one: Fact, other: Fact) -> bool:
+    """Compare ranks, hashing the facts only to break a tie."""
+    return _rank(one) > _rank(other) if one.version == other.version else one.version > other.version
 
 
 def _rank(fact: Fact) -> _Rank:
