@@ -1,7 +1,7 @@
 """Queues entries in memory, writes them in batches, and keeps track of when the node was running.
 
 Administrative actions, and what the node observes of members, services and checks, go to the spool. They stay queued
-until there is a reason for a transaction: a long queue, a search, a routine action, or an entry about the node itself.
+until there is a reason for a transaction: a long queue, a search, or an entry about the node itself.
 """
 
 import logging
@@ -23,9 +23,9 @@ from shoal.node.storage.error import StoreError
 from shoal.node.version import VERSION
 
 BATCH_S = 0.5
-"""How long a transaction waits for more entries. This and one write are what kill -9 can lose of routine actions."""
+"""How long a write waits for more entries. This and the write are what kill -9 can lose of routine actions."""
 SPOOL_S = 4.5
-"""The same for the spool, and so for observations."""
+"""The same for observations."""
 SPOOLED_MAX = 256
 """A longer queue is worth a transaction."""
 SPOOLED_S_MAX = 300.0
@@ -160,12 +160,21 @@ class Journal:
                     await trio.sleep(RETRY_S if self.failure else BATCH_S)
                     if not self.failure:
                         await self.save_actions()
+                        await self._spool_routine_actions()
                     if self._needs_transaction():
                         await self.flush()
                     else:
                         self._is_due = trio.Event()
         finally:
             await self._record_stop()
+
+    async def _spool_routine_actions(self) -> None:
+        """Spare a deploy a transaction for each registration. What stays unsaved here gets one."""
+        async with self._lock:
+            budgets = {seen.entry.budget for seen in self._unsaved()}
+            if ROUTINE in budgets and AGENT not in budgets:
+                with trio.CancelScope(shield=True):
+                    await self._spool()
 
     def _unsaved(self) -> list[Observation]:
         return self._queue[self.file.spool.count :]

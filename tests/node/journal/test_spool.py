@@ -48,7 +48,7 @@ async def test_transaction_replaces_an_impossible_append(cluster, fault):
     n1, database, spool = await settle(cluster)
     older = database.read_bytes()
     n1.node.history.record_action("join", "n1", "text", is_routine=True)
-    await trio.sleep(1)
+    await n1.node.history.flush()
     await observe(n1, "a")
     if fault == "other database":
         database.write_bytes(older)
@@ -95,3 +95,13 @@ async def test_acknowledged_action_survives_an_immediate_crash(cluster, event):
     await n1.crash()
     await n1.start()
     assert [entry["event"] for entry in await n1.journal("kind=admin")] == [event]
+
+
+@simulated(nodes=1)
+async def test_routine_action_needs_no_transaction(cluster):
+    n1, database, spool = await settle(cluster)
+    before = database.read_bytes()
+    n1.node.history.record_action("register-service", "storefront", "text", is_routine=True)
+    await trio.sleep(0.6)
+    assert b"storefront" in spool.read_bytes()
+    assert database.read_bytes() == before
