@@ -6,6 +6,7 @@ listed, and `changes` reports what changed.
 
 import logging
 from collections.abc import Awaitable, Callable, Iterator
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import TypeVar
 
@@ -68,6 +69,11 @@ class Catalog:
             if self._reporter is not None:
                 nursery.start_soon(self._reporter.run, is_readable, wait_for_capacity)
             await self.removals.run()
+
+    @property
+    def batch(self) -> AbstractContextManager[None]:
+        """A reusable context for a synchronous batch of changes, which it reports at its end (`ChangeReporter`)."""
+        return self._reporter or nullcontext()
 
     async def wait_reported(self) -> None:
         """Wait until the changes that were deferred during a load have been reported."""

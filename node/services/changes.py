@@ -34,13 +34,33 @@ OnChange = Callable[[ServiceChange | CheckChange], None]
 
 
 class ChangeReporter:
-    """Calls `on_change` for each change of the listings."""
+    """Calls `on_change` for each change of the listings.
+
+    Waking its task costs more than reporting a few changes. Used as a context manager around a batch of changes that
+    has no checkpoint, it reports a small batch at the end of the block instead.
+    """
 
     def __init__(self, listings: Listings, on_change: OnChange) -> None:
         self._listings = listings
         self._on_change = on_change
         self._caught_up = trio.Event()
         self._caught_up.set()
+
+    def __enter__(self) -> None:
+        self._listings.is_in_batch = True
+
+    def __exit__(self, *_: object) -> None:
+        listings = self._listings
+        listings.is_in_batch = False
+        backlog = len(listings.services_before) + len(listings.checks_before)
+        if not backlog:
+            return
+        is_task_idle = listings.changed.statistics().tasks_waiting > 0
+        if is_task_idle and backlog < LOAD_CHANGES_MIN:
+            for change in pop_changes(listings):
+                self._on_change(change)
+        else:
+            listings.changed.set()
 
     async def run(self, is_readable: Callable[[], bool], wait_for_capacity: Callable[[], Awaitable[None]]) -> None:
         """Report changes until canceled.

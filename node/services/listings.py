@@ -78,6 +78,8 @@ class Listings:
         self.checks_before: OrderedDict[tuple[MemberId, str], ListedCheck | None] = OrderedDict()
         """What was listed before the changes that `node.services.changes` has not reported yet."""
         self.changed = trio.Event()
+        self.is_in_batch = False
+        """While true, changes do not set `changed`, because the reporter looks for them when the batch ends."""
         self.on_overwrite: Callable[[EventKind, MemberId, str], None] | None = None
         """Called just before a service or check changes again, if its last change has not been reported."""
 
@@ -247,7 +249,8 @@ class Listings:
                 self.on_overwrite(EventKind.CHECK, owner, id)
             if (owner, id) not in self.checks_before:
                 self.checks_before[owner, id] = self.listed_check(owner, id)
-        self.changed.set()
+        if not self.is_in_batch:
+            self.changed.set()
 
 
 def _suffixes(name: str) -> list[str]:

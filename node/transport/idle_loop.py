@@ -3,8 +3,7 @@
 An idle node wakes two or three times a second, for a ping, an ack or its probe timer. Going through tasks would double
 the CPU cost of each wakeup. So the first node in a Trio run installs an instrument, and its `before_io_wait` hook
 sleeps on both the UDP socket and Trio's epoll descriptor and handles datagrams and timers inline. The hook returns to
-Trio when one of Trio's descriptors is ready, when a Trio deadline is due, or after any effect other than sending a
-datagram, since that may have woken a task.
+Trio when one of Trio's descriptors is ready, when a Trio deadline is due, or when an effect has woken a task.
 
 When tasks are runnable, the hook polls the socket and the clock once per loop iteration. The failure detector therefore
 never waits behind a queue of HTTP requests.
@@ -16,6 +15,7 @@ second node in the same run, or if Trio's internals have changed.
 import os
 import select
 from collections.abc import Callable, Sized
+from typing import NamedTuple
 
 import trio
 
@@ -37,7 +37,7 @@ async def serve(driver: Driver) -> None:
             nursery.start_soon(driver.run_timer)
         return
     with select.epoll() as epoll:
-        hook = close_in_children(IdleLoop(driver, epoll, *loop))
+        hook = close_in_children(IdleLoop(driver, epoll, loop))
         pid = os.getpid()
         _is_hooked.set(True)
         trio.lowlevel.add_instrument(hook)
@@ -50,15 +50,27 @@ async def serve(driver: Driver) -> None:
             raise hook.error
 
 
-def _trio_loop() -> tuple[int, Sized] | None:
-    """Return Trio's epoll descriptor and idle waiters; None if they cannot be used. A test checks for them."""
+class _TrioLoop(NamedTuple):
+    """The internals of Trio that the hook reads."""
+
+    fileno: int
+    """Its epoll descriptor."""
+    waiting_for_idle: Sized
+    """Tasks in `wait_all_tasks_blocked`. Trio must do its own sleeping while there are any."""
+    runnable: Sized
+    next_deadline: Callable[[], float]
+
+
+def _trio_loop() -> _TrioLoop | None:
+    """Return Trio's internals, or None if they cannot be used. A test checks for them."""
     if not hasattr(select, "epoll"):
         return None
     try:
         runner = trio._core._run.GLOBAL_RUN_CONTEXT.runner
         if runner.is_guest or type(runner.clock).__name__ != "SystemClock":
             return None
-        return runner.io_manager._epoll.fileno(), runner.waiting_for_idle
+        fileno = runner.io_manager._epoll.fileno()
+        return _TrioLoop(fileno, runner.waiting_for_idle, runner.runq, runner.deadlines.next_deadline)
     except AttributeError:
         return None
 
@@ -66,15 +78,14 @@ def _trio_loop() -> tuple[int, Sized] | None:
 class IdleLoop(trio.abc.Instrument):
     """The instrument that sleeps on behalf of Trio."""
 
-    def __init__(self, driver: Driver, epoll: "select.epoll", trio_fileno: int, waiting_for_idle: Sized) -> None:
-        epoll.register(trio_fileno, select.EPOLLIN)
+    def __init__(self, driver: Driver, epoll: "select.epoll", loop: _TrioLoop) -> None:
+        epoll.register(loop.fileno, select.EPOLLIN)
         epoll.register(driver.datagrams.fileno, select.EPOLLIN)
         self._driver = driver
         self._poll: Callable[[float, int], list[tuple[int, int]]] = epoll.poll
         self.fileno = epoll.fileno
-        self._trio_fileno = trio_fileno
-        self._waiting_for_idle = waiting_for_idle
-        """Tasks in `wait_all_tasks_blocked`. Trio must do its own sleeping while there are any."""
+        self._trio_fileno = loop.fileno
+        self._loop = loop
         self._wake = trio.lowlevel.current_trio_token().run_sync_soon
         self.failed = trio.Event()
         """Set when serving has raised `error`."""
@@ -89,7 +100,7 @@ class IdleLoop(trio.abc.Instrument):
         try:
             if timeout <= 0:
                 self._serve(self._poll(0, EVENTS_MAX))
-            elif self._waiting_for_idle:
+            elif self._loop.waiting_for_idle:
                 self._serve(self._poll(0, EVENTS_MAX))
                 if driver.may_wake_tasks:
                     self._wake(_nothing, idempotent=True)
@@ -108,8 +119,10 @@ class IdleLoop(trio.abc.Instrument):
         while (now := driver.clock()) < until:
             ready = self._poll(max(0.0, min(until, driver.next_deadline) - now), EVENTS_MAX)
             self._serve(ready)
-            if driver.may_wake_tasks:
+            if self._loop.runnable:
                 return True
+            if driver.may_wake_tasks:  # a handler may have moved the deadline of a cancel scope
+                until = min(until, self._loop.next_deadline())
             for fileno, _ in ready:
                 if fileno == self._trio_fileno:
                     return False

@@ -12,6 +12,7 @@ import socket
 import struct
 import sys
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 
 import trio
@@ -82,6 +83,8 @@ class DatagramSocket:
         self.traffic = Traffic()
         self.is_behind = False
         """Whether the last read filled a whole batch, so that more datagrams are probably waiting."""
+        self.batch: AbstractContextManager[None] = nullcontext()
+        """Entered around each batch that `receive` handles, for work that is done once per batch."""
         self._received_at = -math.inf
 
     @property
@@ -152,7 +155,9 @@ class DatagramSocket:
         After a quiet period only one datagram is read. There is probably no second one, and finding that out costs an
         exception.
         """
-        self.drain(handle, 1 if now - self._received_at > QUIET_S and not self.is_behind else BATCH_MAX)
+        was_quiet = now - self._received_at > QUIET_S and not self.is_behind
+        with self.batch:
+            self.drain(handle, 1 if was_quiet else BATCH_MAX)
         self._received_at = now
 
     @property

@@ -127,3 +127,22 @@ async def test_failure_changes_serf_health_only(rig):
     rig.changes[:] = [one for one in rig.changes if one.node_id == format_ulid(SUBJECT.id)]
     assert await rig.reports(accusation) == [("serfHealth", PASSING, CRITICAL)]
     assert await rig.reports(SUBJECT.record(FIRST + 1, name="other")) == [("serfHealth", CRITICAL, PASSING)]
+
+
+async def test_small_batch_is_reported_at_its_end_without_intermediate_states(rig):
+    await trio.testing.wait_all_tasks_blocked()
+    rig.register()
+    with rig.catalog.batch:
+        rig.receive(*reversed(rig.sent))
+        assert not rig.changes
+    assert len(rig.changes) == 2
+    assert await rig.reports() == ["REGISTERED", ("up", None, PASSING)]
+
+
+async def test_large_batch_is_left_to_the_task(rig):
+    await trio.testing.wait_all_tasks_blocked()
+    with rig.catalog.batch:
+        load(rig, 0)
+    assert not rig.changes
+    await trio.testing.wait_all_tasks_blocked()
+    assert len(rig.changes) == LOAD_CHANGES_MIN

@@ -279,3 +279,19 @@ def test_exit_in_a_signal_handler_stops_an_idle_node(directory: Path) -> None:
         signal.signal(signal.SIGUSR1, before)
     wrong = caught.value
     assert isinstance(wrong, SystemExit) or (isinstance(wrong, BaseExceptionGroup) and wrong.subgroup(SystemExit))
+
+
+def test_deadline_moved_by_a_datagram_is_honored() -> None:
+    async def main() -> None:
+        scope = trio.CancelScope()
+
+        def move(_: bytes) -> None:
+            scope.deadline = trio.current_time() + 0.01
+
+        with trio.fail_after(10):
+            async with served(move) as datagrams:
+                threading.Timer(0.05, datagrams.send, (b"x", datagrams.address)).start()
+                with scope:
+                    await trio.sleep_forever()
+
+    trio.run(main)
