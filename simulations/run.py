@@ -10,7 +10,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.members.address_book import RETRY_LONGEST_INTERVALS
 from shoal.protocol.swim.members.revocations import revocation_rank
 from shoal.protocol.swim.settings import Settings, suspicion_shortest_s
-from shoal.protocol.swim.sync.streams import sync_period_s
+from shoal.protocol.swim.sync.anti_entropy import sync_period_s
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Revocation
 from shoal.simulations.checkers import ALL_CHECKERS, Checker, Watch

@@ -10,6 +10,7 @@ from shoal.node.runtime.host import wall_time
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
+from shoal.protocol.swim.sync.reasons import SyncReason
 from shoal.protocol.ulid import format_ulid
 
 DNS_RCODES = ("NOERROR", "NXDOMAIN", "SERVFAIL", "REFUSED", "FORMERR", "NOTIMP", "BADVERS")
@@ -268,6 +269,12 @@ def _engine(node: Node) -> tuple[Metric, ...]:
         ),
         counter("shoal_failures_total", "Times that this node marked a member as failed.", counters.failures),
         counter("shoal_syncs_total", "State syncs started by this node.", counters.syncs),
+        counter_by(
+            "shoal_syncs_by_reason_total",
+            "State syncs started by this node, by reason.",
+            "reason",
+            {reason.value: counters.syncs_by_reason[reason.value] for reason in SyncReason},
+        ),
         counter("shoal_stalls_total", "Times that this node detected a pause in its own execution.", counters.stalls),
         counter("shoal_retries_total", "Attempts to reconnect to members that are not live.", counters.retries),
         counter(

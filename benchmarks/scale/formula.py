@@ -14,7 +14,7 @@ from math import log
 
 from shoal.protocol.security.datagram import SEALED_OVERHEAD
 from shoal.protocol.swim.settings import Settings, suspicion_shortest_s
-from shoal.protocol.swim.sync.streams import AGREED_SKIPS_MAX, sync_period_s
+from shoal.protocol.swim.sync.anti_entropy import AGREED_SKIPS_MAX, sync_period_s
 from shoal.protocol.wire.message import Ack, Packet, Ping
 from shoal.protocol.wire.packet import encode_packet
 

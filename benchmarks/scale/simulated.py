@@ -24,7 +24,7 @@ from shoal.benchmarks.scale.quantities import SETTINGS, Extent, Found, Founds
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.effects import Changed, ChangeKind, Dial, Send, StreamSend
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.swim.sync.streams import sync_period_s
+from shoal.protocol.swim.sync.anti_entropy import sync_period_s
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.stream import encode_stream_message
 from shoal.simulations.world import Latency, Node, Step, World

@@ -16,7 +16,7 @@ from shoal.benchmarks.progress import Progress
 from shoal.benchmarks.scale.quantities import SETTINGS, Extent, Founds
 from shoal.benchmarks.scale.simulated import QUIET_S, measure
 from shoal.node.process import parent_death
-from shoal.protocol.swim.sync.streams import sync_period_s
+from shoal.protocol.swim.sync.anti_entropy import sync_period_s
 
 IDLE_S = 60e-6
 """The time to simulate one second of an idle node, including measuring its datagrams."""

@@ -90,7 +90,7 @@ class PathCheck:
     def _is_doubtful(self, id: MemberId) -> bool:
         """Return whether the last probe of a peer needed a relay, or the last sync with it was slow or failed."""
         times = self._context.times.find(id)
-        return (times is not None and times.is_relayed) or id in self._driver.engine.streams.limiter.backoffs
+        return (times is not None and times.is_relayed) or id in self._driver.engine.syncs.limiter.backoffs
 
     async def _test(self, id: MemberId, timeout_s: float, results: dict[MemberId, Reach]) -> None:
         driver = self._driver

@@ -41,6 +41,7 @@ from shoal.protocol.swim.peer_table import (
     PeerState,
     View,
 )
+from shoal.protocol.swim.sync.reasons import SyncReason
 from shoal.protocol.swim.values.evidence import PathResult, dial_result
 from shoal.protocol.ulid import MemberId, format_ulid
 
@@ -346,9 +347,11 @@ class Completeness:
     def _sync_with_older_release(self) -> None:
         """Sync with one of the awaited members that sign no count. The end of that sync starts the next."""
         older = [member for member in self._listed(AWAITED) if not counts_facts(member)]
-        if older:
+        if older and not self._membership.facts.is_full:  # in a full catalog, no sync ends the wait
             member = self._context.rng.choice(older)  # so that an unreachable one does not block the others
-            self._driver.perform(self._driver.engine.sync_with(self._driver.now, member.id))
+            self._driver.perform(
+                self._driver.engine.request_sync(self._driver.now, member.id, SyncReason.PULL_FROM_OLDER)
+            )
 
     def _listed(self, *states: PeerState) -> Iterator[Member]:
         """Yield the peers in some states that the engine lists."""

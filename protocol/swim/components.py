@@ -100,8 +100,10 @@ class Components:
             context, gossip, local, facts, suspicions, reaper, self.revocation_handler, self.restarts, late
         )
         self.streams = streams = Streams(context, gossip, local, pinger, prober, check, updates, keys)
+        self.syncs = streams.syncs
+        self.anti_entropy = streams.anti_entropy
         self.fact_inbox = FactInbox(context, tree, facts, updates)
-        self.reconnector = Reconnector(context, gossip, pinger, streams)
+        self.reconnector = Reconnector(context, gossip, pinger, self.syncs)
         self.leave_sequence = LeaveSequence(context, gossip, local, pinger, prober, suspicions, self.watches)
         self.duplicates = DuplicateCheck(context, pinger)
         self.join_check = JoinCheck(context, gossip, pinger, suspicions, self.duplicates, updates, keys)

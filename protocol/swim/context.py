@@ -51,6 +51,7 @@ class Counters:
     refutations: int = 0
     failures: int = 0
     syncs: int = 0
+    syncs_by_reason: Counter[str] = field(default_factory=Counter)
     stalls: int = 0
     gossip_rounds: int = 0
     relayed_pings: int = 0

@@ -63,7 +63,7 @@ def handle(node: Components, now: float, sender: MemberId, message: Message) -> 
             was_awaited = node.pinger.handle_response(now, sender, message.number, PathResult.ACK)
             # The view hash in a late or unsolicited ack may be stale, and must not trigger a sync.
             if was_awaited and message.view_hash is not None:
-                node.streams.consider_hash(now, sender, message.view_hash)
+                node.anti_entropy.consider_hash(now, sender, message.view_hash)
         case PingReq():
             node.pinger.relay(now, sender, message)
         case RecordReq() if message.target == node.context.own_id:
@@ -78,7 +78,7 @@ def handle(node: Components, now: float, sender: MemberId, message: Message) -> 
             node.keys.answer(now, sender)
         case KeysShown():
             if node.keys.record_shown(now, sender, message.key_ids):
-                node.streams.consider_hash(now, sender, message.view_hash)
+                node.anti_entropy.consider_hash(now, sender, message.view_hash)
         case NoSeat():
             node.seat_conflict.handle_no_seat(now, sender, message.winner)
         case TwinPing():

@@ -28,6 +28,7 @@ from shoal.protocol.swim.messaging.unicast import TIMERS
 from shoal.protocol.swim.own_record import Profile
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate
+from shoal.protocol.swim.sync.reasons import SyncReason
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.swim.values.event import NO_FILTER, Cursor, EventFilter, UserEvent
 from shoal.protocol.swim.values.evidence import PathResult
@@ -81,7 +82,7 @@ class Engine(Components):
                 self.reconnector.handle_alive,
                 self.prober.watch,
                 self.watches.handle_alive,
-                self.streams.handle_alive,
+                self.anti_entropy.handle_alive,
                 self.tunnels.handle_alive,
                 self.fact_tree.handle_alive,
                 self.seat_conflict.handle_alive,
@@ -90,7 +91,7 @@ class Engine(Components):
                 self.prober.handle_suspected,
                 self.corroborator.begin,
                 self.ring_check.handle_suspected,
-                self.streams.handle_suspected,
+                self.syncs.handle_suspected,
             ),
             MemberEvent.FAILED: (self.watches.forget, *forget_path, self.reaper.handle_failed),
             MemberEvent.UNREACHABLE: (self.reconnector.handle_failed,),
@@ -110,7 +111,7 @@ class Engine(Components):
             MemberEvent.LONG_LIVED: (self.reconnector.handle_long_lived,),
             MemberEvent.PATH_DISTRUSTED: (self.events.send_hash,),
             MemberEvent.PATH_TRUSTED: (self.tunnels.close_with,),
-            MemberEvent.LACKS_FACTS: (self.streams.dial_sync,),
+            MemberEvent.LACKS_FACTS: (self.syncs.handle_lacks_facts,),
             MemberEvent.SYNC_FAILED: (self.fact_fallback.handle_sync_failed,),
             MemberEvent.SEATS_CHANGED: (self.seat_conflict.settle,),
             MemberEvent.SELF_REVOKED: (self.leave_sequence.handle_revoked,),
@@ -135,7 +136,8 @@ class Engine(Components):
             Timer.FACT_OUTBOX: self.fact_tree.send_outbox,
             Timer.FACT_BATCH: self.fact_tree.handle_batch_timer,
             Timer.FACT_LINK: self.fact_tree.handle_link_timer,
-            Timer.SYNC: self.streams.handle_sync_timer,
+            Timer.SYNC: self.anti_entropy.handle_sync_timer,
+            Timer.SYNC_PENDING: self.syncs.begin_pending,
             Timer.RETRY: self.reconnector.handle_timer,
             Timer.CHECK: self.late_accusations.handle_timer,
             Timer.REFUTATION: self.local.handle_timer,
@@ -222,10 +224,10 @@ class Engine(Components):
         self.check_stall(now)
         return self.streams.dial_join(address, Purpose.INVITE), self.context.drain()
 
-    def sync_with(self, now: float, id: MemberId) -> list[Effect]:
-        """Open a sync with a member at once. The caller limits how often."""
+    def request_sync(self, now: float, id: MemberId, reason: SyncReason) -> list[Effect]:
+        """Ask for a sync with a member. The reason decides whether and when it starts."""
         self.check_stall(now)
-        self.streams.dial_extra_sync(id, "its facts are awaited")
+        self.syncs.request(now, id, reason)
         return self.context.drain()
 
     def _rejoin(self, now: float, id: MemberId) -> None:

@@ -26,7 +26,7 @@ def start(node: Components, now: float, contacts: Sequence[Contact], *, left: bo
     if node.context.membership.live_count > 1:
         node.prober.wake(now)
         node.watches.wake(now)
-        node.streams.arm_slow_sync(now)
+        node.anti_entropy.arm_slow_sync(now)
     node.reconnector.waits = left and not node.local.has_left
     node.reconnector.restore(contacts)
     if not left and (contacts or node.membership.live_count > 1):

@@ -42,7 +42,7 @@ class PeerState(Enum):
     LIVE = "live"
     """It is alive, and this node has its facts."""
     ARRIVING = "arriving"
-    """It has just joined, and gossip is still delivering its facts, as it does for any new registration."""
+    """It has just joined, and the relay tree is still delivering its facts, as it does for any new registration."""
     AWAITED = "awaited"
     """It has not failed, and this node may lack its facts."""
     SILENT = "silent"
@@ -55,7 +55,7 @@ class Input(Enum):
     """Something that this node has learned about a peer."""
 
     JOINED = auto()
-    """It is alive, and this node has its facts or is about to get them by gossip."""
+    """It is alive, and this node has its facts or is about to get them through the relay tree."""
     APPEARED = auto()
     """It is alive, but this node has missed its facts, or lost them in a restart or a reap."""
     SYNCED = auto()
@@ -136,6 +136,8 @@ class PeerTable:
         """Whether a sync can change a state. It is kept up to date because every ack reads it."""
         self.doubt_s = DOUBT_INTERVALS * settings.probe_interval_s
         self._ids: dict[PeerState, set[MemberId]] = {state: set() for state in (*PRESENT, SILENT)}
+        self._awaited_at: dict[MemberId, float] = {}
+        """When each AWAITED peer entered that state, the earliest first."""
         self._suspects: set[MemberId] = set()
         """The present peers that are under suspicion."""
         self._newcomers: set[MemberId] = set()
@@ -186,6 +188,11 @@ class PeerTable:
         """The number of peers in doubt."""
         return self.count(*self.doubted_states)
 
+    @property
+    def awaited_since(self) -> float:
+        """When the longest current wait for a peer's facts began."""
+        return next(iter(self._awaited_at.values()), inf)
+
     def is_doubted(self, id: MemberId) -> bool:
         """Return whether a peer is in doubt."""
         return any(id in self._ids[state] for state in self.doubted_states)
@@ -218,6 +225,7 @@ class PeerTable:
         """Start over with the stored states. A node that joins or stays alone has none."""
         for ids in (*self._ids.values(), self._suspects):
             ids.clear()
+        self._awaited_at.clear()
         self.first_sync = first_sync
         self._started_at = now
         self._wait_until = now + (SEED_WAIT_S if first_sync is FirstSync.JOINING else GIVE_UP_S)
@@ -246,13 +254,16 @@ class PeerTable:
             before = self.state(id)
             after = TRANSITIONS[input].get(before)
             if after is not None:
-                self._move(id, before, after)
+                self._move(now, id, before, after)
             if after in PRESENT:
                 self.handle_contact(now)
 
-    def _move(self, id: MemberId, before: PeerState, after: PeerState) -> None:
+    def _move(self, now: float, id: MemberId, before: PeerState, after: PeerState) -> None:
         self._ids.get(before, set()).discard(id)
         self._ids.get(after, set()).add(id)
+        self._awaited_at.pop(id, None)
+        if after is AWAITED:
+            self._awaited_at[id] = now
         if after not in PRESENT:
             self._suspects.discard(id)
         if before is GONE and after in PRESENT:

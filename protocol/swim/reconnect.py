@@ -13,7 +13,8 @@ from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.effects import Contact, ForgetContact, PersistContact, PersistPresence, Send
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.peer_table import AWAITED
-from shoal.protocol.swim.sync.streams import Streams
+from shoal.protocol.swim.sync.reasons import SyncReason
+from shoal.protocol.swim.sync.scheduler import SyncScheduler
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Packet, Ping, RecordReq
@@ -28,12 +29,12 @@ STREAM_EACH = 4
 class Reconnector:
     """Maintains the address book, and pings its non-live contacts one at a time. A missed ack is not evidence."""
 
-    def __init__(self, context: Context, gossip: Gossiper, pinger: Pinger, streams: Streams) -> None:
+    def __init__(self, context: Context, gossip: Gossiper, pinger: Pinger, syncs: SyncScheduler) -> None:
         self._context = context
         self._book = context.book
         self._gossip = gossip
         self._pinger = pinger
-        self._streams = streams
+        self._syncs = syncs
         self._last_at = float("-inf")
         self.waits = False
         """True while retries are suspended: the node had left before this run, and has met no member since."""
@@ -69,7 +70,7 @@ class Reconnector:
             self._store(member.record)
         self._book.stop_retrying(id)
         if self._context.peers.is_doubted(id):
-            self._streams.dial_sync(now, id)
+            self._syncs.request(now, id, SyncReason.RECONNECTED)
         self.arm(now)
 
     def _store(self, record: Record, member_s: float = 0.0) -> None:
@@ -147,7 +148,7 @@ class Reconnector:
         if attempts and context.membership.live_count <= 1:  # a handshake can reveal why datagrams go unanswered
             by_stream = True
         if by_stream and context.settings.stream_fallback:
-            self._streams.dial_sync(now, contact.id)
+            self._syncs.request(now, contact.id, SyncReason.UNREACHABLE)
 
     def handle_stray_hello(self, id: MemberId, address: Address) -> None:
         """Introduce this node to a missing contact that dialed it from a new address, but expected another member.
@@ -178,12 +179,13 @@ class Reconnector:
     def _handle_answer(self, id: MemberId, now: float, answered: bool) -> None:
         if answered:
             self._gossip.request_refutation(now, id)
-            self._streams.dial_sync(now, id)
+            self._syncs.request(now, id, SyncReason.RECONNECTED)
         elif self._context.peers.is_doubted(id) and self._context.membership.live_count > 1:
-            self._streams.dial_extra_sync(id, "in doubt")  # in case UDP is blocked
+            self._syncs.request(now, id, SyncReason.IN_DOUBT)  # in case UDP is blocked
             self._ask_relays(now, id)
         elif self._context.peers.state(id) is AWAITED:
-            self._streams.dial_sync(now, id)  # a rejection must be known before the restarted node turns ready
+            # A rejection must be known before the restarted node turns ready.
+            self._syncs.request(now, id, SyncReason.UNREACHABLE)
 
     def _ask_relays(self, now: float, id: MemberId) -> None:
         """Ask for the record of a remembered member. Without TCP, no sync shows that others can still reach it."""

@@ -31,6 +31,8 @@ class Timer(IntEnum):
     """Ask a member to acknowledge the facts that it was sent."""
     SYNC = auto()
     """The periodic sync."""
+    SYNC_PENDING = auto()
+    """Start the requested syncs that had to wait."""
     RETRY = auto()
     """Retry a contact from the address book."""
     CHECK = auto()

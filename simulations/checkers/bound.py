@@ -27,8 +27,10 @@ from shoal.protocol.swim.members.merge import ACCUSATIONS_MAX
 from shoal.protocol.swim.members.revocations import FORMER_MEMBERS_MAX, REVOCATIONS_MAX
 from shoal.protocol.swim.messaging.tunnels import TUNNELS_MAX
 from shoal.protocol.swim.relay.link import QUEUED_MAX as FACTS_QUEUED_MAX
+from shoal.protocol.swim.sync.anti_entropy import SETTLED_MAX
+from shoal.protocol.swim.sync.scheduler import PENDING_MAX
 from shoal.protocol.swim.sync.streams import PEER_STREAMS_MAX, STREAMS_MAX
-from shoal.protocol.swim.sync.sync_limiter import BACKOFFS_MAX, SETTLED_MAX
+from shoal.protocol.swim.sync.sync_limiter import BACKOFFS_MAX
 from shoal.protocol.swim.timers import STALE_MIN
 from shoal.protocol.wire.statement import RECORD_SIZE_MAX
 from shoal.simulations.checkers.checker import Checker
@@ -101,8 +103,9 @@ def _measures(node: Node) -> Iterator[Measure]:
     accepted = engine.streams.accepted()
     yield "STREAMS_MAX", accepted.total(), STREAMS_MAX
     yield "PEER_STREAMS_MAX", max(accepted.values(), default=0), PEER_STREAMS_MAX
-    yield "SETTLED_MAX", len(engine.streams.limiter.settled), SETTLED_MAX
-    yield "BACKOFFS_MAX", len(engine.streams.limiter.backoffs), BACKOFFS_MAX
+    yield "PENDING_MAX", len(engine.syncs.pending), PENDING_MAX
+    yield "SETTLED_MAX", len(engine.anti_entropy.settled), SETTLED_MAX
+    yield "BACKOFFS_MAX", len(engine.syncs.limiter.backoffs), BACKOFFS_MAX
     yield "SUBJECTS_MAX", len(engine.late_accusations._checks), SUBJECTS_MAX
     yield "CORROBORATIONS_MAX", len(engine.corroborator), CORROBORATIONS_MAX
     yield "ROUNDS * awareness_max", len(engine.relayed_acks), RELAYED_ACK_ROUNDS * max(2, node.settings.awareness_max)

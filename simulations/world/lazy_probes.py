@@ -38,7 +38,7 @@ class LazyProbes:
         there_s, back_s = latency.draw(world.rng), latency.draw(world.rng)
         node.sent += 1
         target.sent += 1
-        node.engine.streams.consider_hash(now, id, node.engine.membership.hash.hint)
+        node.engine.anti_entropy.consider_hash(now, id, node.engine.membership.hash.hint)
         world.schedule.plan(virtual + there_s, self._wake, (target, target.life))
         return there_s + back_s
 

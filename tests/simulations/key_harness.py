@@ -1,5 +1,6 @@
 """A settled cluster for attacks on the keyring."""
 
+from shoal.protocol.swim.sync.reasons import Pool, SyncReason
 from shoal.protocol.ulid import MemberId
 from shoal.simulations.world import Node, World
 from shoal.simulations.world.sealed_transport import SealedTransport
@@ -19,6 +20,6 @@ def settled(size: int, seed: int = 1) -> Cluster:
 
 def dial_sync(world: World, node: Node, target: MemberId) -> None:
     """Begin a sync at once, though the node may have done so a moment ago."""
-    node.engine.streams.limiter._last_at = float("-inf")
-    node.engine.streams.dial_sync(node.now(world.now), target)
+    node.engine.syncs.limiter.began_at[Pool.REPAIR] = float("-inf")
+    node.engine.syncs.request(node.now(world.now), target, SyncReason.RECONNECTED)
     world.perform(node, "dial", node.engine.context.drain())

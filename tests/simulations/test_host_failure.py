@@ -156,7 +156,7 @@ def test_survivors_of_a_rack_dial_only_a_few_victims():
 
 def test_ring_spreads_accusations_that_gossip_misses(monkeypatch):
     monkeypatch.setattr("shoal.protocol.swim.gossip.gossiper.Gossiper.broadcast", lambda *_: None)
-    monkeypatch.setattr("shoal.protocol.swim.sync.sync_limiter.SyncLimiter.is_due", lambda *_: False)
+    monkeypatch.setattr("shoal.protocol.swim.sync.anti_entropy.AntiEntropy.is_due", lambda *_: False)
     with cluster(12) as (world, nodes):
         for node in nodes:
             node.engine.prober.stop()

@@ -10,6 +10,7 @@ from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import ChangeKind, Expelled
 from shoal.protocol.swim.members import revocations as revocations_module
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.sync.reasons import SyncReason
 from shoal.protocol.wire.message import Claim
 from shoal.simulations.attackers import ATTACKERS
 from shoal.simulations.attackers.signer import made_up_signer
@@ -164,7 +165,7 @@ def test_sync_in_progress_does_not_restore_a_revoked_member(after_s: float) -> N
     world.run(20.0)
     world.network.heal()
     one, other = nodes[2].engine, nodes[1]
-    one.streams.dial_sync(world.now, other.id)
+    one.syncs.request(world.now, other.id, SyncReason.RECONNECTED)
     world.perform_request(nodes[2], one.context.drain())
     world.run(after_s)
     world.revoke(nodes[0], subject.id)

@@ -1,14 +1,12 @@
-"""Routes the messages of established streams, and starts joins and syncs."""
+"""Routes the messages of established streams, and dials joins and syncs."""
 
 from collections import Counter
-from math import ceil, log2
+from functools import partial
 
 from shoal.protocol.address import Address
 from shoal.protocol.error import MalformedMessage
-from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
-from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.datagram_check import DatagramCheck
 from shoal.protocol.swim.detector.ping import Pinger
@@ -19,11 +17,11 @@ from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.own_record import OwnRecord
+from shoal.protocol.swim.sync.anti_entropy import AntiEntropy
 from shoal.protocol.swim.sync.load import PAUSE_MAX_S
 from shoal.protocol.swim.sync.push_pull import PushPullSync, SyncStage
+from shoal.protocol.swim.sync.scheduler import SyncScheduler
 from shoal.protocol.swim.sync.stream_state import JOINS, Expecting, StreamState, is_own_join
-from shoal.protocol.swim.sync.sync_limiter import Pair, SyncLimiter
-from shoal.protocol.swim.timers import Timer
 from shoal.protocol.swim.updates import UpdateHandler, is_bulk
 from shoal.protocol.swim.values.evidence import PathResult
 from shoal.protocol.ulid import MemberId
@@ -44,20 +42,6 @@ STREAMS_MAX = 256
 """Open streams in total. Further incoming streams are closed immediately."""
 PEER_STREAMS_MAX = 8
 """Incoming streams per peer, so that one peer cannot occupy all of them."""
-AGREED_SKIPS_MAX = 9
-"""Consecutive periodic syncs to skip while every ack shows the same view. At 1.6 kB each they would be a fifth of an
-idle node's traffic. Every tenth still runs, because the view hash does not cover the keyring."""
-AGREED_INTERVALS = 3
-"""A periodic sync is skipped only if a matching view hash arrived within this many probe intervals."""
-SYNC_SCALE_THRESHOLD = 32
-"""Cluster size above which the sync period grows (memberlist's pushPullScale)."""
-
-
-def sync_period_s(base_s: float, member_count: int) -> float:
-    """Return the time between periodic syncs: base * (ceil(log2 n - 5) + 1) above 32 members."""
-    if member_count <= SYNC_SCALE_THRESHOLD:
-        return base_s
-    return base_s * (ceil(log2(member_count) - log2(SYNC_SCALE_THRESHOLD)) + 1)
 
 
 class Streams:
@@ -83,14 +67,9 @@ class Streams:
         self._updates = updates
         self._keys = keys
         self._streams: dict[int, StreamState] = {}
-        self.limiter = SyncLimiter(context, gossip)
+        self.syncs = SyncScheduler(context, partial(self._dial, Purpose.SYNC))
+        self.anti_entropy = AntiEntropy(context, gossip, self.syncs)
         self.id_refusal = IdRefusal(context, pinger)
-        self._agreed_at = self._disagreed_at = float("-inf")
-        """When an ack last showed a matching view hash, and a different one."""
-        self._skipped = context.rng.randrange(AGREED_SKIPS_MAX + 1)
-        """Periodic syncs skipped since the last success. It starts at random so that nodes don't all sync together."""
-        self._sync_long_lived = False
-        """Whether the last periodic sync preferred a long-lived peer."""
 
     def __len__(self) -> int:
         return len(self._streams)
@@ -113,98 +92,11 @@ class Streams:
             self.handle_closed(now, stream, None, "this node is leaving", own_echo=False)
             self._context.emit(StreamClose(stream))
 
-    def dial_sync(self, now: float, peer: MemberId, pair: Pair | None = None, *, is_periodic: bool = False) -> None:
-        """Open a sync, unless one is in flight or was just started. `pair` has the view hashes that prompted it."""
-        context = self._context
-        address = context.address(peer)
-        if context.silent or address is None or not self.limiter.may_begin(now, peer, is_periodic=is_periodic):
-            return
-        self.limiter.begin(now, self._dial(Purpose.SYNC, peer, address), peer, pair)
-        context.counters.syncs += 1
-        context.trace("sync", peer, result="begun", why="periodic" if pair is None else "views differ")
-
-    def dial_extra_sync(self, peer: MemberId, why: str) -> int | None:
-        """Open a sync for a caller that has its own limits. It takes no slot from the other syncs."""
-        context = self._context
-        address = context.address(peer)
-        if context.silent or address is None:
-            return None
-        context.counters.syncs += 1
-        context.trace("sync", peer, result="begun", why=why)
-        return self._dial(Purpose.SYNC, peer, address)
-
     def _dial(self, purpose: Purpose, to: MemberId | None, address: Address) -> int:
         stream = self._context.new_stream()
         self._streams[stream] = StreamState(purpose, Expecting.DIALLED, to, address=address)
         self._context.emit(Dial(stream, to, address, purpose))
         return stream
-
-    def consider_hash(self, now: float, peer: MemberId, view_hash: int) -> None:
-        """Compare a peer's view hash with ours, and start a sync if they differ and gossip won't fix it soon."""
-        context = self._context
-        context.answered_at, context.answered_by = now, peer
-        times = context.times.of(peer)
-        if view_hash == context.membership.hash.hint:
-            times.agreed_at = self._agreed_at = now
-            times.differs = False
-            self.limiter.record_agreement(now - self._disagreed_at)
-            if context.peers.needs_sync:  # gossip brought everything, so no sync will start
-                context.emit(Synced(peer))
-            return
-        self._disagreed_at = now
-        if not self.limiter.is_due(now):
-            return
-        times.differs = True
-        pair = (context.membership.hash.hint, view_hash)
-        if not self.limiter.is_useless(now, peer, pair):
-            self.dial_sync(now, peer, pair)
-
-    def handle_alive(self, now: float, id: MemberId) -> None:
-        """Schedule the periodic sync, now that there is a member to sync with."""
-        del id
-        self.arm_slow_sync(now)
-
-    def handle_suspected(self, now: float, id: MemberId) -> None:
-        """Deliver an accusation by a sync if pings cannot, because only TCP reaches the suspect."""
-        if self._is_tcp_only_suspect(id):
-            self.dial_sync(now, id, is_periodic=True)
-
-    def _is_tcp_only_suspect(self, id: MemberId) -> bool:
-        member = self._context.membership.get(id)
-        is_tcp_only = self._context.paths.get(id) is PathCondition.TCP_ONLY
-        return is_tcp_only and member is not None and member.status is Status.SUSPECT
-
-    def arm_slow_sync(self, now: float) -> None:
-        """Schedule the next periodic sync, with jitter, if there is a member to sync with."""
-        context = self._context
-        if context.silent or context.timers.deadline(Timer.SYNC) is not None or context.membership.live_count <= 1:
-            return
-        period_s = sync_period_s(context.settings.sync_interval_s, context.membership.live_count)
-        context.timers.arm(now + period_s * (0.5 + context.rng.random()), Timer.SYNC)
-
-    def handle_sync_timer(self, now: float) -> None:
-        """Run the periodic sync with a random live member. Most are skipped while all views agree."""
-        context = self._context
-        if self._skipped < AGREED_SKIPS_MAX and self._all_agree(now):
-            self._skipped += 1
-        elif peers := context.membership.sample_live(context.rng, 1, frozenset((context.own_id,))):
-            self._sync_long_lived = not self._sync_long_lived
-            long_lived = context.long_lived_peers.sample() if self._sync_long_lived else None
-            self.dial_sync(now, long_lived or peers[0], is_periodic=True)
-        for id in context.long_lived_peers.refresh(now):
-            context.publish(now, MemberEvent.LONG_LIVED, id)
-        if len(context.times) > len(context.membership):  # some responded after their removal
-            for id in [id for id in context.times if context.membership.get(id) is None]:
-                context.times.forget(id)
-        self.arm_slow_sync(now)
-
-    def _all_agree(self, now: float) -> bool:
-        """Return whether a matching view hash arrived recently, and no different one within half a period."""
-        settings = self._context.settings
-        calm_s = sync_period_s(settings.sync_interval_s, self._context.membership.live_count) / 2
-        return (
-            now - self._agreed_at < AGREED_INTERVALS * settings.probe_interval_s and now - self._disagreed_at > calm_s
-        )
 
     # --- events from the transport --------------------------------------------------------------
 
@@ -295,7 +187,7 @@ class Streams:
             case Expecting.PONG if isinstance(message, StreamPong):
                 self._prober.handle_pong(state.peer, message.number)
                 self._close(stream)
-                self.consider_hash(now, state.peer, message.view_hash)
+                self.anti_entropy.consider_hash(now, state.peer, message.view_hash)
             case Expecting.SYNC | Expecting.JOIN_CHECK if state.exchange is not None:
                 self._advance_sync(now, stream, state.exchange, message)
             case _:
@@ -308,7 +200,7 @@ class Streams:
         state = self._streams.pop(stream, None)
         if state is None:
             return
-        self._end_sync(now, stream, finished=False)
+        self.syncs.handle_ended(now, stream, finished=False)
         if state.purpose is Purpose.SYNC and state.expecting is Expecting.DIALLED and state.peer is not None:
             self._context.publish(now, MemberEvent.SYNC_FAILED, state.peer)
         if refusal is Refusal.ID_IN_USE and state.expecting is Expecting.DIALLED:
@@ -328,7 +220,7 @@ class Streams:
                 context.answered_at = now  # without UDP, the handshake may be the only sign that the network works
                 context.emit(StreamSend(stream, StreamPong(message.number, context.membership.hash.hint)))
                 self._close(stream)
-            case SyncRoot() if purpose is Purpose.SYNC and self.limiter.load.is_running(now):
+            case SyncRoot() if purpose is Purpose.SYNC and self.syncs.limiter.load.is_running(now):
                 self._close(stream)  # the peer tries again later
             case SyncRoot() if purpose is Purpose.SYNC and state.peer is not None:
                 self._advance_sync(now, stream, self._begin_exchange(state, state.peer, SyncStage.ROOT), message)
@@ -388,9 +280,9 @@ class Streams:
         merged_before = self._updates.merged_fact_count
         exchange.receive(now, message)
         if isinstance(message, SyncClaims) and is_bulk(message.claims):
-            load = self.limiter.load
+            load = self.syncs.limiter.load
             if load.is_running_elsewhere(now, stream):
-                self._end_sync(now, stream, finished=False)
+                self.syncs.handle_ended(now, stream, finished=False)
                 self._close(stream)
                 return
             load.record_facts(now, stream, self._updates.merged_fact_count - merged_before)
@@ -408,15 +300,8 @@ class Streams:
         if message is not None:
             self._context.emit(StreamSend(stream, message, exchange.has_more))
         if exchange.is_done:
-            sync = self.limiter.find(stream)
-            if sync is not None and sync.pair is not None and sync.pair[0] == self._context.membership.hash.hint:
-                self.limiter.settle(sync.pair)
-            elif state.peer is not None and (times := self._context.times.find(state.peer)) is not None:
-                times.differs = False
-            self._end_sync(now, stream, finished=True)
             self._close(stream)
-            if sync is not None and self._is_tcp_only_suspect(sync.peer):
-                self.dial_extra_sync(sync.peer, "refutation")  # it has only just received the accusation
+            self.anti_entropy.handle_synced(state.peer, self.syncs.handle_ended(now, stream, finished=True))
         if exchange.knows_members and not state.has_joined:
             self._count_join(now, stream, state)
         if exchange.is_done and state.peer is not None and self._context.peers.needs_sync:
@@ -437,13 +322,3 @@ class Streams:
     def _close(self, stream: int) -> None:
         self._streams.pop(stream, None)
         self._context.emit(StreamClose(stream))
-
-    def _end_sync(self, now: float, stream: int, *, finished: bool) -> None:
-        sync = self.limiter.end(now, stream, finished=finished)
-        if sync is None:
-            return
-        self._context.trace("sync", sync.peer, result="done" if finished else "aborted", took_s=now - sync.began_at)
-        if finished:
-            self._context.counters.sync_times.add(now - sync.began_at)
-        if finished and sync.pair is None:  # a reset after repair syncs would put many nodes in lockstep
-            self._skipped = 0

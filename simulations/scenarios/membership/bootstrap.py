@@ -7,7 +7,7 @@ converge soon after the last join.
 from collections.abc import Iterator
 from math import ceil, log2
 
-from shoal.protocol.swim.sync.sync_limiter import MISMATCH_QUIET_S
+from shoal.protocol.swim.sync.anti_entropy import MISMATCH_QUIET_S
 from shoal.simulations.checkers.false_positives import FalsePositivePolicy
 from shoal.simulations.faults import Join
 from shoal.simulations.run import Run

@@ -11,7 +11,7 @@ from math import ceil, log2
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.leave import LEAVE_LONGEST_S
-from shoal.protocol.swim.sync.sync_limiter import MISMATCH_QUIET_S
+from shoal.protocol.swim.sync.anti_entropy import MISMATCH_QUIET_S
 from shoal.simulations.checkers.false_positives import FalsePositivePolicy
 from shoal.simulations.faults import Join, Leave, Lose
 from shoal.simulations.run import Run

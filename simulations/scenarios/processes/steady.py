@@ -7,7 +7,7 @@ is a lower bound too: the death of a member that is not probed would not be dete
 from collections.abc import Iterator
 from math import ceil
 
-from shoal.protocol.swim.sync.streams import AGREED_SKIPS_MAX, sync_period_s
+from shoal.protocol.swim.sync.anti_entropy import AGREED_SKIPS_MAX, sync_period_s
 from shoal.simulations.checkers.false_positives import FalsePositivePolicy
 from shoal.simulations.run import Run
 from shoal.simulations.scenario import Draft, Scenario

@@ -13,6 +13,7 @@ from shoal.protocol.swim.members.membership import LIST_FACTOR_MAX
 from shoal.protocol.swim.members.name_index import NameIndex
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate
+from shoal.protocol.swim.sync.reasons import SyncReason
 from shoal.protocol.swim.updates import ACCUSATIONS_BURST
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ack, Claim, Forgotten, Packet, Ping, PingReq
@@ -165,15 +166,15 @@ def test_displaced_contact_is_stored_again_once_it_fails() -> None:
 def test_slow_sync_with_one_peer_delays_no_other() -> None:
     """A peer that never ends its sync delays no sync with other peers; one with itself waits until that has ended."""
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST))
-    engine.streams.dial_sync(1.0, PEER.id)
+    engine.syncs.request(1.0, PEER.id, SyncReason.RECONNECTED)
     (dial,) = only(Dial, engine.context.drain())
     engine.handle_stream_opened(1.0, dial.stream, PEER.id)
-    engine.streams.dial_sync(2.0, SUBJECT.id)
+    engine.syncs.request(2.0, SUBJECT.id, SyncReason.RECONNECTED)
     assert [second.to for second in only(Dial, engine.context.drain())] == [SUBJECT.id]
-    engine.streams.dial_sync(30.9, PEER.id)
+    engine.syncs.request(30.9, PEER.id, SyncReason.RECONNECTED)
     assert only(Dial, engine.context.drain()) == []
     engine.handle_stream_closed(31.0, dial.stream, None, "timed out")
-    engine.streams.dial_sync(32.0, PEER.id)
+    engine.syncs.request(32.0, PEER.id, SyncReason.RECONNECTED)
     assert [again.to for again in only(Dial, engine.context.drain())] == [PEER.id]
 
 

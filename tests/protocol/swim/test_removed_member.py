@@ -43,7 +43,7 @@ def test_peer_state_is_dropped_with_its_member(remove: Callable[[Engine], None])
     engine = started(ME, Settings.local(reap_after_s=60.0), PEER.record(FIRST), SUBJECT.record(FIRST))
     engine.gossip.proofs.credit = lambda _: 0
     engine.context.times.of(SUBJECT.id).add(0.01)
-    engine.streams.consider_hash(1.0, SUBJECT.id, engine.membership.hash.hint)
+    engine.anti_entropy.consider_hash(1.0, SUBJECT.id, engine.membership.hash.hint)
     engine.gossip.proofs.prove(SUBJECT.id, SUBJECT.record(FIRST).address)
     engine.keys.send_to(1.0, SUBJECT.id)
     engine.keys.record_shown(1.0, SUBJECT.id, [b"keys"])
@@ -57,7 +57,7 @@ def test_periodic_sync_drops_agreements_of_former_members() -> None:
     """An ack that comes after its member's removal is remembered until the next periodic sync at most."""
     engine = started(ME, None, PEER.record(FIRST))
     for number in range(20):
-        engine.streams.consider_hash(1.0, MemberId(bytes((number,)) * 16), engine.membership.hash.hint)
+        engine.anti_entropy.consider_hash(1.0, MemberId(bytes((number,)) * 16), engine.membership.hash.hint)
     assert len(engine.context.times) == 20
-    engine.streams.handle_sync_timer(2.0)
+    engine.anti_entropy.handle_sync_timer(2.0)
     assert not len(engine.context.times)

@@ -23,6 +23,7 @@ from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.revocations import revocation_rank
 from shoal.protocol.swim.revocation_handler import REVOCATIONS_BURST
 from shoal.protocol.swim.sync.join_check import Candidate
+from shoal.protocol.swim.sync.reasons import SyncReason
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import (
@@ -226,7 +227,7 @@ def test_revoked_peers_streams_are_closed() -> None:
     theirs, others = engine.new_stream(), engine.new_stream()
     engine.handle_stream_opened(NOW, theirs, ABOUT, Purpose.SYNC)
     engine.handle_stream_opened(NOW, others, PEER.id, Purpose.SYNC)
-    engine.streams.dial_sync(NOW, ABOUT)
+    engine.syncs.request(NOW, ABOUT, SyncReason.RECONNECTED)
     (dial,) = only(Dial, engine.context.drain())
     effects = deliver_claim(engine, NOW, REVOKED)
     assert {effect.stream for effect in only(StreamClose, effects)} == {theirs, dial.stream}
@@ -248,7 +249,7 @@ def test_revoked_peers_stream_that_opens_too_late_is_closed(dialled: bool) -> No
     engine = in_state("alive")
     stream = engine.new_stream()
     if dialled:
-        engine.streams.dial_sync(NOW, ABOUT)
+        engine.syncs.request(NOW, ABOUT, SyncReason.RECONNECTED)
         stream = only(Dial, engine.context.drain())[0].stream
     candidate = Candidate(ABOUT, SUBJECT.key, "n3", "", HOME, Purpose.SYNC, Process(1, 1))
     effects = engine.handle_stream_proposed(NOW, stream, candidate, dialled=dialled)

@@ -9,7 +9,7 @@ from shoal.protocol.swim.detector.suspicion import (
 )
 from shoal.protocol.swim.members.awareness import Awareness
 from shoal.protocol.swim.settings import Settings, suspicion_shortest_s
-from shoal.protocol.swim.sync.streams import sync_period_s
+from shoal.protocol.swim.sync.anti_entropy import sync_period_s
 from tests.protocol.wire.sample import author
 
 

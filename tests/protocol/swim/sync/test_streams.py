@@ -11,6 +11,7 @@ from shoal.protocol.swim.effects import Dial, JoinEnded, StreamClose, StreamSend
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.listing import END, START
+from shoal.protocol.swim.sync.reasons import SyncReason
 from shoal.protocol.swim.sync.streams import PEER_STREAMS_MAX, STREAMS_MAX
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import (
@@ -269,28 +270,27 @@ def test_syncs_are_limited_to_one_per_peer_and_one_start_per_second() -> None:
     engine.gossip.queue.drop(SUBJECT.id)
     engine.gossip.queue.drop(ME.id)
     engine.gossip.quiet_since = 0.0
-    streams = engine.streams
-    streams.consider_hash(0.5, PEER.id, 1)
+    engine.anti_entropy.consider_hash(0.5, PEER.id, 1)
     assert only(Dial, engine.context.drain()) == []
-    streams.consider_hash(2.0, PEER.id, engine.membership.hash.hint)
+    engine.anti_entropy.consider_hash(2.0, PEER.id, engine.membership.hash.hint)
     assert only(Dial, engine.context.drain()) == []
-    streams.consider_hash(2.0, PEER.id, 1)
-    streams.consider_hash(2.5, SUBJECT.id, 1)
-    streams.consider_hash(4.0, PEER.id, 1)
+    engine.anti_entropy.consider_hash(2.0, PEER.id, 1)
+    engine.anti_entropy.consider_hash(2.5, SUBJECT.id, 1)
+    engine.anti_entropy.consider_hash(4.0, PEER.id, 1)
     (dial,) = only(Dial, engine.context.drain())
     engine.handle_stream_closed(4.0, dial.stream, None, "timed out")
-    streams.consider_hash(4.0, SUBJECT.id, 1)
-    streams.consider_hash(4.5, PEER.id, 1)
+    engine.anti_entropy.consider_hash(4.0, SUBJECT.id, 1)
+    engine.anti_entropy.consider_hash(4.5, PEER.id, 1)
     assert len(only(Dial, engine.context.drain())) == 1
 
 
 def test_sync_starts_when_gossip_has_too_many_broadcasts() -> None:
     """A different view hash during gossip starts a sync only if more broadcasts are queued than gossip can send."""
     engine = started(ME, None, PEER.record(5))
-    engine.streams.consider_hash(5.0, PEER.id, 1)
+    engine.anti_entropy.consider_hash(5.0, PEER.id, 1)
     assert only(Dial, engine.context.drain()) == []
     engine.gossip.broadcast(5.0, *(Claim(author(number).record(5)) for number in range(100, 120)))
-    engine.streams.consider_hash(5.0, PEER.id, 1)
+    engine.anti_entropy.consider_hash(5.0, PEER.id, 1)
     assert [dial.purpose for dial in only(Dial, engine.context.drain())] == [Purpose.SYNC]
 
 
@@ -300,14 +300,14 @@ def test_sync_that_fails_delays_the_next_with_that_peer() -> None:
     for id in (PEER.id, SUBJECT.id, ME.id):
         engine.gossip.queue.drop(id)
     engine.gossip.quiet_since = 0.0
-    streams, began = engine.streams, []
+    began = []
     for now in (2.0, 3.5, 4.5, 6.0, 8.0, 9.0):
-        streams.consider_hash(now, PEER.id, int(now * 10))
+        engine.anti_entropy.consider_hash(now, PEER.id, int(now * 10))
         for dial in only(Dial, engine.context.drain()):
             began.append(now)
             engine.handle_stream_closed(now, dial.stream, None, "broken off")
     assert began == [2.0, 4.5, 9.0]
-    streams.consider_hash(10.5, SUBJECT.id, 7)
+    engine.anti_entropy.consider_hash(10.5, SUBJECT.id, 7)
     assert [dial.to for dial in only(Dial, engine.context.drain())] == [SUBJECT.id]
 
 
@@ -352,37 +352,37 @@ def end_sync(engine: Engine, now: float, stream: int, peer: MemberId) -> None:
 def test_sync_without_changes_is_not_repeated_for_the_same_views() -> None:
     """A sync that changed nothing is not repeated while both view hashes are the same; a new hash starts one."""
     engine = quiet_pair()
-    engine.streams.consider_hash(2.0, PEER.id, 1)
+    engine.anti_entropy.consider_hash(2.0, PEER.id, 1)
     (dial,) = only(Dial, engine.context.drain())
     end_sync(engine, 2.0, dial.stream, PEER.id)
-    engine.streams.consider_hash(4.0, PEER.id, 1)
+    engine.anti_entropy.consider_hash(4.0, PEER.id, 1)
     assert only(Dial, engine.context.drain()) == []
-    engine.streams.consider_hash(4.0, PEER.id, 2)
+    engine.anti_entropy.consider_hash(4.0, PEER.id, 2)
     assert only(Dial, engine.context.drain())
 
 
 def test_sync_with_one_peer_does_not_settle_a_difference_with_another() -> None:
     """A peer whose view differed during a sync with another gets its own sync afterwards."""
     engine = quiet_pair()
-    engine.streams.consider_hash(2.0, PEER.id, 1)
+    engine.anti_entropy.consider_hash(2.0, PEER.id, 1)
     (dial,) = only(Dial, engine.context.drain())
-    engine.streams.consider_hash(2.1, SUBJECT.id, 2)
+    engine.anti_entropy.consider_hash(2.1, SUBJECT.id, 2)
     end_sync(engine, 2.2, dial.stream, PEER.id)
     engine.context.drain()
-    engine.streams.consider_hash(4.0, SUBJECT.id, 2)
+    engine.anti_entropy.consider_hash(4.0, SUBJECT.id, 2)
     assert [dial.to for dial in only(Dial, engine.context.drain())] == [SUBJECT.id]
 
 
 def test_periodic_sync_does_not_replace_an_interrupted_one() -> None:
     """A periodic sync with another peer does not replace one that was interrupted: that is repeated."""
     engine = quiet_pair()
-    engine.streams.consider_hash(2.0, PEER.id, 1)
+    engine.anti_entropy.consider_hash(2.0, PEER.id, 1)
     (dial,) = only(Dial, engine.context.drain())
     engine.handle_stream_closed(2.0, dial.stream, None, "timed out")
-    engine.streams.dial_sync(4.0, SUBJECT.id)
+    engine.syncs.request(4.0, SUBJECT.id, SyncReason.RECONNECTED)
     (dial,) = only(Dial, engine.context.drain())
     end_sync(engine, 4.0, dial.stream, SUBJECT.id)
-    engine.streams.consider_hash(6.0, PEER.id, 1)
+    engine.anti_entropy.consider_hash(6.0, PEER.id, 1)
     assert [dial.to for dial in only(Dial, engine.context.drain())] == [PEER.id]
 
 
@@ -395,10 +395,12 @@ def slow_syncs(agree: Callable[[float], int], periods: int) -> list[int]:
     dialled = []
     for period in range(periods):
         for second in range(30):
-            engine.streams.consider_hash(period * 30.0 + second, PEER.id, agree(period) ^ engine.membership.hash.hint)
+            engine.anti_entropy.consider_hash(
+                period * 30.0 + second, PEER.id, agree(period) ^ engine.membership.hash.hint
+            )
             for dial in only(Dial, engine.context.drain()):
                 engine.handle_stream_closed(period * 30.0 + second, dial.stream, None, "")
-        engine.streams.handle_sync_timer(period * 30.0 + 29.5)
+        engine.anti_entropy.handle_sync_timer(period * 30.0 + 29.5)
         for dial in only(Dial, engine.context.drain()):
             dialled.append(period)
             engine.handle_stream_opened(period * 30.0 + 29.5, dial.stream, dial.to or PEER.id)
@@ -423,8 +425,8 @@ def test_periodic_sync_that_is_interrupted_is_repeated_next_period() -> None:
     dialled = []
     for period in range(22):
         now = period * 30.0
-        engine.streams.consider_hash(now + 29.0, PEER.id, engine.membership.hash.hint)
-        engine.streams.handle_sync_timer(now + 29.5)
+        engine.anti_entropy.consider_hash(now + 29.0, PEER.id, engine.membership.hash.hint)
+        engine.anti_entropy.handle_sync_timer(now + 29.5)
         for dial in only(Dial, engine.context.drain()):
             dialled.append(period)
             engine.handle_stream_closed(now + 29.6, dial.stream, Refusal.BUSY)
