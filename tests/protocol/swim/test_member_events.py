@@ -7,20 +7,28 @@ from tests.protocol.swim.bench import FIRST, ME, PEER, deliver_claim, started
 
 TABLE = {
     "ALIVE": (
-        "Reconnector.handle_alive, Prober.watch, Watches.handle_alive, Streams.handle_alive, Tunnels.handle_alive, "
-        "SeatConflict.handle_alive"
+        "Reconnector.handle_alive, Prober.watch, Watches.handle_alive, AntiEntropy.handle_alive, Tunnels.handle_alive,"
+        " FactTree.handle_alive, SeatConflict.handle_alive"
     ),
-    "SUSPECTED": "Prober.handle_suspected, Corroborator.begin, RingCheck.handle_suspected, Streams.handle_suspected",
-    "FAILED": "Watches.forget, DatagramCheck.forget, Tunnels.close_with, Reaper.handle_failed",
+    "SUSPECTED": (
+        "Prober.handle_suspected, Corroborator.begin, RingCheck.handle_suspected, SyncScheduler.handle_suspected"
+    ),
+    "FAILED": "Watches.forget, DatagramCheck.forget, Tunnels.close_with, FactTree.forget, Reaper.handle_failed",
     "UNREACHABLE": "Reconnector.handle_failed",
-    "LEFT": "Reconnector.forget, Watches.forget, DatagramCheck.forget",
-    "REVOKED": "Streams.close_with, Reconnector.forget, Watches.forget, DatagramCheck.forget, Tunnels.close_with",
+    "LEFT": "Reconnector.forget, Watches.forget, DatagramCheck.forget, FactTree.forget",
+    "REVOKED": (
+        "Streams.close_with, Reconnector.forget, Watches.forget, DatagramCheck.forget, Tunnels.close_with, "
+        "FactTree.forget"
+    ),
     "REMOVED": (
-        "Reaper.forget_peer_state, EventLog.handle_removed, Watches.forget, DatagramCheck.forget, Tunnels.close_with"
+        "Reaper.forget_peer_state, EventLog.handle_removed, Watches.forget, DatagramCheck.forget, Tunnels.close_with, "
+        "FactTree.forget"
     ),
     "LONG_LIVED": "Reconnector.handle_long_lived",
     "PATH_DISTRUSTED": "EventLog.send_hash",
     "PATH_TRUSTED": "Tunnels.close_with",
+    "LACKS_FACTS": "SyncScheduler.handle_lacks_facts",
+    "SYNC_FAILED": "Fallback.handle_sync_failed",
     "SEATS_CHANGED": "SeatConflict.settle",
     "SELF_REVOKED": "LeaveSequence.handle_revoked",
     "SELF_INVITED": "Engine._rejoin",
