@@ -11,14 +11,14 @@ from enum import Enum
 from math import inf
 from typing import Final
 
-from shoal.node.transport.driver import Driver
+from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import FactMerged
 from shoal.protocol.swim.members.fact_digest import COUNT_KEY, IN_DOUBT_KEY
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
-from shoal.protocol.wire.statement import COUNTS_FACTS
+from shoal.protocol.wire.statement import COUNTS_FACTS, RELAYS_FACTS
 
 COUNT_SIZE: Final = 4
 RECOUNT: Final = b"\x01"
@@ -46,6 +46,10 @@ class FactCounts:
         self._own_id = driver.engine.context.own_id
         self._recounted = b""
         """The count that the last recount announced."""
+        self._membership = driver.engine.membership
+        self._readers: set[MemberId] = set()
+        """The members of 0.4.0. Only they need the count to follow changes, which adds a quarter to a deploy."""
+        driver.subscribe(self._on_members_changed, MembersChanged)
 
     # --- other members --------------------------------------------------------------------------
 
@@ -96,11 +100,26 @@ class FactCounts:
 
     def handle_fact(self, effect: FactMerged) -> bool:
         """Schedule a new count after a change to this node's facts. Return whether `next_deadline` has moved."""
-        if effect.owner != self._own_id or self.next_deadline != inf or self._is_count_current():
+        if effect.owner != self._own_id or self.next_deadline != inf or not self._needs_count():
             return False
         # A burst of registrations shares one update. Until then, the new facts are in flight anyway.
         self.next_deadline = self._driver.now + self._driver.engine.context.settings.probe_interval_s
         return True
+
+    def _on_members_changed(self, effect: MembersChanged) -> None:
+        had_readers = bool(self._readers)
+        for id in (*self._readers, *self._membership.live_ids()) if effect.ids is None else effect.ids:
+            member = self._membership.get(id)
+            if member is not None and counts_facts(member) and not member.record.capabilities & RELAYS_FACTS:
+                self._readers.add(id)
+            else:
+                self._readers.discard(id)
+        if self._readers and not had_readers:
+            self.publish_count()
+
+    def _needs_count(self) -> bool:
+        has_no_digest = self._facts.digest(self._own_id).signed is None
+        return (bool(self._readers) or has_no_digest) and not self._is_count_current()
 
     def _is_count_current(self) -> bool:
         signed = self._facts.get(self._own_id, COUNT_KEY)
@@ -118,7 +137,7 @@ class FactCounts:
     def recount(self) -> None:
         """Gossip the count again after a refutation. Nodes of 0.4.0 do not read the fact version in a record."""
         count = self._encode_count()
-        if count != self._recounted:
+        if self._readers and count != self._recounted:
             self._recounted = count
             self._publish(COUNT_KEY, count, RECOUNT)
 

@@ -19,7 +19,7 @@ briefly = partial(Fleet.change_steadily, duration_s=2.0)
 
 def measure(fleet, workload):
     outcome = fleet.measure(workload)
-    print(f"\n{len(fleet.nodes)} members, {getattr(workload, 'func', workload).__name__}: {outcome}")
+    print(f"\n{len(fleet.nodes)} members, {getattr(workload, 'func', workload).__name__}: {outcome}")  # noqa: T201
     return outcome
 
 

@@ -325,7 +325,9 @@ class FactPublisher:
         elif held is not None and held.value:
             self._publish(now, self._compose(0, held.key, held.value, held.metadata))
         else:
-            self._publish(now, self._compose(0, fact.key, b"") if fact.value else fact)
+            # Peers check their copies against the digest in the newest fact, so that must be from this run.
+            would_be_newest = fact.digest is not None and fact.version > facts.digest(fact.owner).newest_version
+            self._publish(now, self._compose(0, fact.key, b"") if fact.value or would_be_newest else fact)
             self._compact_if_worth(now, 0)
         return None
 

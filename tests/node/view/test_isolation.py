@@ -207,8 +207,9 @@ async def test_only_a_peer_that_could_doubt_vouches_for_an_older_release(monkeyp
     assert not view.node.is_partial
 
 
-async def test_count_follows_a_burst_of_registrations_once():
+async def test_count_follows_a_burst_of_registrations_once_for_older_members():
     view = MemoryNode()
+    view.change_member(2, capabilities=COUNTS_FACTS)
     facts = view.node.membership.facts
     before = facts.get(identity(1).id, COUNT_KEY)
     for number in range(3):
