@@ -286,6 +286,7 @@ class Components:
 
         on_event(self.catalog.nodes.handle_change)
         on_effect(self.catalog.nodes.handle_members_changed, MembersChanged)
+        self.driver.datagrams.batch = self.catalog.batch
         on_effect(self._ordered_facts.handle_fact, FactMerged, FactDropped)
 
     def _on_changed(self, effect: Changed) -> None:

@@ -125,6 +125,7 @@ class Facts:
         self._full_weight = inf
         """The weight of all values when one of a live member was last lost, until space is freed."""
         self._dropped: list[Fact] = []
+        self._mismatched: set[MemberId] = set()
         self._truncated: dict[MemberId, None] = {}
         self.overflow = OverflowStore()
 
@@ -170,6 +171,18 @@ class Facts:
         """Record that a member has a new process, whose versions start above its first incarnation."""
         if (owned := self._owned.get(record.id)) is not None:
             owned.restart_version = min(record.begun, owned.digest.newest_version)
+
+    def has_gap(self) -> bool:
+        """Return whether a digest shows that this node lacks a change of a live member."""
+        return any(self._status_of(owner) is Status.ALIVE for owner in self._mismatched)
+
+    def _verify(self, owner: MemberId) -> None:
+        digest = self._owned[owner].digest
+        digest.verify()
+        if digest.signed in (None, digest.stored):
+            self._mismatched.discard(owner)
+        else:
+            self._mismatched.add(owner)
 
     @property
     def is_full(self) -> bool:
@@ -238,7 +251,7 @@ class Facts:
         if self._tombstones.total > TOMBSTONES_TOTAL_SIZE_MAX:
             self._evict_tombstones()
         self._check_space()
-        owned.digest.verify()
+        self._verify(fact.owner)
         survived_limits = self.get(fact.owner, fact.key) is fact
         if survived_limits:
             return FactOutcome.KNOWN if is_known else FactOutcome.NEWS
@@ -256,7 +269,7 @@ class Facts:
         covered = [old for old in owned.facts.values() if old.version <= watermark.version and old is not watermark]
         self._remove_all(watermark.owner, covered)
         self._report_dropped(covered + self.overflow.end(watermark.owner, watermark.version))
-        owned.digest.verify()
+        self._verify(watermark.owner)
 
     def _enforce_quota(self, owned: _Owned) -> None:
         """Evict an owner's lowest-ranked fact other than the watermark."""
@@ -320,6 +333,7 @@ class Facts:
     def drop(self, owner: MemberId) -> None:
         """Forget an owner with all its facts."""
         self.overflow.drop(owner)
+        self._mismatched.discard(owner)
         owned = self._owned.pop(owner, None)
         if owned is not None:
             self._unlist(owner, owned.facts.values())

@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from shoal.protocol.swim.relay.fallback import Fallback
 from shoal.simulations.operations import simulated
 
 pytestmark = pytest.mark.slow
@@ -31,7 +32,21 @@ async def test_last_survivor_restarts_as_a_healthy_cluster_of_one(cluster, how):
 
 
 @simulated(nodes=3)
-async def test_node_that_cannot_sync_is_not_ready_and_denies_nothing(cluster):
+async def test_node_without_tcp_gets_its_catalog_from_the_owners(cluster):
+    n1, n2, n3 = cluster.machines
+    await trio.sleep(10)
+    cluster.links.block("n3", "tcp")
+    await n3.restart()
+    for _ in range(45):
+        await trio.sleep(1)
+        allowed = {"NOERROR"} if await n3.is_ready() else {"NOERROR", "SERVFAIL"}
+        assert {await rcode(n3, n1), await rcode(n3, n2)} <= allowed
+    assert {await rcode(n3, n1), await rcode(n3, n2)} == {"NOERROR"}
+
+
+@simulated(nodes=3)
+async def test_node_that_cannot_sync_is_not_ready_and_denies_nothing(cluster, monkeypatch):
+    monkeypatch.setattr(Fallback, "handle_request", lambda *_: None)  # as among older releases
     n1, _, n3 = cluster.machines
     await trio.sleep(10)
     cluster.links.block("n3", "tcp")
