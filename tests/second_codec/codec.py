@@ -50,7 +50,7 @@ class Fields(NamedTuple):
     defaults: Mapping[str, Any] = MappingProxyType({})
     grows: bool = True  # later versions may add fields
     bare: bool = False  # an array of one is written as its item
-    hints: tuple[str, ...] = ()  # flags for which any other type counts as absent
+    hints: tuple[str, ...] = ()  # fields for which an invalid value counts as absent
 
 
 Schema: TypeAlias = Value | Many | Fields
@@ -76,7 +76,7 @@ def read(schema: Schema, value: Any) -> Any:
     require(all(map(_may_be_added, value[len(names) :])), "a field of a type that is never added")
     fields = dict(defaults)
     for name, item in zip(names, value, strict=False):
-        if name in schema.hints and type(item) is not bool and _may_be_added(item):
+        if name in schema.hints and not _fits(schema.fields[name], item) and _may_be_added(item):
             continue
         absent = item is None and name in defaults and defaults[name] is None
         fields[name] = None if absent else read(schema.fields[name], item)
@@ -94,6 +94,14 @@ def write(schema: Schema, value: Any) -> Any:
         names.pop()
     items = [None if value[name] is None else write(schema.fields[name], value[name]) for name in names]
     return items[0] if schema.bare and len(items) == 1 else items
+
+
+def _fits(schema: Schema, value: Any) -> bool:
+    try:
+        read(schema, value)
+    except RefusedError:
+        return False
+    return True
 
 
 def _may_be_added(value: Any, depth: int = 16) -> bool:
@@ -196,6 +204,10 @@ TYPES["blocks"] = _bytes(0, 66_000)
 TYPES["outcomes"] = _bytes(0, 32)
 TYPES["filler"] = _bytes(0, 1400)
 TYPES["packet"] = _bytes(0, 60_000)
+TYPES["b8"] = _bytes(8, 8)
+TYPES["piece"] = _bytes(0, 1000)
+TYPES["piece_index"] = Value(int, 0, 4)
+TYPES["piece_count"] = Value(int, 0, 5)
 TYPES["mask"] = _bytes(0, 14)
 TYPES["query_name"] = Value(str, 1, 255, lambda value: is_clean(value) and len(value.encode()) <= 255)
 TYPES["query_payload"] = _bytes(0, 8192)
@@ -216,10 +228,14 @@ PACKET: Final[Table] = {
     9: ("keys shown", fields("key_ids:key_ids view_hash:u64")),
     11: ("record-req", fields("target:b16 incarnation:version")),
     12: ("padding", fields("filler:filler")),
+    13: ("fact batch", fields("number:u64 first:u64 last:u64 wants_ack:flag")),
+    14: ("fact ack", fields("number:u64 mask:u64")),
+    15: ("fact piece", fields("id:u64 index:piece_index count:piece_count data:piece")),
     26: ("segment push", fields("segment:segment age:u32 until:b16", defaults={"until": None})),
     27: ("segment request", fields("id:b16 run:run indexes:[position]32")),
     28: ("log hash", fields("hash:u64")),
     29: ("log heads", fields("heads:[head]18 wants_reply:flag")),
+    30: ("fact request", fields("after:u64")),
     32: (
         "fragment",
         fields(
@@ -248,8 +264,9 @@ STATEMENTS: Final[Table] = {  # `id` is who signs: subject, accuser, issuer or o
         fields(
             "id:b16 public_key:b32 name:name host:host port:port incarnation:version left:flag rise:version start:u64 "
             "twin:u64 versions:versions software:software license:license display_name:display tags:tags "
-            "capabilities:u64 stop_grace:u64",
-            defaults={"capabilities": 0, "stop_grace": 0},
+            "capabilities:u64 stop_grace:u64 fact_version:u64",
+            defaults={"capabilities": 0, "stop_grace": 0, "fact_version": 0},
+            hints=("fact_version",),
         ),
     ),
     2: (
@@ -258,7 +275,14 @@ STATEMENTS: Final[Table] = {  # `id` is who signs: subject, accuser, issuer or o
     ),
     3: ("eviction", fields("id:b16 subject:b16 incarnation:version prune:flag")),
     4: ("revocation", fields("id:b16 public_key:b32 subject:b16 version:version revoked:flag")),
-    5: ("fact", fields("id:b16 key:fact_key version:version value:fact_value")),
+    5: (
+        "fact",
+        fields(
+            "id:b16 key:fact_key version:version value:fact_value metadata:fact_value digest:b8",
+            defaults={"metadata": b"", "digest": None},
+            hints=("metadata", "digest"),
+        ),
+    ),
     6: (
         "key change",
         fields("id:b16 public_key:b32 step:step version:version rotation:flag key:key_or_id excluded:excluded"),
@@ -277,7 +301,7 @@ def read_message(table: Table, value: Any) -> tuple[str, dict[str, Any]]:
     if value[0] in table:
         name, schema = table[value[0]]
         return name, read(schema, value[1:])
-    require(26 <= value[0] <= 255 or (table is PACKET and 10 <= value[0] <= 15), "a kind of message out of place")
+    require(26 <= value[0] <= 255 or (table is PACKET and value[0] == 10), "a kind of message out of place")
     return "unknown", {"kind": value[0]}
 
 

@@ -52,6 +52,10 @@ MEANINGS: Final[dict[str, dict[str, Any]]] = {
     "twin ping": {"number": 7, "incarnation": 5, "start": 8, "host": bytes([10, 0, 0, 1]), "port": 7946},
     "keys shown": {"key_ids": b"key1key2", "view_hash": 8},
     "segment request": {"id": NODE, "run": 1, "indexes": [5, 7]},
+    "fact batch": {"number": 7, "first": 0, "last": 2**64 - 1, "wants_ack": True},
+    "fact ack": {"number": 7, "mask": 0b101},
+    "fact piece": {"id": 8, "index": 1, "count": 2, "data": b"hi"},
+    "fact request": {"after": 5},
     "log hash": {"hash": 8},
     "log heads": {
         "heads": [{"id": NODE, "run": 1, "end": 9, "age": 20, "floor": 5, "number": 40, "floor_age": 100}],

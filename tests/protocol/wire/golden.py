@@ -2,6 +2,7 @@
 
 from shoal.protocol.address import Address
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.fact import encode_fact
 from shoal.protocol.wire.key_change import KeyStep
 from shoal.protocol.wire.message import (
     Ack,
@@ -32,6 +33,7 @@ from shoal.protocol.wire.message import (
     TunnelPacket,
     TwinPing,
 )
+from shoal.protocol.wire.relay import FactAck, FactBatch, FactPiece, FactRequest
 from shoal.protocol.wire.segment import LogHash
 from shoal.protocol.wire.statement import Process
 from tests.protocol.wire.fact_sample import sign_fact, sign_watermark
@@ -62,6 +64,10 @@ STATEMENTS = {
     ),
     "fact": (
         sign_fact(A, b"web", 5, b"80").raw[64:], "0594c410" + A.id.hex() + "c403776562" + "05" + "c4023830"
+    ),
+    "fact with a digest": (
+        encode_fact(A.id, b"web", 5, b"80", digest=9),
+        "0596c410" + A.id.hex() + "c403776562" + "05" + "c4023830" + "c400" + "c4080000000000000009",
     ),
     "tombstone": (
         sign_fact(A, b"web", 1_700_000_000_000).raw[64:],
@@ -95,6 +101,10 @@ PACKETS = {
     "no seat": (Packet((NoSeat(ID),)), "919207c410" + ID_HEX),
     "twin ping": (Packet((TwinPing(7, Process(5, 8), Address("10.0.0.1", 7946)),)), "919608070508c4040a000001cd1f0a"),
     "padding": (Packet((Padding(3),)), "91920cc403000000"),
+    "fact batch": (Packet((FactBatch(7, 0, 2**64 - 1, True),)), "91950d0700cfffffffffffffffffc3"),
+    "fact ack": (Packet((FactAck(7, 0b101),)), "91930e0705"),
+    "fact piece": (Packet((FactPiece(8, 1, 2, b"hi"),)), "91950f080102c4026869"),
+    "fact request": (Packet((FactRequest(5),)), "91921e05"),
     "claim": (Packet((), (Claim(A.accuse(B.id)),)), "91c467" + A.accuse(B.id).raw.hex()),
     "claim with age": (Packet((), (Claim(A.accuse(B.id), 90),)), "9192c467" + A.accuse(B.id).raw.hex() + "5a"),
 }

@@ -53,6 +53,7 @@ class Author:
         tags: dict[str, str] | None = None,
         protocol_range: tuple[int, int, int] = (1, 1, 1),
         capabilities: int = 0,
+        fact_version: int = 0,
         salt: bytes = b"",
     ) -> Record:
         """Sign a record; without `begun` it is the first of its process."""
@@ -71,6 +72,7 @@ class Author:
             display_name=display_name,
             tags=tags or {},
             capabilities=capabilities,
+            fact_version=fact_version,
         )
         statement = decode_statement(self.sign(body, salt) + body)
         assert isinstance(statement, Record)

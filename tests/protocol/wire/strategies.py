@@ -31,6 +31,7 @@ from shoal.protocol.wire.message import (
     SyncSummaries,
     TwinPing,
 )
+from shoal.protocol.wire.relay import FactAck, FactBatch, FactPiece, FactRequest
 from shoal.protocol.wire.statement import Process
 from shoal.protocol.wire.sync import KEY_CHANGES_MAX
 from tests.protocol.wire.sample import (
@@ -64,6 +65,10 @@ FIELDS: dict[type[Message], tuple[st.SearchStrategy[Any], ...]] = {
     ShowKeys: (),
     Padding: (st.integers(0, 32),),
     KeysShown: (key_ids, hashes),
+    FactBatch: (hashes, hashes, hashes, st.booleans()),
+    FactAck: (hashes, hashes),
+    FactPiece: (hashes, st.integers(0, 1), st.integers(2, 5), st.binary(max_size=32)),
+    FactRequest: (hashes,),
 }
 """The values of each message in datagrams."""
 messages: st.SearchStrategy[Message] = st.one_of([st.builds(kind, *fields) for kind, fields in FIELDS.items()])

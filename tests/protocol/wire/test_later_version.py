@@ -63,7 +63,7 @@ def extend(who: Author, statement: Statement, more: list[Any]) -> bytes:
     kind, body = statement.raw[SIGNATURE_SIZE : SIGNATURE_SIZE + 1], statement.raw[SIGNATURE_SIZE + 1 :]
     fields = msgpack.unpackb(body)
     if isinstance(statement, Record):  # later fields follow the optional ones
-        fields[15:] = [statement.capabilities, statement.stop_grace_s]
+        fields[15:] = [statement.capabilities, statement.stop_grace_s, max(0, statement.fact_version - statement.begun)]
     text = kind + pack([*fields, *more])
     return who.sign(text) + text
 

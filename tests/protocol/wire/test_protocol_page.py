@@ -10,7 +10,6 @@ from shoal.protocol.catalog.manifest import Manifest
 from shoal.protocol.security.datagram import DATAGRAM_SIZE_MAX
 from shoal.protocol.security.hello import HELLO_SIZE_MAX
 from shoal.protocol.security.identity import StatementSigner
-from shoal.protocol.swim.gossip.gossiper import FACT_BROADCAST_SIZE_MAX
 from shoal.protocol.swim.members.fact_store import (
     FACTS_MAX,
     FACTS_SIZE_MAX,
@@ -22,6 +21,7 @@ from shoal.protocol.swim.members.view_hash import ViewHash
 from shoal.protocol.wire.fact import FACT_KEY_SIZE_MAX, FACT_SIZE_MAX, Fact, encode_fact, fact_id
 from shoal.protocol.wire.framing import FRAME_SIZE_MAX
 from shoal.protocol.wire.packet import PACKET_ITEM_MAX
+from shoal.protocol.wire.relay import ACK_BITS, PIECE_SIZE, PIECES_MAX
 from shoal.protocol.wire.statement import ARRAY_LENGTH_MAX, RECORD_SIZE_MAX, decode_statement
 from shoal.protocol.wire.stream import STREAM_MESSAGE_SIZE_MAX
 from shoal.protocol.wire.sync import CLAIMS_MAX, CLAIMS_SIZE_MAX, KEY_CHANGES_MAX, SUMMARIES_MAX
@@ -48,7 +48,9 @@ LIMITS = {
     "ARRAY_LENGTH_MAX": ARRAY_LENGTH_MAX,
     "FACT_SIZE_MAX": FACT_SIZE_MAX,
     "FACT_KEY_SIZE_MAX": FACT_KEY_SIZE_MAX,
-    "FACT_BROADCAST_SIZE_MAX": FACT_BROADCAST_SIZE_MAX,
+    "PIECE_SIZE": PIECE_SIZE,
+    "PIECES_MAX": PIECES_MAX,
+    "ACK_BITS": ACK_BITS,
     "FACTS_MAX": FACTS_MAX,
     "FACTS_SIZE_MAX": FACTS_SIZE_MAX,
     "FACTS_TOTAL_MAX": FACTS_TOTAL_MAX,
