@@ -125,7 +125,7 @@ class UserEvents:
         """Send the fired events and this node's new facts that are waiting for a rate limit."""
         engine = self._driver.engine
         has_events = engine.events.writer.queued_size > 0
-        has_facts = not engine.fact_tree.is_idle > 0
+        has_facts = not engine.fact_tree.is_idle
         if has_events or has_facts:
             self._driver.perform(engine.flush_queued(self._driver.now))
 

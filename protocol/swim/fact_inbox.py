@@ -21,6 +21,8 @@ INCOMPLETE_MAX = 1_024
 """Large facts that are being reassembled, up to 4 MB. Beyond this the oldest is dropped, and left to syncs."""
 SERVED_MAX = 4_096
 """Facts that are remembered with the arc that they were passed to, so that a second copy stops here."""
+SERVED_INTERVALS = 3
+"""For how many probe intervals. A later copy comes from a sync, which shows that the first one missed some members."""
 
 
 class FactInbox:
@@ -34,7 +36,8 @@ class FactInbox:
         self._facts = facts
         self._updates = updates
         self._incomplete: OrderedDict[tuple[MemberId, Arc, int], dict[int, bytes]] = OrderedDict()
-        self._served: OrderedDict[tuple[Arc, MemberId, int, bytes], None] = OrderedDict()
+        self._served: OrderedDict[tuple[Arc, MemberId, int, bytes], float] = OrderedDict()
+        self._served_s = SERVED_INTERVALS * context.settings.probe_interval_s
         self._repeats = Budget(context.settings.probe_interval_s * SYNCED_PERIOD, SYNCED_BURST)
         """Limits the known facts that one member can have passed on. New ones are charged to their owner."""
 
@@ -68,7 +71,7 @@ class FactInbox:
             if held is not None and held.raw == fact.raw:
                 if self._repeats.take(now, sender):
                     yield held
-            elif self._facts.allows_relayed(now, fact):
+            elif store.beats(fact) is None and self._facts.allows_relayed(now, fact):
                 self._facts.merge(now, fact, sender, spreads=False)
                 yield fact
 
@@ -80,8 +83,8 @@ class FactInbox:
         unserved = []
         for fact in facts:
             key = (arc, fact.owner, fact.version, fact.key)
-            if key not in self._served:
-                put_bounded(self._served, key, None, SERVED_MAX)
+            if self._served.get(key, now) <= now:
+                put_bounded(self._served, key, now + self._served_s, SERVED_MAX, refresh=True)
                 unserved.append(fact)
         if unserved:
             self._tree.serve(now, arc, unserved)

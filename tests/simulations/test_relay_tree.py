@@ -117,7 +117,8 @@ def test_no_timer_remains_when_changes_stop():
     assert armed.isdisjoint({Timer.FACT_OUTBOX, Timer.FACT_BATCH, Timer.FACT_LINK})
 
 
-def test_a_datacenter_does_not_wait_for_another():
+def test_a_datacenter_does_not_wait_for_another(monkeypatch):
+    monkeypatch.setattr("shoal.protocol.swim.relay.tree.UNRESPONSIVE_MAX", 4)
     fleet = Fleet(24, 0)
     here, there = fleet.nodes[::2], fleet.nodes[1::2]
     for node in there:
@@ -127,6 +128,8 @@ def test_a_datacenter_does_not_wait_for_another():
     fleet.world.network.cut(here, there)
     for fleet.nodes in (here, there):
         assert measure(fleet, partial(briefly, duration_s=1.0)).longest_s <= 0.15
+    fleet.world.crash(fleet.nodes.pop(0), host=True)
+    assert measure(fleet, briefly).longest_s <= 0.5, "failover works while the other datacenter is cut off"
 
 
 def test_an_older_release_gets_every_change_but_no_batch():

@@ -242,6 +242,9 @@ class FactPublisher:
         if fact.key != WATERMARK_KEY or fact.owner == self._context.own_id:
             return False
         facts = self._context.membership.facts
+        held_watermark = facts.get(fact.owner, WATERMARK_KEY)
+        if held_watermark is not None and held_watermark.version >= fact.version:
+            return False
         digest = replace(facts.digest(fact.owner))
         covered = [held for held in facts.of(fact.owner).values() if held.value and held.version <= fact.version]
         for held in covered:

@@ -37,16 +37,16 @@ class Load:
     pieces: list[FactPiece] = field(default_factory=list)
 
 
-def to_parcels(facts: Iterable[Fact]) -> list[Parcel]:
+def to_parcels(facts: Iterable[Fact], whole_size_max: int = PIECE_SIZE) -> list[Parcel]:
     """Wrap facts, and split those that do not fit a datagram."""
     parcels = []
     for fact in facts:
-        count = ceil(len(fact.raw) / PIECE_SIZE)
-        if count == 1:
+        if len(fact.raw) <= whole_size_max:
             claim = Claim(fact)
             parcels.append(Parcel(fact, claim, encoded_claim_size(claim)))
             continue
         id = int.from_bytes(fact.raw[:8])
+        count = ceil(len(fact.raw) / PIECE_SIZE)
         for index in range(count):
             data = fact.raw[index * PIECE_SIZE : (index + 1) * PIECE_SIZE]
             parcels.append(Parcel(fact, FactPiece(id, index, count, data), len(data) + PIECE_OVERHEAD))
@@ -57,10 +57,10 @@ def pop_load(context: Context, now: float, queue: deque[Parcel], capacity: int) 
     """Take one datagram's worth from a queue. Facts that were replaced while they waited are discarded."""
     load = Load()
     owners = {context.own_id}
-    stored = context.membership.facts.get
+    store = context.membership.facts
     while queue:
         fact, content, size = queue[0]
-        if stored(fact.owner, fact.key) is not fact:
+        if store.get(fact.owner, fact.key) is not fact and store.beats(fact) is not None:
             queue.popleft()
             continue
         record = None if fact.owner in owners else _record_if_new(context, now, fact.owner)

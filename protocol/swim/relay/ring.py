@@ -69,10 +69,14 @@ class Ring:
         self._refresh()
         return range(bisect_left(self._sorted, (arc.first,)), bisect_left(self._sorted, (arc.last + 1,)))
 
+    def includes(self, arc: Arc, id: MemberId) -> bool:
+        """Return whether a member is in an arc."""
+        self._refresh()
+        return arc.first <= self._positions.get(id, -1) <= arc.last
+
     def includes_self(self, arc: Arc) -> bool:
         """Return whether this node is in an arc."""
-        self._refresh()
-        return arc.first <= self._positions.get(self._membership.own_id, -1) <= arc.last
+        return self.includes(arc, self._membership.own_id)
 
     def cut(self, arc: Arc) -> list[Arc]:
         """Cut an arc of two or more members into smaller ones. Nodes with the same view make the same cuts."""
@@ -86,16 +90,26 @@ class Ring:
         """Cut an arc into one for each datacenter in it."""
         starts = []
         rest = arc
-        while indexes := self.indexes(rest):
-            position = self._sorted[indexes[0]][0]
-            starts.append(position - position % _DATACENTER_SPAN)
-            rest = Arc(starts[-1] + _DATACENTER_SPAN, arc.last)
+        while self.indexes(rest):
+            datacenter = self.datacenter_of(rest)
+            starts.append(datacenter.first)
+            rest = Arc(datacenter.last + 1, arc.last)
         return _cut_at(arc, starts[1:])
 
-    def after(self, arc: Arc) -> Iterator[MemberId]:
-        """Yield the members outside an arc, starting with the one that follows it."""
+    def datacenter_of(self, arc: Arc) -> Arc:
+        """Return the whole datacenter of an arc's first member."""
+        indexes = self.indexes(arc)
+        position = self._sorted[indexes[0]][0] if indexes else arc.first
+        first = position - position % _DATACENTER_SPAN
+        return Arc(first, first + _DATACENTER_SPAN - 1)
+
+    def neighbors(self, arc: Arc) -> Iterator[MemberId]:
+        """Yield the members outside an arc, starting with those that follow it in its datacenter."""
         inside = self.indexes(arc)
-        return map(self.__getitem__, chain(range(inside.stop, len(self._sorted)), range(inside.start)))
+        home = self.indexes(self.datacenter_of(arc))
+        near = chain(range(inside.stop, home.stop), range(home.start, inside.start))
+        far = chain(range(max(inside.stop, home.stop), len(self._sorted)), range(home.start))
+        return map(self.__getitem__, chain(near, far))
 
     def _refresh(self) -> None:
         membership = self._membership

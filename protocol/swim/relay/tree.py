@@ -36,7 +36,7 @@ BATCHES_BURST = 4
 COLLECTED_MAX = 1_024
 """It stops collecting at this many facts."""
 UNRESPONSIVE_MAX = 32
-"""If this many members do not respond, the fault is probably this node's, and it stops trying further ones."""
+"""If this many members of a datacenter do not respond, this node is probably cut off from it, and tries no others."""
 GIVE_UP_INTERVALS = 30
 """Probe intervals after which the queue of a live but silent member is left to syncs."""
 
@@ -111,11 +111,19 @@ class FactTree:
 
     def flush(self, now: float) -> None:
         """Send whatever waits, because this node is about to stop."""
-        if not self._context.silent:
-            self.send_outbox(now)
-            self.send_collected(now)
-            for link in self.links.values():
-                link.flush(now)
+        context = self._context
+        if context.silent:
+            return
+        self.send_outbox(now)
+        self.send_collected(now)
+        # There is no time left to prove an address, but any member can serve any arc.
+        proven = filter(self._gossip.is_proven, context.membership.live_ids())
+        proxy = next(filter(self._can_stand_in, proven), None)
+        for peer, link in list(self.links.items()):
+            if proxy is not None and not self._gossip.is_proven(peer):
+                for lane, facts in link.pop_for_failover().items():
+                    self._send(now, proxy, Lane(lane.arc, Role.RELAY), to_parcels(facts))
+            link.flush(now)
 
     # --- as the head of an arc ------------------------------------------------------------------
 
@@ -130,7 +138,7 @@ class FactTree:
                 self._cut(now, part, to_parcels(facts))
 
     def acknowledge(self, now: float, sender: MemberId) -> None:
-        """Send an ack once everything has been passed on, so that the sender takes over if this node dies first."""
+        """Send an ack once nothing is being collected, so that the sender takes over if this node dies meanwhile."""
         if self._collected:
             self._owed_acks[sender] = None
         elif (ack := self.receipts.pop_ack(sender)) is not None:
@@ -187,7 +195,7 @@ class FactTree:
                 self._detour(now, arc, parcels)
         elif len(indexes) == 1:
             self._hand_to_leaf(now, heads[0], Lane(arc, leaf_role), parcels)
-        elif head is not None or self._is_cut_off:
+        elif head is not None or self._is_cut_off(arc):
             self._send(now, head or heads[0], Lane(arc, Role.RELAY), parcels)
         else:
             self._cut(now, arc, parcels)
@@ -203,10 +211,10 @@ class FactTree:
 
     def _detour(self, now: float, arc: Arc, parcels: list[Parcel]) -> None:
         """Ask a member outside an arc to serve it."""
-        if self._is_cut_off:
+        if self._is_cut_off(arc):
             return
-        for id in islice(self.ring.after(arc), FANOUT):
-            if id != self._context.own_id and self._can_relay(id) and self._is_fit(id):
+        for id in islice(self.ring.neighbors(arc), FANOUT):
+            if self._can_stand_in(id):
                 self._send(now, id, Lane(arc, Role.RELAY), parcels)
                 return
 
@@ -216,6 +224,9 @@ class FactTree:
         for order in (indexes, indexes[::-1]):
             heads += islice(filter(self._can_relay, map(self.ring.__getitem__, order)), 1)
         return heads
+
+    def _can_stand_in(self, id: MemberId) -> bool:
+        return id != self._context.own_id and self._can_relay(id) and self._is_fit(id)
 
     def _can_relay(self, id: MemberId) -> bool:
         return self._context.is_capable(id, RELAYS_FACTS)
@@ -237,9 +248,9 @@ class FactTree:
     def _is_recent(self, now: float, at: float) -> bool:
         return now - at < NEWCOMER_INTERVALS * self._context.settings.probe_interval_s
 
-    @property
-    def _is_cut_off(self) -> bool:
-        return len(self._unresponsive) >= UNRESPONSIVE_MAX
+    def _is_cut_off(self, arc: Arc) -> bool:
+        datacenter = self.ring.datacenter_of(arc)
+        return sum(self.ring.includes(datacenter, id) for id in self._unresponsive) >= UNRESPONSIVE_MAX
 
     # --- links ----------------------------------------------------------------------------------
 
@@ -280,16 +291,15 @@ class FactTree:
         link.handle_timer(now)
         if link.is_unresponsive:
             self._unresponsive.add(peer)
-            if not self._is_cut_off:
-                self._fail_over(now, link)
+            self._fail_over(now, link)
 
     def forget(self, now: float, id: MemberId) -> None:
         """Drop the link to a member, and let others serve its arcs."""
-        link = self.links.pop(id, None)
-        if link is not None:
+        if id in self.links:
+            self._fail_over(now, self.links[id])
+            del self.links[id]
             self._context.timers.disarm(Timer.FACT_LINK, id)
             self._unresponsive.discard(id)
-            self._fail_over(now, link)
 
     def _fail_over(self, now: float, link: Link) -> None:
         for lane, facts in link.pop_for_failover().items():

@@ -97,7 +97,8 @@ class AntiEntropy:
 
     def _record_agreement(self, now: float) -> None:
         self._agreed_at = now
-        self._differs_since = inf
+        if self._differs_since != inf and not self._context.membership.facts.has_gap():  # the peer may share a gap
+            self._differs_since = inf
         if now - self._disagreed_at >= AGREED_INTERVALS * self._context.settings.probe_interval_s:
             self._waits_since = inf
 
