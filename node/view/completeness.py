@@ -11,6 +11,7 @@ from typing import Final
 
 import trio
 
+from shoal.protocol.wire.statement import RELAYS_FACTS
 from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.view.fact_count import Doubt, FactCounts, counts_facts, is_recount
 from shoal.node.view.member_list import MemberList
@@ -84,7 +85,7 @@ class Completeness:
         driver.subscribe(self._on_join_ended, JoinEnded)
         driver.subscribe(self._on_fact, FactMerged)
         driver.subscribe(lambda effect: self._await_facts(effect.owner), FactsTruncated)
-        driver.subscribe(lambda _: self._counts.recount(), Refuted)
+        driver.subscribe(self._on_refuted, Refuted)
         driver.subscribe(self._on_revocation, RevocationMerged)
 
     @property
@@ -214,6 +215,13 @@ class Completeness:
         if effect.revocation.revoked:
             self.dismiss(effect.revocation.subject)
 
+    def _on_refuted(self, _: Refuted) -> None:
+        if self._lists_older_release():  # the others read the fact version in the new record
+            self._counts.recount()
+
+    def _lists_older_release(self) -> bool:
+        return any(not member.record.capabilities & RELAYS_FACTS for member in self._membership)
+
     def _on_fact(self, effect: FactMerged) -> None:
         if self._counts.handle_fact(effect):
             self._arm()
@@ -289,7 +297,7 @@ class Completeness:
         return None if stays_lost else Input.ENDED
 
     def _has_missed_facts(self, member: Member) -> bool:
-        """Return whether gossip may not bring a member's facts. It spreads them only when the member joins."""
+        """Return whether the tree may not bring a member's facts. It spreads them only when the member joins."""
         if self.view is not View.COMPLETE or self._driver.engine.streams.is_joining:
             return True
         if self._counts.is_behind(member):
@@ -304,7 +312,7 @@ class Completeness:
     # --- syncs ----------------------------------------------------------------------------------
 
     def _on_dial(self, effect: Dial) -> None:
-        if effect.purpose is Purpose.SYNC:  # the engine has stopped waiting for gossip
+        if effect.purpose is Purpose.SYNC:  # the engine has stopped waiting for the relay tree
             self._count_arrivals()
 
     def _on_join_ended(self, effect: JoinEnded) -> None:
@@ -414,7 +422,17 @@ class Completeness:
             return Doubt.AWAITING
         if self._peers.doubts_own_loss:
             return Doubt.LARGE_LOSS
-        return Doubt.AWAITING if self._peers.doubted_count else Doubt.NONE
+        return Doubt.AWAITING if self._peers.doubted_count and self._does_wait_concern_peers() else Doubt.NONE
+
+    def _does_wait_concern_peers(self) -> bool:
+        """Return whether peers must be told that this node's view is incomplete.
+
+        They rely on its member list, but check facts against each owner's digest. When a host returns, every node
+        awaits its facts, and saying so would make each node verify two facts from every other.
+        """
+        if self._peers.first_sync is not FirstSync.DONE or self._peers.doubts_loss:
+            return True
+        return not all(map(self._membership.is_live, self.missing())) or self._lists_older_release()
 
     def _arm(self) -> None:
         view_deadline = self._peers.next_deadline(self._driver.now)

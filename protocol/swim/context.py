@@ -129,6 +129,11 @@ class Context:
         self._last_stream = 0
         self._outbox: list[Effect] = []
 
+    @property
+    def slowdown(self) -> float:
+        """The factor by which work that can wait is delayed. It is 1 unless this node's host is saturated."""
+        return self.awareness.scale(1.0) if self.awareness.floor else 1.0
+
     def agreeing_count(self) -> int:
         """Count the live members, including this node, that are not known to have a different view hash."""
         others = (self.times.find(id) for id in self.membership.live_ids())

@@ -30,10 +30,6 @@ repairs."""
 FACTS_SYNC_PAUSE_S = 3.0
 """While facts are being spread, how long every ack must have shown a different view. A fact in flight causes a brief
 difference, and a lost one a lasting difference. The wait is longer after an expensive sync."""
-LATENESS_STEP_S = 0.02
-"""Each such step in the average lateness of timers adds one multiple to the waits for facts in flight."""
-SLOWDOWN_MAX = 8.0
-"""The largest multiple."""
 SETTLED_MAX = 256
 """Pairs of view hashes remembered as irreconcilable."""
 AGREED_SKIPS_MAX = 9
@@ -132,20 +128,15 @@ class AntiEntropy:
             return True
         # A member that has restarted sends its facts through the tree, and its record may arrive first.
         since = peers.awaited_since
-        return now - since >= MISMATCH_QUIET_S * self._slowdown and self._has_waited_for_tree(now, since)
+        return now - since >= MISMATCH_QUIET_S * self._context.slowdown and self._has_waited_for_tree(now, since)
 
     def _has_waited_for_tree(self, now: float, since: float) -> bool:
         """Return whether no facts are in flight, or a difference has lasted too long to be explained by them."""
-        if now - self._context.facts_moved_at >= MISMATCH_QUIET_S * self._slowdown:
+        if now - self._context.facts_moved_at >= MISMATCH_QUIET_S * self._context.slowdown:
             return True
         pause_s = self._context.awareness.scale(FACTS_SYNC_PAUSE_S)
         backoff_s = max(pause_s, BACKOFF_FACTOR * self._syncs.limiter.last_took_s)
-        return now - since >= max(FACTS_SYNC_PAUSE_S * self._slowdown, min(backoff_s, UNQUIET_LONGEST_S))
-
-    @property
-    def _slowdown(self) -> float:
-        """How much longer facts may be in flight, because this host is overloaded."""
-        return min(1.0 + self._context.late_s // LATENESS_STEP_S, SLOWDOWN_MAX)
+        return now - since >= max(FACTS_SYNC_PAUSE_S * self._context.slowdown, min(backoff_s, UNQUIET_LONGEST_S))
 
     def _is_useless(self, now: float, peer: MemberId, pair: Pair) -> bool:
         """Return whether these views are irreconcilable or the peer is in backoff, unless facts are missing."""

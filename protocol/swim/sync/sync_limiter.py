@@ -14,7 +14,7 @@ from shoal.protocol.swim.sync.reasons import POLICIES, Policy, Pool, SyncReason
 from shoal.protocol.ulid import MemberId
 
 SYNC_PAUSE_S = 1.0
-"""Minimum time between the starts of two syncs of one pool."""
+"""Minimum time between the starts of two syncs of one pool. It is longer on a saturated host."""
 SYNCS_MAX = 3
 """Concurrent syncs per pool, each with a different peer, so that one unresponsive peer cannot block repairs."""
 SYNC_LONGEST_S = 30.0
@@ -77,7 +77,8 @@ class SyncLimiter:
             return True
         if self.load.is_running(now):
             return False
-        if now - self.began_at[policy.pool] < SYNC_PAUSE_S and self._context.membership.live_count > 1:
+        pause_s = SYNC_PAUSE_S * self._context.slowdown
+        if now - self.began_at[policy.pool] < pause_s and self._context.membership.live_count > 1:
             return False  # a node that is alone is exempt, so it can try its contacts quickly
         count = sum(now - sync.began_at < SYNC_LONGEST_S for sync in running)
         return count < SYNCS_MAX - 1 or (count < SYNCS_MAX and self._may_use_last_slot(now, peer))

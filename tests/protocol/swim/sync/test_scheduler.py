@@ -80,8 +80,16 @@ def test_awaited_facts_are_left_to_the_tree_for_a_bounded_time(facts_move_until,
     assert first_sync_at(engine, facts_move_until) == expected
 
 
-@pytest.mark.parametrize(("late_s", "expected"), [(0.001, 3.0), (0.05, 9.0), (5.0, 24.0)])
-def test_overloaded_host_waits_longer_for_facts_in_flight(late_s, expected):
+@pytest.mark.parametrize(("load", "expected"), [(0, 3.0), (2, 9.0), (99, 24.0)])
+def test_overloaded_host_waits_longer_for_facts_in_flight(load, expected):
     engine = quiet_pair()
-    engine.context.late_s = late_s
+    engine.context.awareness.set_floor(load)
     assert first_sync_at(engine, 99.0) == expected
+
+
+def test_overloaded_host_starts_fewer_syncs():
+    engine, ids = with_peers(4)
+    engine.context.awareness.set_floor(2)
+    for second, id in enumerate(ids):
+        engine.syncs.request(second, id, SyncReason.RECONNECTED)
+    assert [dial.to for dial in dials(engine)] == [ids[0], ids[3]]
