@@ -46,8 +46,26 @@ class Answers:
         has_excuse = answer.is_partial and self._truth.catalog_limit is not None
         if (dropped := (before - listed) & registered.keys()) and not has_excuse:
             yield "catalog/dropped", f"{show(dropped)} is no longer listed, although {owner.name} is live and has it"
+        if not has_excuse:
+            yield from self._deploy_never_empties(before)
         if self._absence is not None:
             yield from self._returning_member_is_current(answer, *self._absence)
+
+    def _deploy_never_empties(self, before: frozenset[Instance]) -> Breaches:
+        owner = self._owner
+        removed = (before - self._listed) & owner.removed_at.keys()
+        if not self._listed and removed - owner.undeployed:
+            yield "deploy/emptied", f"nothing follows {show(removed)}, although {owner.name} always had an instance"
+        if early := list(filter(self._lacks_successor, removed)):
+            yield "deploy/order", f"{show(early)} of {owner.name} is gone before its replacement is listed"
+
+    def _lacks_successor(self, instance: Instance) -> bool:
+        """An answer may skip releases, including a last one that was removed without a replacement."""
+        while instance in self._owner.successors:
+            instance = self._owner.successors[instance]
+            if instance in self._listed:
+                return False
+        return instance not in self._owner.removed_at
 
     def _returning_member_is_current(self, answer: Answer, status: str, absent_at: float) -> Breaches:
         owner = self._owner

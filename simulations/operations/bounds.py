@@ -39,6 +39,8 @@ LATE = 5
 """By how much a timer may seem late."""
 SPREAD = 5
 """For gossip to reach everyone."""
+DELIVERY = 1.5
+"""For a change or a whole deploy to reach a node that was up to date, despite packet loss and dead relays."""
 RECOVERY = 20
 """For two members with a working link to find each other and sync."""
 SLOW_RECOVERY = 150

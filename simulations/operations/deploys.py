@@ -28,7 +28,7 @@ class Deploys:
         self._broken: dict[Member, str] = {}
         """The ID of each member's extra instance, whose check never passes."""
 
-    async def deploy(self, member: Member, size: int, *, reuses_ids: bool) -> None:
+    async def deploy(self, member: Member, size: int, *, reuses_ids: bool, is_large: bool = False) -> None:
         """Replace the instances one by one: register a new one, and then deregister an old one."""
         if member.state is not State.RUNNING:
             return
@@ -38,13 +38,17 @@ class Deploys:
         prefix = self._prefixes[member]
         new_ids = [f"{prefix}-{number}" for number in range(size)]
         old_ids = [one.id for one in member.instances[DEPLOYED_SERVICE] if one.id not in new_ids]
+        if not size:
+            member.undeployed.update(member.removed_at, member.instances[DEPLOYED_SERVICE])
         if member in self._broken:
             await self._deregister(member, self._broken.pop(member))
+        tag_counts = iter(LARGE_TAG_COUNTS if is_large else ())
         for new_id, old_id in zip_longest(new_ids, old_ids):
-            if new_id:
-                await self._register(member, Instance(new_id, release), [])
+            successor = Instance(new_id, release) if new_id else None
+            if successor:
+                await self._register(member, successor, next(tag_counts, 0))
             if old_id:
-                await self._deregister(member, old_id)
+                await self._deregister(member, old_id, successor)
         if size:
             self._broken[member] = id = f"{prefix}-broken"
             body = {"name": DEPLOYED_SERVICE, "id": id, "port": release, "checks": [{"ttl": CHECK_TTL}]}
@@ -56,20 +60,22 @@ class Deploys:
             return
         release = next(self._releases)
         for instance, tag_count in zip(sorted(member.instances[DEPLOYED_SERVICE]), LARGE_TAG_COUNTS, strict=False):
-            tags = [f"{release}-{number}".ljust(TAG_LENGTH, "x") for number in range(tag_count)]
-            await self._register(member, Instance(instance.id, release), tags)
+            await self._register(member, Instance(instance.id, release), tag_count)
 
-    async def _register(self, member: Member, instance: Instance, tags: list[str]) -> None:
-        self._record_removal(member, instance.id)
+    async def _register(self, member: Member, instance: Instance, tag_count: int) -> None:
+        tags = [f"{instance.port}-{number}".ljust(TAG_LENGTH, "x") for number in range(tag_count)]
+        self._record_removal(member, instance.id, instance)
         member.instances[DEPLOYED_SERVICE][instance] = self._truth.now
         await self._write(member, "PUT", REGISTRATIONS, {"name": DEPLOYED_SERVICE, "tags": tags, **instance._asdict()})
 
-    async def _deregister(self, member: Member, id: str) -> None:
-        self._record_removal(member, id)
+    async def _deregister(self, member: Member, id: str, successor: Instance | None = None) -> None:
+        self._record_removal(member, id, successor)
         await self._write(member, "DELETE", f"{REGISTRATIONS}/{id}", None)
 
-    def _record_removal(self, member: Member, id: str) -> None:
+    def _record_removal(self, member: Member, id: str, successor: Instance | None) -> None:
         registered = member.instances[DEPLOYED_SERVICE]
         for instance in [one for one in registered if one.id == id]:
             del registered[instance]
             member.removed_at[instance] = self._truth.now
+            if successor:
+                member.successors[instance] = successor

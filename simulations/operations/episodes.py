@@ -7,7 +7,7 @@ from dataclasses import replace
 from random import Random
 
 from shoal.simulations.operations import bounds
-from shoal.simulations.operations.history import NODES_MAX, History, Operation, Step
+from shoal.simulations.operations.history import GENERATED_NODES_MAX, History, Operation, Step
 
 SIZES = (2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 6)
 EPISODE_COUNTS = (2, 3)
@@ -18,6 +18,7 @@ LOSS_PERCENTS = (2, 5, 10)
 LIMITED_SHARE = 0.35
 CROWDING_SIZE = 24
 """With this many instances, a departed member and its replacement do not both fit in a limited catalog."""
+LARGE_SHARE = 0.5
 ROTATING_SHARE = 0.2
 NEWCOMER_S = 65
 """Members ignore the key changes of a node that joined less than a minute ago."""
@@ -49,6 +50,8 @@ def add_episodes(history: History, rng: Random) -> History:
         if script.deploy_size >= CROWDING_SIZE:
             script.autoscaling()
         limit = script.peak_entries
+    else:  # a limit leaves no space for the large values of two releases
+        script.enlarge_deploys()
     return replace(history, steps=tuple(script.steps), catalog_limit=limit)
 
 
@@ -112,7 +115,7 @@ class _Script:
 
     def autoscaling(self) -> None:
         """Replace a machine and its instances with new ones."""
-        if self._created == NODES_MAX:
+        if self._created == GENERATED_NODES_MAX:
             return
         name = self.choose_owners()[0]
         self._add(self._rng.choice((Operation.LEAVE, Operation.SCALE_DOWN, Operation.LOSE)), name)
@@ -132,7 +135,7 @@ class _Script:
         self.deploy(Operation.DEPLOY, [issuer])
         self._add(Operation.START, other)
         self.wait({(3, 6): 1})
-        if self._created < NODES_MAX:
+        if self._created < GENERATED_NODES_MAX:
             self._add(Operation.START, self._add_machine(Operation.TRY_OLD_KEY))
 
     # --- steps ----------------------------------------------------------------------------------
@@ -154,6 +157,12 @@ class _Script:
         size = 0 if operation is Operation.UNDEPLOY else self.deploy_size
         self._sizes |= dict.fromkeys(owners, size)
         self._add(operation, *sorted(owners), amount=size)
+
+    def enlarge_deploys(self) -> None:
+        """Give some of the deploys so far large values."""
+        for index, step in enumerate(self.steps):
+            if step.operation is Operation.DEPLOY and self._rng.random() < LARGE_SHARE:
+                self.steps[index] = replace(step, operation=Operation.DEPLOY_LARGE)
 
     def wait(self, waits: Waits) -> None:
         [(least, most)] = self._rng.choices(list(waits), list(waits.values()))

@@ -6,7 +6,15 @@ from random import Random
 
 from shoal.simulations.operations.bounds import PROFILES, REAP, RECOVERY
 from shoal.simulations.operations.episodes import add_episodes
-from shoal.simulations.operations.history import EPISODE_OPERATIONS, NAMELESS, NODES_MAX, History, Operation, Step
+from shoal.simulations.operations.history import (
+    EPISODE_OPERATIONS,
+    GENERATED_NODES_MAX,
+    NAMELESS,
+    NODES_MAX,
+    History,
+    Operation,
+    Step,
+)
 from shoal.simulations.shrink import SHORTEST_S, without_parts
 
 RANDOM_WALK_EVERY = 4
@@ -143,7 +151,7 @@ class _Sketch:
         if operation in (*_ENDINGS, *_NETWORK_FAULTS, Operation.PAUSE):
             return len(self._running) > 1
         if operation is Operation.ADD:
-            return self._count < NODES_MAX
+            return self._count < GENERATED_NODES_MAX
         if operation is Operation.FORCE_LEAVE:
             return len(self._running) < self._count or bool(self._faulty)
         return operation not in (Operation.WAIT, *EPISODE_OPERATIONS) and bool(self._targets(operation))

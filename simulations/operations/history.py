@@ -23,11 +23,14 @@ from typing import Any, Self
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.operations.bounds import PROFILES, REAP, Timeouts
 
-NODES_MAX = 8
+NODES_MAX = 18
+GENERATED_NODES_MAX = 8
+"""Random histories stay small, because the CPU time of a sample grows with the square of the size."""
 WAIT_MAX_S = 86_400
 TIMEOUT_MAX_S = 600
 CATALOG_LIMIT_MAX = 9_999
 SHARED_SEED_COUNT = 3
+_NAMES = frozenset(f"n{number + 1}" for number in range(NODES_MAX))
 _SWITCHES = {
     "seeded": "is_seeded",
     "shared-seeds": "shares_seeds",
@@ -68,6 +71,7 @@ class Operation(StrEnum):
     PASS_CHECK = "pass-check"
     TAG = "tag"
     DEPLOY = "deploy"
+    DEPLOY_LARGE = "deploy-large"
     REDEPLOY = "redeploy"
     UNDEPLOY = "undeploy"
     ENLARGE = "enlarge"
@@ -78,7 +82,7 @@ class Operation(StrEnum):
 
 
 NAMELESS = (Operation.ADD, Operation.COLD_START, Operation.DROP, Operation.TRY_OLD_KEY, Operation.WAIT)
-AMOUNTS_MAX = {Operation.DEPLOY: 200, Operation.REDEPLOY: 200, Operation.DROP: 10}
+AMOUNTS_MAX = {Operation.DEPLOY: 200, Operation.DEPLOY_LARGE: 200, Operation.REDEPLOY: 200, Operation.DROP: 10}
 """Instances on each machine, or percent of all packets. With more loss, false verdicts would be legitimate."""
 EPISODE_OPERATIONS = (*AMOUNTS_MAX, Operation.UNDEPLOY, Operation.ENLARGE, Operation.ROTATE_KEY, Operation.TRY_OLD_KEY)
 """Only episodes generate these, and only the simulation runs them."""
@@ -117,7 +121,7 @@ class Step:
         if operation in NAMELESS and names:
             raise InvalidRequest(f"{operation} takes no machines")
         lacks_names = not names and operation not in (*NAMELESS, Operation.HEAL)
-        if lacks_names or not all(re.fullmatch(f"n[1-{NODES_MAX}]", name) for name in names):
+        if lacks_names or not _NAMES.issuperset(names):
             example = cls(operation, ("n1", "n2"), amount=amount)
             raise InvalidRequest(f"{operation} takes machines from n1 to n{NODES_MAX}, as in `{example}`")
         if operation is Operation.CUT and not set(names[1:]) - {names[0]}:
@@ -174,8 +178,8 @@ class History:
     def parse(cls, text: str) -> Self:
         """Read a history. Raises `InvalidRequest` if it is malformed."""
         head, *steps = text.split(";")
-        found = re.fullmatch(rf"({'|'.join(PROFILES)}) +([1-{NODES_MAX}])( .*)?", head.strip())
-        if found is None:
+        found = re.fullmatch(rf"({'|'.join(PROFILES)}) +([1-9]\d?)( .*)?", head.strip())
+        if found is None or int(found[2]) > NODES_MAX:
             raise InvalidRequest(f"a history begins with a profile and 1 to {NODES_MAX} nodes, as in `lan 3; crash n2`")
         options = dict(map(_parse_option, (found[3] or "").split()))
         if len(options.keys() & {"is_seeded", "shares_seeds", "has_first_seed"}) > 1:

@@ -23,5 +23,15 @@ _TEXTS = {
     "restart-within-host-timeout": "lan 3 host-timeout=60; split n3; wait 15; restart n2; wait 15; heal",
     "crash-behind-sidecar": "lan 3 host-timeout=30 restart-grace=30; sidecar n3; crash n3; wait 25; start n3",
     "two-of-eight-cut-off": "lan 8; split n1 n2",
+    "deploys-behind-faults": (
+        "lan 3; deploy 1 n1 n2; wait 1; drop 10; deploy-large 1 n1 n2; wait 2; deploy-large 2 n1 n2; wait 2; heal; "
+        "split n3; deploy-large 2 n1; wait 3; heal; deploy 1 n1; wait 3; "
+        "block-udp n3; deploy-large 6 n2; wait 4; heal; stop n3; deploy 6 n2; start n3; deploy-large 2 n2"
+    ),
+    "deploys-through-relays": (
+        "lan 12; deploy 1 n1 n6 n12; wait 1; drop 10; deploy-large 1 n1 n6 n12; wait 2; deploy-large 2 n6; wait 2; "
+        "heal; split n3 n4; deploy-large 1 n1; wait 2; heal; deploy 1 n1; wait 2; "
+        "stop n5; deploy 2 n6; start n5; deploy-large 2 n6; lose n2 n9; deploy-large 1 n12"
+    ),
 }
 NAMED = {name: History.parse(text) for name, text in _TEXTS.items()}

@@ -14,6 +14,7 @@ A violation is named after its promise, and the way in which that was broken:
     changes      A change to a service, a check or a tag reaches everyone.
     left         Exactly the members that left, or were forced to, are listed as left.
     catalog      No live instance gives way to deleted ones or to departed members, and nothing deleted comes back.
+    deploy       A deploy never empties a service: an instance stays listed until its replacement is.
     rejected     A new node that its seeds reject starts no cluster, but serves its own services.
     rejoin       A node that left and is started again doubts until it has rejoined, or for 45 probe intervals.
     returning    A returning member's instances count only once they are current.
@@ -251,7 +252,7 @@ class Oracle:
             return
         for member in (node.member, *node.run.live_since):
             own_deadline = member.started_at + bounds.RESTARTED_NODE_S
-            deadline = own_deadline if member is node.member else self._must_know_by(node, member)
+            deadline = own_deadline if member is node.member else self._must_have_change_by(node, member)
             if (stale := _find_stale_instances(view, member)) and self._is_overdue(deadline):
                 yield "changes/deploy", f"{stale}; {member.name} last started or changed at {member.changed_at:.1f} s"
 
@@ -280,6 +281,16 @@ class Oracle:
         if (deadline := node.run.must_know.get(member)) is None:
             return inf
         return max(deadline.at, member.changed_at + deadline.bound_s)
+
+    def _must_have_change_by(self, node: Observer, member: Member) -> float:
+        run = node.run
+        recovered_at = self._must_know_by(node, member)
+        if member not in run.up_to_date or member not in node.paths.by_gossip:
+            return recovered_at
+        # The other members may not know yet that one of the two has joined or returned.
+        met_at = max(run.live_since[member], run.reachable_since.get(member, -inf))
+        sent_at = max(member.changed_at, self._after(met_at, bounds.SPREAD))
+        return min(recovered_at, self._after(sent_at, bounds.DELIVERY))
 
     def _must_fail_by(self, node: Observer, member: Member) -> float:
         if (deadline := node.run.must_fail.get(member)) is None:
@@ -335,14 +346,11 @@ class Oracle:
             return
         for member in (node.member, *(one for one in run.live_since if one in node.paths.connected)):
             if not (stale := _find_stale(view, member)):
-                run.up_to_date.add(member)
+                if not _find_stale_instances(view, member):
+                    run.up_to_date.add(member)
                 continue
-            deadline = self._must_know_by(node, member)
-            is_gossiped = member in run.up_to_date and member in node.paths.by_gossip
-            if member is node.member:
-                deadline = member.changed_at + bounds.RESTARTED_NODE_S
-            elif is_gossiped:
-                deadline = min(deadline, self._after(member.changed_at, 2 * bounds.SPREAD))
+            own_deadline = member.changed_at + bounds.RESTARTED_NODE_S
+            deadline = own_deadline if member is node.member else self._must_have_change_by(node, member)
             if self._is_overdue(deadline):
                 yield "changes/stale", f"{stale}; {member.name} last started or changed at {member.changed_at:.1f} s"
 

@@ -255,6 +255,7 @@ class Runner:
             Operation.PASS_CHECK: (partial(self._set_check, status="passing"),),
             Operation.TAG: (self._tag,),
             Operation.DEPLOY: (partial(self._deploys.deploy, size=step.amount, reuses_ids=False),),
+            Operation.DEPLOY_LARGE: (partial(self._deploys.deploy, size=step.amount, reuses_ids=False, is_large=True),),
             Operation.REDEPLOY: (partial(self._deploys.deploy, size=step.amount, reuses_ids=True),),
             Operation.UNDEPLOY: (partial(self._deploys.deploy, size=0, reuses_ids=True),),
             Operation.ENLARGE: (self._deploys.enlarge,),

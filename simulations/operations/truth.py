@@ -53,6 +53,10 @@ class Member:
     """Its passing instances of each watched service, and when they were registered."""
     removed_at: dict[Instance, float] = field(default_factory=dict)
     """When each of its former instances was deregistered or replaced."""
+    successors: dict[Instance, Instance] = field(default_factory=dict)
+    """The instance that was registered to take over from each former one, before that was removed."""
+    undeployed: set[Instance] = field(default_factory=set)
+    """The instances from before the last time that it had none of `DEPLOYED_SERVICE`."""
 
     @property
     def service(self) -> str:

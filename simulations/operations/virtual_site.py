@@ -55,7 +55,7 @@ class VirtualSite:
     def create(self) -> Machine:
         machine = self._cluster.create(key_file=self._key_files[-1])
         if self._is_skewed:
-            machine.clock_offset_s = CLOCK_OFFSETS_S[len(self._cluster.machines) - 1]
+            machine.clock_offset_s = CLOCK_OFFSETS_S[(len(self._cluster.machines) - 1) % len(CLOCK_OFFSETS_S)]
         return machine
 
     def apply_links(self) -> None:

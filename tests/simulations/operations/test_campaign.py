@@ -2,6 +2,7 @@
 
 import pytest
 
+from shoal.protocol.swim.relay.ring import FANOUT
 from shoal.simulations.operations.generate import generate
 from shoal.simulations.operations.history import EPISODE_OPERATIONS, Operation
 from shoal.simulations.operations.named import NAMED
@@ -10,8 +11,16 @@ from shoal.simulations.operations.trial import HistoryTrial
 CI_SEEDS = (1, 2, 3, 4, 5, 13, 19)
 
 
-@pytest.mark.smoke
-@pytest.mark.parametrize("name", NAMED)
+def with_mark(name):
+    has_deploys = any(step.operation is Operation.DEPLOY for step in NAMED[name].steps)
+    return pytest.param(name, marks=pytest.mark.slow if has_deploys else pytest.mark.smoke)
+
+
+def test_a_named_history_is_large_enough_for_relays():
+    assert NAMED["deploys-through-relays"].nodes > FANOUT + 1
+
+
+@pytest.mark.parametrize("name", [with_mark(name) for name in NAMED])
 def test_named_history(name):
     assert not HistoryTrial.of(1, NAMED[name]).run().violations
 

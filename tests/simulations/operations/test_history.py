@@ -29,6 +29,12 @@ def test_a_hundred_seeds_cover_long_uptimes_and_nights_without_any_node():
     assert {step.seconds for history in HISTORIES for step in history.steps} >= {LONG_UPTIME_S, NIGHT_S}
 
 
+def test_written_history_may_have_up_to_eighteen_nodes():
+    assert str(History.parse("lan 18; stop n10 n18")) == "lan 18; stop n10 n18"
+    with pytest.raises(InvalidRequest):
+        History.parse("lan 19")
+
+
 def test_options_become_settings():
     history = History.parse("wan 3 restart-grace=45 skewed seeded")
     assert history.settings == {"reap_after": 300, "restart_grace": 45}
@@ -66,7 +72,8 @@ def test_generated_and_shrunk_histories_can_be_replayed_from_their_text():
         "wait -1",
         "wait nan",
         "stop",
-        "stop n9",
+        "stop n19",
+        "stop n01",
         "add n2",
         "cut n1 n1",
         "deploy n1",

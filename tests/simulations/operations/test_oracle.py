@@ -13,19 +13,20 @@ from shoal.embedding.ring import Ring
 from shoal.embedding.trio_node import Node
 from shoal.node.services.listings import Listings
 from shoal.node.services.node_list import NodeList
+from shoal.node.services.ordered_facts import OrderedFacts
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.planned_restart import PlannedRestarts
 from shoal.protocol.swim.detector.suspicion import Suspicion
 from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
-from shoal.protocol.swim.gossip.direct_facts import DirectFacts
-from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.reaper import Reaper
+from shoal.protocol.swim.relay.tree import FactTree
 from shoal.simulations.cli.root import simulations
 from shoal.simulations.operations import oracle
 from shoal.simulations.operations.front_ends import HttpReply
 from shoal.simulations.operations.history import History
 from shoal.simulations.operations.machine import Machine
+from shoal.simulations.operations.named import NAMED
 from shoal.simulations.operations.trial import HistoryTrial
 from shoal.simulations.operations.virtual_site import VirtualSite
 
@@ -65,9 +66,12 @@ def raised_timeouts_are_ignored(patch):
     patch(Suspicion, "timeout_s", property(lambda self: self.shortest_s))
 
 
-def facts_are_not_gossiped(patch):
-    patch(Gossiper, "broadcast_fact", do_nothing)
-    patch(DirectFacts, "offer", do_nothing)
+def facts_are_left_to_syncs(patch):
+    patch(FactTree, "submit", do_nothing)
+
+
+def changes_are_shown_as_they_arrive(patch):
+    patch(OrderedFacts, "_follows_gap", lambda *_: False)
 
 
 def catalog_keeps_the_first_check_status(patch):
@@ -123,7 +127,10 @@ def tags_of_others_are_dropped(patch):
         (announced_restarts_are_ignored, "lan 3; stop n3; wait 8; start n3; wait 25", "restart/dropped"),
         (relays_never_relay, "lan 4; cut n1 n2; wait 60", "reachable/suspected"),
         (raised_timeouts_are_ignored, "lan 3 host-timeout=30; lose n3; wait 20", "detector/early"),
-        (facts_are_not_gossiped, "lan 3; block-tcp n3; register n1; wait 15", "changes/stale"),
+        (facts_are_left_to_syncs, "lan 3; block-tcp n3; register n1; wait 15", "changes/stale"),
+        (facts_are_left_to_syncs, "lan 3; block-tcp n3; deploy 2 n1", "changes/deploy"),
+        (changes_are_shown_as_they_arrive, str(NAMED["deploys-behind-faults"]), "deploy/order"),
+        (changes_are_shown_as_they_arrive, str(NAMED["deploys-through-relays"]), "deploy/emptied"),
         (catalog_keeps_the_first_check_status, "lan 2; register n1; wait 2; fail-check n1", "changes/stale"),
         (catalog_misses_failures, "lan 3; crash n3; wait 10", "one-story/lookups"),
         (nobody_is_reaped, "lan 2; crash n2; wait 90", "dead/unreaped"),

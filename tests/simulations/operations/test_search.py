@@ -14,6 +14,7 @@ from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.members import fact_store
 from shoal.protocol.swim.members.fact_store import Facts
 from shoal.protocol.wire.message import Topic
+from shoal.simulations.operations.history import History
 from shoal.simulations.operations.trial import HistoryTrial
 
 SEEDS = range(1, 51)
@@ -108,6 +109,15 @@ DEFECTS = (
     returning_member_is_listed_at_once,
     returning_member_is_not_awaited,
 )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("plant", DEFECTS)
+def test_defect_still_fits_the_product(monkeypatch, plant):
+    """The search runs rarely. A patch whose target was renamed, or has another signature, raises here."""
+    plant(monkeypatch.setattr)
+    history = History.parse("lan 2; deploy-large 2 n1; crash n2; deploy 1 n1; wait 10; start n2")
+    assert HistoryTrial.of(1, history).run().counts["answers to watchers"]
 
 
 @cache
