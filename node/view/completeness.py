@@ -11,7 +11,6 @@ from typing import Final
 
 import trio
 
-from shoal.protocol.wire.statement import RELAYS_FACTS
 from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.view.fact_count import Doubt, FactCounts, counts_facts, is_recount
 from shoal.node.view.member_list import MemberList
@@ -45,6 +44,7 @@ from shoal.protocol.swim.peer_table import (
 from shoal.protocol.swim.sync.reasons import SyncReason
 from shoal.protocol.swim.values.evidence import PathResult, dial_result
 from shoal.protocol.ulid import MemberId, format_ulid
+from shoal.protocol.wire.statement import RELAYS_FACTS
 
 NOT_SYNCED: Final = "this node has not synced its catalog with the cluster yet"
 STOPPING: Final = "this node is leaving its cluster and shutting down"

@@ -32,12 +32,15 @@ async def test_survivors_publish_nothing_and_rarely_sync_when_a_rack_returns(clu
     assert sync_count(survivors) - syncs <= len(rack)
 
 
+@pytest.mark.parametrize("looks_older", [False, True])
 @simulated(nodes=6, coordinates=False)
-async def test_healing_an_even_split_publishes_no_facts(cluster):
+async def test_healing_an_even_split_publishes_facts_only_for_older_releases(cluster, monkeypatch, looks_older):
+    if looks_older:
+        monkeypatch.setattr("shoal.node.view.completeness.RELAYS_FACTS", 0)
     await trio.sleep(5)
     cluster.links.split("n1", "n2", "n3")
     await trio.sleep(30)
     facts = own_facts(cluster.machines)
     cluster.links.heal()
     await cluster.converge()
-    assert own_facts(cluster.machines) == facts
+    assert (own_facts(cluster.machines) != facts) is looks_older

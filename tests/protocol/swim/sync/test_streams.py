@@ -307,6 +307,7 @@ def test_sync_that_fails_delays_the_next_with_that_peer() -> None:
             began.append(now)
             engine.handle_stream_closed(now, dial.stream, None, "broken off")
     assert began == [2.0, 4.5, 9.0]
+    engine.context.awareness.set_floor(0)  # this test serves no timers, which looks like a saturated host
     engine.anti_entropy.consider_hash(10.5, SUBJECT.id, 7)
     assert [dial.to for dial in only(Dial, engine.context.drain())] == [SUBJECT.id]
 
@@ -382,6 +383,7 @@ def test_periodic_sync_does_not_replace_an_interrupted_one() -> None:
     engine.syncs.request(4.0, SUBJECT.id, SyncReason.RECONNECTED)
     (dial,) = only(Dial, engine.context.drain())
     end_sync(engine, 4.0, dial.stream, SUBJECT.id)
+    engine.context.awareness.set_floor(0)  # this test serves no timers, which looks like a saturated host
     engine.anti_entropy.consider_hash(6.0, PEER.id, 1)
     assert [dial.to for dial in only(Dial, engine.context.drain())] == [PEER.id]
 
