@@ -48,11 +48,16 @@ class OrderedFacts:
         if fact is not None and isinstance(effect, FactMerged) and self._follows_gap(fact):
             self._hold(gap or self._open_gap(owner), fact)
             return
-        self._deliver(effect)
-        if gap is not None:
-            self._release(gap, [held for held in gap.facts.values() if not self._follows_gap(held)])
-            if not gap.facts:
-                del self._gaps[owner]
+        if gap is None:
+            self._deliver(effect)
+            return
+        if fact is not None and isinstance(effect, FactMerged):
+            gap.facts[fact.key] = fact
+        self._release(gap, [held for held in gap.facts.values() if not self._follows_gap(held)])
+        if fact is None or isinstance(effect, FactDropped):
+            self._deliver(effect)
+        if not gap.facts:
+            del self._gaps[owner]
 
     def _follows_gap(self, fact: Fact) -> bool:
         digest = self._store.digest(fact.owner)

@@ -17,7 +17,7 @@ from shoal.simulations.attackers.signer import own_signer
 from shoal.simulations.world import Node
 from tests.simulations.checkers.checker_harness import CheckerHarness
 
-merge, put, take_away = Facts.merge, Facts._put, Facts._remove
+merge, put = Facts.merge, Facts._put
 
 
 def publish(
@@ -142,11 +142,6 @@ def _forget_to_count(self, owned, fact):
     return put(self, owned, fact)
 
 
-def _leave_what_is_below(self: Facts, owned: object, fact: Fact) -> None:
-    if self.get(fact.owner, b"") is None:
-        take_away(self, owned, fact)  # type: ignore[arg-type]
-
-
 replace = ViewHash.replace
 
 
@@ -158,7 +153,7 @@ def _hash_no_fact(self: ViewHash, id: MemberId, old_mark: bytes, new_mark: bytes
 DEFECTS: dict[str, tuple[type, str, Callable[..., object]]] = {
     "bytes are counted wrongly": (Facts, "_put", _forget_size),
     "facts are counted wrongly": (Facts, "_put", _forget_to_count),
-    "watermarks take nothing away": (Facts, "_remove", _leave_what_is_below),
+    "watermarks take nothing away": (Facts, "_remove_all", lambda self, owner, facts: None),
     "facts have no share of the hash": (ViewHash, "replace", _hash_no_fact),
     "facts outlive their owner": (Facts, "drop", lambda self, owner: None),
 }
