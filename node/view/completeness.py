@@ -85,7 +85,7 @@ class Completeness:
         driver.subscribe(self._on_join_ended, JoinEnded)
         driver.subscribe(self._on_fact, FactMerged)
         driver.subscribe(lambda effect: self._await_facts(effect.owner), FactsTruncated)
-        driver.subscribe(self._on_refuted, Refuted)
+        driver.subscribe(lambda _: self._counts.recount(), Refuted)
         driver.subscribe(self._on_revocation, RevocationMerged)
 
     @property
@@ -214,10 +214,6 @@ class Completeness:
     def _on_revocation(self, effect: RevocationMerged) -> None:
         if effect.revocation.revoked:
             self.dismiss(effect.revocation.subject)
-
-    def _on_refuted(self, _: Refuted) -> None:
-        if self._lists_older_release():  # the others read the fact version in the new record
-            self._counts.recount()
 
     def _lists_older_release(self) -> bool:
         return any(not member.record.capabilities & RELAYS_FACTS for member in self._membership)
@@ -348,8 +344,8 @@ class Completeness:
         """Return whether a sync with a peer has brought the facts of a member."""
         if self._membership.facts.is_full:  # the sync may have brought more than fits
             return self._counts.is_verified(member)
-        if member.id == peer.id:
-            return True
+        if member.id == peer.id:  # a restarted peer may only now have learned what it has to delete
+            return self._membership.facts.is_current(member.record)
         return self._counts.has_all(member) if counts_facts(member) else self._counts.is_complete(peer)
 
     def _sync_with_older_release(self) -> None:

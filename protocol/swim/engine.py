@@ -134,7 +134,7 @@ class Engine(Components):
             Timer.RING: self.ring_check.handle_timer,
             Timer.GOSSIP: self.gossip.handle_timer,
             Timer.FACT_OUTBOX: self.fact_tree.send_outbox,
-            Timer.FACT_BATCH: self.fact_tree.handle_batch_timer,
+            Timer.FACT_BATCH: self.fact_tree.send_collected,
             Timer.FACT_LINK: self.fact_tree.handle_link_timer,
             Timer.SYNC: self.anti_entropy.handle_sync_timer,
             Timer.SYNC_PENDING: self.syncs.begin_pending,

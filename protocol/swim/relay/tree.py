@@ -15,7 +15,6 @@ from collections.abc import Iterable
 from itertools import islice
 from math import inf
 
-from shoal.protocol.budget import Budget
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.gossip.gossiper import Gossiper
@@ -31,8 +30,11 @@ from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.relay import FactAck
 from shoal.protocol.wire.statement import RELAYS_FACTS, Record
 
-BATCHES_BURST = 4
-"""Changes that the head of a datacenter passes on at once, before it starts to collect them."""
+BURST_DATAGRAMS = 256
+BURST_MIN = 4
+BURST_MAX = 32
+"""The head of a datacenter passes on a burst of changes one by one, until that has cost this many datagrams.
+Only then does it start to collect them."""
 COLLECTED_MAX = 1_024
 """It stops collecting at this many facts."""
 UNRESPONSIVE_MAX = 32
@@ -57,7 +59,8 @@ class FactTree:
         self._owed_acks: dict[MemberId, None] = {}
         """The senders of the collected facts."""
         self._batch_s = BATCH_SHARE * context.settings.gossip_interval_s
-        self._batches = Budget(self._batch_s, BATCHES_BURST)
+        self._paced_until = -inf
+        """When the batches so far would have been sent, had each waited for its turn."""
         self._unresponsive: set[MemberId] = set()
         self._joined_at = -inf
         """When this node last stopped being alone."""
@@ -151,19 +154,20 @@ class FactTree:
         is_first = not self._collected
         self._collected.setdefault(arc, []).extend(facts)
         is_full = sum(map(len, self._collected.values())) >= COLLECTED_MAX
-        if is_full or (is_first and self._batches.take(now)):
+        if is_full or (is_first and self._is_within_burst(now, arc)):
             self.send_collected(now)
         elif is_first:
             self._context.timers.arm(now + self._batch_s, Timer.FACT_BATCH)
 
-    def handle_batch_timer(self, now: float) -> None:
-        """Stop collecting."""
-        self._batches.take(now)
-        self.send_collected(now)
+    def _is_within_burst(self, now: float, arc: Arc) -> bool:
+        affordable = BURST_DATAGRAMS // len(self.ring.indexes(arc))
+        burst = min(max(affordable, BURST_MIN), BURST_MAX)
+        return self._paced_until - now <= (burst - 1) * self._batch_s
 
     def send_collected(self, now: float) -> None:
         """Pass on the collected facts, and acknowledge them."""
         self._context.timers.disarm(Timer.FACT_BATCH)
+        self._paced_until = max(self._paced_until, now) + self._batch_s
         collected, self._collected = self._collected, {}
         senders, self._owed_acks = self._owed_acks, {}
         for arc, facts in collected.items():

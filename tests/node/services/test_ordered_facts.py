@@ -83,7 +83,6 @@ async def test_held_facts_are_shown_once_and_in_order_when_the_gap_closes(node, 
     assert node.shown == [registration, deletion, later]
 
 
-@pytest.mark.xfail(reason="the closing fact is delivered before the held ones are released", strict=True)
 async def test_fact_that_closes_a_gap_does_not_overtake_earlier_ones(node, autojump_clock):
     owner = node.meet(2)
     owner.publish(b"old", b"a change that is lost")

@@ -10,11 +10,6 @@ from shoal.simulations.operations import bounds, simulate
 from shoal.simulations.operations.deploys import REGISTRATIONS
 
 SERVICES = [f"moved-{number}" for number in range(14)]
-WITHIN_ONE_BATCH = pytest.mark.xfail(
-    reason="the tree collects registrations for 80 ms, while the old host shows its own deletions at once",
-    raises=AssertionError,
-    strict=True,
-)
 
 
 async def register(machine):
@@ -28,7 +23,7 @@ async def deregister(machine):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("nodes", "pause_s"), [(3, 0.1), (12, 0.1), pytest.param(3, 0.005, marks=WITHIN_ONE_BATCH)])
+@pytest.mark.parametrize(("nodes", "pause_s"), [(3, 0.1), (12, 0.1), (3, 0.005)])
 def test_services_that_move_between_hosts_are_never_empty(nodes, pause_s):
     answers = defaultdict(list)
 
