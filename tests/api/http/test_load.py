@@ -1,6 +1,6 @@
 """The engine keeps running between slow responses, however many are requested at once."""
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -13,7 +13,7 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from shoal.api.app import build_consul_app, build_http_app
-from shoal.api.facade.catalog import Offer, TopicWatch
+from shoal.api.facade.catalog import TopicWatch
 from shoal.api.http.pipeline import RequestCounter
 from shoal.node.runtime import scheduler
 from shoal.node.runtime.scheduler import DEBT_ALLOWED_S, DEBT_MAX_S
@@ -39,16 +39,18 @@ class SlowNode:
 
     def __post_init__(self) -> None:
         view: Any = MemoryNode(1)
-        view.catalog, self._instances = self.harness.view, self.harness.view.instances
-        view.catalog.instances = self._slow_instances
+        view.catalog, self._shown_ids = self.harness.view, self.harness.catalog.shown_ids
+        self.harness.catalog.shown_ids = self._slow_shown_ids
         counter = RequestCounter()
         self._apps = build_http_app(view, None, counter), build_consul_app(view, None, counter)
 
-    def _slow_instances(self, name: str) -> Iterator[Offer]:
+    def _slow_shown_ids(self, name=None):
+        if name is None:
+            return self._shown_ids()
         self.built.append(name)
         self.began.append(trio.current_time())
         self.clock.jump(self.build_s)
-        return self._instances(name)
+        return self._shown_ids(name)
 
     async def get(self, path: str, *, is_consul: bool = True) -> HttpResponse:
         """Send one request."""

@@ -4,16 +4,16 @@ import pytest
 
 from shoal.protocol.swim.relay.ring import FANOUT
 from shoal.simulations.operations.generate import generate
-from shoal.simulations.operations.history import EPISODE_OPERATIONS, Operation
+from shoal.simulations.operations.history import EPISODE_OPERATIONS, History, Operation
 from shoal.simulations.operations.named import NAMED
 from shoal.simulations.operations.trial import HistoryTrial
 
 CI_SEEDS = (1, 2, 3, 4, 5, 13, 19)
+SMOKE = ("half-failed-then-restart", "join-after-death", "first-of-shared-seeds", "workers-vanish")
 
 
 def with_mark(name):
-    has_deploys = any(step.operation is Operation.DEPLOY for step in NAMED[name].steps)
-    return pytest.param(name, marks=pytest.mark.slow if has_deploys else pytest.mark.smoke)
+    return pytest.param(name, marks=pytest.mark.smoke if name in SMOKE else pytest.mark.slow)
 
 
 def test_a_named_history_is_large_enough_for_relays():
@@ -23,6 +23,15 @@ def test_a_named_history_is_large_enough_for_relays():
 @pytest.mark.parametrize("name", [with_mark(name) for name in NAMED])
 def test_named_history(name):
     assert not HistoryTrial.of(1, NAMED[name]).run().violations
+
+
+@pytest.mark.slow
+def test_a_sync_with_a_restarted_member_ends_the_doubt_only_once_it_is_listed():
+    history = History.parse(
+        "wan 3 shared-seeds skewed; deploy 6 n1 n2; wait 19.8; split n2; start n2; wait 41.3; deploy 6 n2; wait 116.6; "
+        "stop n2; heal; start n2; wait 1.5"
+    )
+    assert not HistoryTrial.of(9027, history).run().violations
 
 
 def test_random_histories_in_ci_have_network_faults_and_deregistrations():

@@ -9,7 +9,7 @@ from shoal.protocol.swim.sync.reasons import SyncReason
 from shoal.protocol.swim.sync.scheduler import PENDING_MAX
 from shoal.protocol.swim.timers import Timer
 from tests.protocol.swim.bench import ME, PEER, SUBJECT, only, started
-from tests.protocol.swim.sync.test_streams import end_sync, quiet_pair
+from tests.protocol.swim.sync.quiet import end_sync, quiet_pair
 from tests.protocol.wire.sample import author
 
 

@@ -41,6 +41,7 @@ from tests.protocol.swim.bench import (
     started,
     status,
 )
+from tests.protocol.swim.sync.quiet import end_sync, quiet_pair
 from tests.protocol.wire.sample import author
 
 MESSAGES: dict[str, StreamMessage] = {
@@ -332,22 +333,6 @@ def test_streams_of_one_peer_leave_room_for_others() -> None:
         closed += only(StreamClose, engine.handle_stream_opened(1.0, stream, PEER.id, Purpose.SYNC))
     assert len(closed) == 12 - PEER_STREAMS_MAX
     assert only(StreamClose, engine.handle_stream_opened(1.0, engine.new_stream(), SUBJECT.id, Purpose.SYNC)) == []
-
-
-def quiet_pair() -> Engine:
-    """Return an engine with two peers, long after the last broadcast."""
-    engine = started(ME, None, PEER.record(5), SUBJECT.record(5))
-    for who in (ME, PEER, SUBJECT):
-        engine.gossip.queue.drop(who.id)
-    engine.gossip.quiet_since = -60.0
-    engine.context.drain()
-    return engine
-
-
-def end_sync(engine: Engine, now: float, stream: int, peer: MemberId) -> None:
-    """End a sync at once, without any claims."""
-    engine.handle_stream_opened(now, stream, peer)
-    engine.handle_stream_message(now, stream, SyncEnd())
 
 
 def test_sync_without_changes_is_not_repeated_for_the_same_views() -> None:
