@@ -74,8 +74,8 @@ def test_crafted_facts_cannot_hide_a_revocation(monkeypatch: pytest.MonkeyPatch,
     bucket = subject.id[-1]
     difference = add_up(marks_in(away, bucket)) - add_up(marks_in(nodes[0], bucket))
     for fact in make_up_for(world, insider, difference, bucket):
-        effects = insider.engine.put_fact(insider.now(world.now), fact.version, fact.key, fact.value)
-        world.perform_request(insider, effects)
+        insider.engine.facts._publish(insider.now(world.now), fact)  # `put_fact` would add a digest
+        world.perform_request(insider, insider.engine.context.drain())
     world.run(60.0)
     assert add_up(marks_in(away, bucket)) == add_up(marks_in(nodes[0], bucket)), "the attack must take effect"
     world.network.heal()

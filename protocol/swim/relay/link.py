@@ -291,7 +291,9 @@ class Link:
 
     @property
     def _failover_at(self) -> float:
-        return self.waiting_since + max(FAILOVER_TIMEOUTS * self._timeout_s, self._context.settings.gossip_interval_s)
+        """A failover sends facts a second time, so a saturated host is slower to start one."""
+        shortest_s = self._context.settings.gossip_interval_s * self._context.slowdown
+        return self.waiting_since + max(FAILOVER_TIMEOUTS * self._timeout_s, shortest_s)
 
     @property
     def _stream_gap_s(self) -> float:

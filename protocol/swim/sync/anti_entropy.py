@@ -134,8 +134,7 @@ class AntiEntropy:
         """Return whether no facts are in flight, or a difference has lasted too long to be explained by them."""
         if now - self._context.facts_moved_at >= MISMATCH_QUIET_S * self._context.slowdown:
             return True
-        pause_s = self._context.awareness.scale(FACTS_SYNC_PAUSE_S)
-        backoff_s = max(pause_s, BACKOFF_FACTOR * self._syncs.limiter.last_took_s)
+        backoff_s = BACKOFF_FACTOR * self._syncs.limiter.last_took_s
         return now - since >= max(FACTS_SYNC_PAUSE_S * self._context.slowdown, min(backoff_s, UNQUIET_LONGEST_S))
 
     def _is_useless(self, now: float, peer: MemberId, pair: Pair) -> bool:

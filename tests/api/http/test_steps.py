@@ -236,7 +236,7 @@ async def test_long_answers_are_built_one_at_a_time(monkeypatch: pytest.MonkeyPa
     read: list[str] = []
     for number in range(4):
         harness.put_service(0, str(number), f"s{number}")
-    instances = harness.view.instances
+    instances = harness.view.node_versions
 
     def slow_instances(name: str) -> Any:
         for offer in [*instances(name)] * 40:
@@ -244,7 +244,7 @@ async def test_long_answers_are_built_one_at_a_time(monkeypatch: pytest.MonkeyPa
             autojump_clock.jump(step_s)
             yield offer
 
-    monkeypatch.setattr(harness.view, "instances", slow_instances)
+    monkeypatch.setattr(harness.view, "node_versions", slow_instances)
     app, ticks, answered = harness.apps()[0], list[float](), list[int]()
 
     async def ask(number: int, after_s: float) -> None:
