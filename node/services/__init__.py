@@ -4,7 +4,7 @@ A registration flows through these modules:
 
     registry            the commands; stores each change and then applies it
     inventory           the services and checks in memory, change planning and the quota
-    publisher           turns them into facts for gossip
+    publisher           turns them into facts
     split_facts         splits large values into several facts, and reassembles them
     catalog             decodes the facts of all members and serves reads
     listings            services and checks by node and by name

@@ -1,7 +1,7 @@
 """Publishes this node's services and checks as facts.
 
 A new check or status is published immediately. A change of output alone is published at most every 10 s, or a check
-that prints a timestamp would cause gossip on every run. Consul waits 5 minutes because each update is a Raft write;
+that prints a timestamp would be sent on every run. Consul waits 5 minutes because each update is a Raft write;
 here it costs a few hundred bytes, and operators want current output.
 
 A service is published at the end of a change, with the manifest of its checks (`protocol.catalog.manifest`), and again

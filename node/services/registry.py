@@ -43,7 +43,7 @@ REAP_EVERY_S = 30.0
 FINAL_CHECKS_S = 1.0
 """How long a stopping node waits for its checks. The port of a server that has exited rejects connections at once."""
 FINAL_GOSSIP_S = 0.6
-"""How long it then stays to spread a new status. With the lan profile, that is three gossip rounds; with wan, one."""
+"""How long it then stays to spread a new status. That leaves the relay tree time to retransmit or fail over."""
 STEPS_PER_ITERATION = 32
 """Yielding between steps keeps a reload of a thousand services from stalling the engine for half a second."""
 

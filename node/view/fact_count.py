@@ -135,7 +135,7 @@ class FactCounts:
         self.next_deadline = inf
 
     def recount(self) -> None:
-        """Gossip the count again after a refutation. Nodes of 0.4.0 do not read the fact version in a record."""
+        """Publish the count again after a refutation. Nodes of 0.4.0 do not read the fact version in a record."""
         count = self._encode_count()
         if self._readers and count != self._recounted:
             self._recounted = count

@@ -11,6 +11,6 @@
     dns                   names and tags that have a special meaning in DNS
     bounds                size limits
 
-Services and checks are gossiped as signed facts (`protocol.wire.fact`). A fact's key is a one-letter prefix followed by
+Services and checks travel as signed facts (`protocol.wire.fact`). A fact's key is a one-letter prefix followed by
 the ID in UTF-8; the value does not repeat the ID.
 """
