@@ -64,7 +64,7 @@ class FactCounts:
         return has_as_many and self._facts.is_current(member.record)
 
     def is_verified(self, member: Member) -> bool:
-        """Return whether a digest shows that. A process publishes its first count once its services are restored."""
+        """Return whether a member's digest matches. Its first count marks the end of its restored services."""
         count = self._facts.get(member.id, COUNT_KEY)
         if count is None or count.version <= member.record.begun:
             return False
