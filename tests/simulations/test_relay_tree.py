@@ -109,6 +109,15 @@ def test_a_slow_member_gets_fewer_batches_and_delays_nobody():
     assert len(to_slow.sizes) < 0.75 * len(to_quick.sizes)
 
 
+def test_overloaded_hosts_do_not_multiply_the_traffic():
+    idle = Fleet(24, 5).measure(Fleet.deploy)
+    fleet = Fleet(24, 5)
+    for index, node in enumerate(fleet.nodes[::3]):  # among them are the heads
+        for turn in range(15):
+            fleet.world.after(0.8 * turn + 0.03 * index, partial(fleet.world.pause, node, 0.7))
+    assert measure(fleet, Fleet.deploy).sent_bytes <= 1.5 * idle.sent_bytes
+
+
 def test_no_timer_remains_when_changes_stop():
     fleet = Fleet(12, 1, loss=0.1)
     fleet.measure(Fleet.lose_hosts)

@@ -22,6 +22,7 @@ from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import Send
 from shoal.protocol.swim.gossip.gossiper import SMALL_MTU_RESERVE, Gossiper
 from shoal.protocol.swim.messaging.tunnels import Tunnels
+from shoal.protocol.swim.relay.congestion import Congestion
 from shoal.protocol.swim.relay.parcels import Load, Parcel, pop_load
 from shoal.protocol.swim.relay.ring import Arc
 from shoal.protocol.swim.timers import Timer
@@ -83,6 +84,7 @@ class Link:
         context: Context,
         gossip: Gossiper,
         tunnels: Tunnels,
+        congestion: Congestion,
         peer: MemberId,
         pop_ack: Callable[[MemberId], FactAck | None],
     ) -> None:
@@ -93,6 +95,7 @@ class Link:
         self._context = context
         self._gossip = gossip
         self._tunnels = tunnels
+        self._congestion = congestion
         self._peer = peer
         self._pop_ack = pop_ack
         self._queues: dict[Lane, deque[Parcel]] = {}
@@ -182,8 +185,8 @@ class Link:
             self._gossip.challenge(now, self._peer)
             self._tunnels.carry(now, self._peer, Packet())  # without UDP, a tunnel's handshake proves it
         self.waiting_since = min(self.waiting_since, now)
-        backoff_s = self._timeout_s * 2 ** max(0, self._poll_count - 1)
-        self._arm(now + min(backoff_s, max(self._timeout_s, self._context.settings.probe_timeout_s)))
+        backoff_s = self._timeout_s(now) * 2 ** max(0, self._poll_count - 1)
+        self._arm(now, min(backoff_s, max(self._timeout_s(now), self._context.settings.probe_timeout_s)))
 
     # --- acks -----------------------------------------------------------------------------------
 
@@ -191,7 +194,7 @@ class Link:
         """Forget the batches that have arrived, and send the lost ones again."""
         newest = self._in_flight.get(ack.number)
         if newest is not None and newest.wants_ack:
-            self._measure(max(0.0, now - newest.at - self._hold_s(newest.lane)))
+            self._measure(now, max(0.0, now - newest.at - self._hold_s(newest.lane)))
         arrived = []
         lost = []
         for number, sent in list(self._in_flight.items()):
@@ -224,7 +227,8 @@ class Link:
         self._poll_count = 0
         self._expect_ack(now, acked_number)
 
-    def _measure(self, rtt_s: float) -> None:
+    def _measure(self, now: float, rtt_s: float) -> None:
+        self._congestion.record_ack(now, rtt_s - (self._context.times.rtt_s(self._peer) or 0.0))
         rtt_s = min(rtt_s, self._context.settings.probe_interval_s)  # a pause says little about the next round trip
         self._deviation_s += (abs(rtt_s - self._rtt_s) - self._deviation_s) / 4
         self._rtt_s += (rtt_s - self._rtt_s) / 8
@@ -236,22 +240,24 @@ class Link:
         due = (sent for number, sent in self._in_flight.items() if sent.wants_ack or number < acked_number)
         if (oldest := next(due, None)) is not None:
             self.waiting_since = now
-            self._arm(now + self._timeout_s + self._hold_s(oldest.lane))
+            self._arm(now, self._timeout_s(now) + self._hold_s(oldest.lane))
         elif self._in_flight:
-            self._arm(now + self._stream_gap_s)
+            self._arm(now, self._stream_gap_s)
         else:
             self._context.timers.disarm(Timer.FACT_LINK, self._peer)
 
-    def _arm(self, at: float) -> None:
-        deadline = at if self.is_unresponsive else min(at, self._failover_at)
+    def _arm(self, now: float, wait_s: float) -> None:
+        at = now + wait_s
+        deadline = at if self.is_unresponsive else min(at, max(now, self._failover_at(now)))
         self._context.timers.arm(deadline, Timer.FACT_LINK, self._peer)
 
     def handle_timer(self, now: float) -> None:
         """Poll the member, and decide whether it is unresponsive."""
         if self._is_waiting:
             self._poll_count += 1
-            self.is_unresponsive = self.is_unresponsive or now >= self._failover_at
-        if self.has_facts and now - self.waiting_since >= self._context.settings.probe_timeout_s:
+            self.is_unresponsive = self.is_unresponsive or now >= self._failover_at(now)
+        is_silent = self.is_unresponsive and now - self.waiting_since >= self._context.settings.probe_timeout_s
+        if is_silent and self.has_facts:
             self._tunnels.doubt(now, self._peer)
         self._poll(now)
 
@@ -284,16 +290,13 @@ class Link:
     def _is_slow(self) -> bool:
         return self._rtt_s > BATCH_SHARE * self._context.settings.gossip_interval_s
 
-    @property
-    def _timeout_s(self) -> float:
-        """An ack may also wait on this node, for about as long as its timers are late."""
-        return max(TIMEOUT_MIN_S, self._rtt_s + 4 * self._deviation_s) + 2 * self._context.late_s
+    def _timeout_s(self, now: float) -> float:
+        return max(TIMEOUT_MIN_S, self._rtt_s + 4 * self._deviation_s, self._congestion.delay_s(now))
 
-    @property
-    def _failover_at(self) -> float:
+    def _failover_at(self, now: float) -> float:
         """A failover sends facts a second time, so a saturated host is slower to start one."""
         shortest_s = self._context.settings.gossip_interval_s * self._context.slowdown
-        return self.waiting_since + max(FAILOVER_TIMEOUTS * self._timeout_s, shortest_s)
+        return self.waiting_since + max(FAILOVER_TIMEOUTS * self._timeout_s(now), shortest_s)
 
     @property
     def _stream_gap_s(self) -> float:

@@ -19,6 +19,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.messaging.tunnels import Tunnels
+from shoal.protocol.swim.relay.congestion import Congestion
 from shoal.protocol.swim.relay.link import BATCH_SHARE, QUEUED_MAX, Lane, Link, Role
 from shoal.protocol.swim.relay.older_releases import send_to_older
 from shoal.protocol.swim.relay.parcels import NEWCOMER_INTERVALS, Parcel, to_parcels
@@ -55,6 +56,7 @@ class FactTree:
         self._context = context
         self._gossip = gossip
         self._tunnels = tunnels
+        self._congestion = Congestion(context)
         self._collected: dict[Arc, list[Fact]] = {}
         self._owed_acks: dict[MemberId, None] = {}
         """The senders of the collected facts."""
@@ -71,6 +73,9 @@ class FactTree:
         """Send a fact to everyone. It waits for a timer that is due at once, so that a change shares a datagram."""
         is_catching_up = fact.owner != self._context.own_id and self._is_newcomer(now)
         if is_catching_up:  # the others have it already
+            return
+        is_repair = fact.owner != self._context.own_id and self._can_relay(fact.owner)
+        if is_repair and self._congestion.delay_s(now):  # a sync has probably just overtaken the tree
             return
         self.outbox.pop((fact.owner, fact.key), None)
         if len(self.outbox) < QUEUED_MAX:
@@ -260,7 +265,7 @@ class FactTree:
 
     def _link(self, peer: MemberId) -> Link:
         if peer not in self.links:
-            self.links[peer] = Link(self._context, self._gossip, self._tunnels, peer, self._pop_ack)
+            self.links[peer] = Link(self._context, self._gossip, self._tunnels, self._congestion, peer, self._pop_ack)
         return self.links[peer]
 
     def _send(self, now: float, peer: MemberId, lane: Lane, parcels: list[Parcel]) -> None:
