@@ -108,12 +108,15 @@ PROCESS_TESTS := -n $(PROCESS_WORKERS) --dist loadfile --no-loadscope-reorder -m
 
 test test-slow coverage: export DOCS_PYTHON_API = false
 
+# A test that hangs fails under its own name after five minutes. Long tests may need more than that.
+PYTEST_NO_HANGS := $(PYTEST) -o faulthandler_exit_on_timeout=true --max-worker-restart 0
+
 test: lint python-clients
-	$(PYTEST) $(DEFAULT_TESTS)
+	$(PYTEST_NO_HANGS) $(DEFAULT_TESTS)
 
 test-slow: python-clients
-	$(PYTEST) --durations 10 $(SLOW_TESTS)
-	$(PYTEST) --durations 10 $(PROCESS_TESTS)
+	$(PYTEST_NO_HANGS) --durations 10 $(SLOW_TESTS)
+	$(PYTEST_NO_HANGS) --durations 10 $(PROCESS_TESTS)
 
 # All of these are marked long, so CI runs them only here.
 INTEROP_TESTS := \

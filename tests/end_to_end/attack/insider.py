@@ -7,7 +7,9 @@ import os
 import socket
 import time
 from base64 import b64decode
+from contextlib import suppress
 from pathlib import Path
+from select import select
 
 from shoal.node.clock import unix_ms
 from shoal.protocol.address import Address, split_host_port
@@ -38,6 +40,8 @@ from shoal.protocol.wire.statement import (
 from shoal.simulations.processes.agent_process import AgentProcess
 
 SOCKET_TIMEOUT_S = 5.0
+PING_RETRY_S = 0.5
+PING_ATTEMPTS = 20
 READ_SIZE = 65_536
 
 
@@ -129,9 +133,13 @@ class Insider:
         """Send a datagram to the target."""
         self.socket.sendto(datagram, self.target_address)
 
-    def receive(self) -> Packet:
-        """Wait for the next datagram that can be decrypted."""
+    def receive(self, timeout_s: float | None = None) -> Packet:
+        """Wait for the next datagram that can be decrypted, by default for as long as the socket's timeout."""
+        deadline = time.monotonic() + (self.socket.gettimeout() if timeout_s is None else timeout_s)
         while True:
+            left_s = deadline - time.monotonic()
+            if left_s <= 0 or not select([self.socket], [], [], left_s)[0]:
+                raise TimeoutError("no datagram from the target")
             opened = self.gate.open(time.monotonic(), self.socket.recv(2_048))
             if isinstance(opened, Opened):
                 return decode_packet(opened.payload, decode_statement)
@@ -139,12 +147,22 @@ class Insider:
     def ping(self, *, claims: tuple[Claim, ...] = ()) -> Packet:
         """Ping the target with the given updates; return the packet that answers.
 
-        Acknowledge pings that arrive meanwhile.
+        Acknowledge pings that arrive meanwhile. The ping is repeated without the updates, because relayed facts can
+        fill this member's socket, which then drops the ack.
+
+        Raises:
+            TimeoutError: no ping was acknowledged.
         """
         number = int.from_bytes(os.urandom(4), "big")
-        self.send(self.seal(Ping(number), claims=claims))
+        for attempt in range(PING_ATTEMPTS):
+            self.send(self.seal(Ping(number), claims=() if attempt else claims))
+            with suppress(TimeoutError):
+                return self._await_ack(number, time.monotonic() + PING_RETRY_S)
+        raise TimeoutError(f"{self.name} got no ack for {PING_ATTEMPTS} pings")
+
+    def _await_ack(self, number: int, deadline: float) -> Packet:
         while True:
-            packet = self.receive()
+            packet = self.receive(deadline - time.monotonic())
             self.answer(packet)
             if any(isinstance(message, Ack) and message.number == number for message in packet.messages):
                 return packet

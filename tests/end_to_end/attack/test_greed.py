@@ -111,7 +111,9 @@ def test_unread_full_syncs_cost_little_time_and_memory(three: Cluster) -> None:
         connection, channel = begin_sync(held, members[0], ALL_FACTS)
         received_size = 0
         while received_size < FACTS_EACH * FACT_SIZE:  # a member that reads does get all of it
-            received_size += sum(map(len, channel.receive(connection.recv(READ_SIZE))))
+            data = connection.recv(READ_SIZE)
+            assert data, f"the stream was closed after {received_size} bytes"
+            received_size += sum(map(len, channel.receive(data)))
         assert seed.rss_kib() < memory_kib + GROWTH_MAX_KIB
         assert slowest_s < TURN_MAX_S
 
