@@ -2,11 +2,14 @@
 
 import re
 
+import pytest
+
 from tests.support import ROOT
 
 IMPORT = re.compile(r"^ *(?:from [\w.]+ )?import (?:\([^)]*\)|[^#\n]*)", re.MULTILINE)
 
 
+@pytest.mark.slow
 def test_no_module_imports_a_test_module():
     found = [
         f"{file.relative_to(ROOT)}: {statement}"

@@ -52,6 +52,7 @@ def test_embedded_node_replaces_nothing_in_other_modules():
     assert (done.stdout, done.stderr) == ("[]\n", "")
 
 
+@pytest.mark.slow
 def test_nodes_join_without_the_internals_of_trio(tmp_path, monkeypatch):
 
     public = SimpleNamespace(**{name: value for name, value in vars(trio).items() if not name.startswith("_")})
@@ -96,6 +97,7 @@ async def test_failed_handshake_sends_no_alert_without_the_internals_of_trio(tmp
         assert client.recv(1) == (b"\x15" if has_buffer else b"")  # the record type of an alert
 
 
+@pytest.mark.slow
 async def test_routes_match_without_the_internals_of_werkzeug(monkeypatch):
     """If werkzeug stops calling the overridden method, `Rule` behaves as its base class does."""
     app = make_app(MemoryNode())

@@ -88,6 +88,7 @@ def _shared_app(name: str, acl: bool) -> QuartTrio:
     return build(_node(), acl)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("acl", [*long_cases(False), True], ids=["open", "acl"])
 @pytest.mark.parametrize(("name", "rule"), CASES)
 async def test_method_is_checked_before_the_scope(name: str, rule: str, acl: bool) -> None:
@@ -209,12 +210,14 @@ async def test_native_routes_ignore_a_token_in_the_query() -> None:
     assert answer.status == 403
 
 
+@pytest.mark.slow
 async def test_admin_routes_accept_the_nomad_token_header() -> None:
     answer = await fetch(_node(), "GET", "/v1/cluster/keys", {"X-Nomad-Token": f" {ADMIN_TOKEN} "})
     assert answer.status == 200
     assert (await fetch(_node(), "GET", "/v1/cluster/keys", ADMIN)).status == 200
 
 
+@pytest.mark.slow
 async def test_consul_accepts_a_token_in_the_query_or_either_header() -> None:
     for target, headers in (
         (f"/v1/agent/self?token={ADMIN_TOKEN}", {}),
@@ -226,6 +229,7 @@ async def test_consul_accepts_a_token_in_the_query_or_either_header() -> None:
     assert (await fetch_consul(_node(), "GET", "/v1/agent/self", headers=headers, acl=True)).status == 403
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rule", NATIVE_ROUTES)
 async def test_native_routes_on_the_consul_listener_ignore_a_query_token(rule: str) -> None:
     for method, scope in NATIVE_ROUTES[rule].items():

@@ -45,6 +45,7 @@ async def test_local_and_remote_services_reach_the_catalog() -> None:
     assert (await fetch_consul(node, "PUT", "/v1/agent/service/deregister/web")).status == 500
 
 
+@pytest.mark.slow
 async def test_leaves_joins_and_invites() -> None:
     node = MemoryNode()
     assert (await fetch(node, "GET", "/metrics")).status == 200

@@ -131,6 +131,7 @@ def test_check_detects_a_regression_against_an_edited_baseline(
         assert [row["verdict"] for row in report["rows"]] == ["ok", "ok"]
 
 
+@pytest.mark.slow
 def test_check_detects_a_startup_regression(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -163,6 +164,7 @@ def test_default_check_ignores_stored_times(
     assert main(["check", "--by", "cpu", "--baseline", str(file)]) == 1
 
 
+@pytest.mark.slow
 def test_baseline_with_only_times_is_still_compared(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "baseline.json"
     write_baseline(file, Baseline({}, {Unit.CPU: dict.fromkeys(TINY_LABELS, 1e9)}))
@@ -279,6 +281,7 @@ def test_check_by_a_unit_that_the_baseline_lacks_exits_2(tmp_path: Path, capsys:
     assert "has no ratios of cpu" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_check_without_valgrind_counts_function_calls(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -122,6 +122,7 @@ def local(directory, name, **settings):
     return Config.local(name=name, bind="127.0.0.1:0", **paths, **settings)
 
 
+@pytest.mark.slow
 async def test_invite_address_and_say_still_work(tmp_path):
     """`invite_address` returns the attempt, and `say` publishes and deletes a value."""
     with trio.fail_after(60):

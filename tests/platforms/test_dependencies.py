@@ -32,6 +32,7 @@ def imported_packages(folder):
             yield statement.split()[1].partition(".")[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("folder", "extras"),
     [

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from shoal.protocol.address import Address, canonical_host, parse_address, split_host_port
 
 
+@pytest.mark.slow
 @given(st.ip_addresses(), st.integers(0, 65_535))
 def test_address_text_round_trips(host: object, port: int) -> None:
     """An address reads back from its text; an IPv6 address has brackets there."""

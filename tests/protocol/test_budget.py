@@ -1,5 +1,7 @@
 """Rate limits, by holder: a burst, and then one per period."""
 
+import pytest
+
 from shoal.protocol.budget import HOLDERS_MAX, Budget
 
 
@@ -18,6 +20,7 @@ def test_budgets_are_independent_per_holder() -> None:
     assert budget.take(0.0, "b")
 
 
+@pytest.mark.slow
 def test_budget_holds_under_sustained_load() -> None:
     """A holder that asks every 10 ms for ten minutes gets one per second and the burst."""
     budget = Budget(1.0, 32)

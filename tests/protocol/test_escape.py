@@ -48,6 +48,7 @@ def test_escape_examples(text: str, shown: str) -> None:
     assert escape(text) == shown
 
 
+@pytest.mark.slow
 @given(ANY_TEXT | SPITEFUL)
 def test_escaped_text_is_printable_and_reversible(text: str) -> None:
     shown = escape(text)
@@ -65,6 +66,7 @@ def test_text_is_quoted_if_empty_or_containing_spaces_or_quotes(text: str, shown
     assert quote(text) == shown
 
 
+@pytest.mark.slow
 @given(st.lists(ANY_TEXT | SPITEFUL, max_size=4))
 def test_quoted_values_are_read_back_separately(texts: list[str]) -> None:
     """Quoted values that stand with their keys in one line are read back separately."""

@@ -102,6 +102,7 @@ def test_node_with_heavy_packet_loss_causes_no_other_failures() -> None:
     assert failures(nodes) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_cpu_starved_nodes_do_not_flap(seed: int) -> None:
     world, nodes = lan_cluster(8, seed)

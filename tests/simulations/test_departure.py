@@ -263,6 +263,7 @@ def test_pruned_member_that_never_died_returns() -> None:
     assert world.run_until(lambda: all_alive(nodes), 90.0) is not None
 
 
+@pytest.mark.slow
 def test_prune_reaches_a_partitioned_node() -> None:
     """A node cut off during the prune learns of it by sync, and does not bring the member back."""
     world, nodes = local_cluster(5)
@@ -338,6 +339,7 @@ def test_newcomer_learns_of_old_failures_as_failed() -> None:
     assert member.age_s(world.now) >= HOUR_S - 60
 
 
+@pytest.mark.slow
 def test_traffic_returns_to_baseline_after_a_force_leave() -> None:
     world, nodes = local_cluster(5)
     world.crash(nodes[4])

@@ -59,6 +59,7 @@ def test_small_facts_usually_spread_within_a_second() -> None:
     assert sum(one > 1.0 for one in taken_s) <= 1
 
 
+@pytest.mark.slow
 def test_large_fact_spreads_by_sync() -> None:
     world, nodes = lan_cluster(12)
     sizes: list[int] = []
@@ -78,6 +79,7 @@ def test_large_fact_spreads_by_sync() -> None:
     assert max(sizes, default=0) < len(LARGE)
 
 
+@pytest.mark.slow
 def test_large_fact_spreads_while_small_ones_change() -> None:
     """One small change per second is normal load, and must not delay the repair."""
     world, nodes = lan_cluster(12)
@@ -128,6 +130,7 @@ def test_burst_of_facts_does_not_delay_claims_about_members() -> None:
     assert world.now - began < 1.0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("transport", [ObjectTransport, SealedTransport])
 def test_newcomer_knows_all_facts_as_soon_as_it_has_joined(transport: type[Transport]) -> None:
     """Facts follow the members on the same stream, so a small set arrives within milliseconds."""

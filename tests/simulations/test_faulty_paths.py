@@ -26,6 +26,7 @@ def suspicions(nodes):
     return sum(node.engine.counters.suspicions for node in nodes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("limit", "condition"), FAULTS)
 @pytest.mark.parametrize("is_outbound", [False, True])
 def test_events_arrive_and_the_path_recovers(limit, condition, is_outbound):

@@ -102,6 +102,7 @@ def test_six_second_pause_fails_nobody_even_with_a_full_accept_queue(transport, 
     assert not changes(nodes)
 
 
+@pytest.mark.slow
 def test_long_host_timeout_applies_to_a_hung_process():
     """It cannot be told from a dead host behind a proxy."""
     with cluster(10, host_timeout_s=60) as (world, nodes):
@@ -124,6 +125,7 @@ def test_container_that_restarts_within_a_raised_grace_period_keeps_lifeguards_m
     assert not changes(nodes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("grace_s", "setting", "timeout_s"), [(0, None, 4), (5, None, 5), (30, None, 5.2), (30, 3, 3)])
 def test_restart_grace_raises_only_the_default_host_timeout(grace_s, setting, timeout_s):
     with cluster(20, restart_grace_s=grace_s, host_timeout_s=setting) as (world, (victim, observer, *_)):

@@ -37,6 +37,7 @@ def test_identity_flood_with_accusations_fails_no_member(size: int) -> None:
     assert all_see(honest, victim, Status.ALIVE)
 
 
+@pytest.mark.slow
 def test_dead_member_is_detected_during_an_identity_flood() -> None:
     """The final probe starts early enough not to delay the verdict."""
     engine = started(ME, Settings.lan(lha_suspicion=False), *(who.record(FIRST) for who in (PEER, SUBJECT, ACCUSER)))

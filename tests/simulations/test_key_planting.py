@@ -306,6 +306,7 @@ def test_rotations_on_both_sides_of_a_partition_leave_one_key() -> None:
     assert held_after_syncs(world, transport, nodes) == {(later,)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", ["between", "first"])
 def test_stale_key_file_removes_no_key(file: str) -> None:
     """The node never had the file's key, because it was absent while that was active or joined later."""

@@ -61,6 +61,7 @@ def test_newcomer_gets_a_key_that_was_added_during_its_join(seed):
     assert world.run_until(lambda: key_id in transport.keyring(newcomer).key_ids, 30.0) is not None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("missed", ["add", "use", "retire", "add use retire"])
 def test_member_gets_missed_changes_from_a_node_other_than_their_author(missed, monkeypatch):
     """Syncs are switched off: they would carry the keys too, but an agreeing view triggers none."""

@@ -55,6 +55,7 @@ def found_after_s(transport: Callable[[World], Transport], *, is_silent: bool) -
     return world.run_until(lambda: all_see((first, second), dead, Status.FAILED), WATCHED_S), nodes
 
 
+@pytest.mark.slow
 @both_transports
 @pytest.mark.parametrize("is_silent", [False, True])
 def test_lying_relay_cannot_hide_a_crash(transport: Callable[[World], Transport], is_silent: bool) -> None:

@@ -154,6 +154,7 @@ def test_members_prove_their_addresses_to_each_other_within_seconds() -> None:
         assert proven >= 16
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("one_way_s", [0.001, 0.05, 0.1, 0.2])
 def test_distant_members_prove_their_addresses_and_are_quiet(one_way_s: float) -> None:
     """At latencies of 100 ms or more, a loop of challenges would raise traffic sixtyfold."""

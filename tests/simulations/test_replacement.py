@@ -61,6 +61,7 @@ def test_three_replacements_leave_five_members(old_is: str, same_address: bool, 
         assert not changes(node, ChangeKind.CONFLICT)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lives_s", [0.0, 30.0])
 def test_replacement_fails_under_its_plain_name(lives_s: float) -> None:
     world, (*others, old) = lan_cluster(5)
@@ -110,6 +111,7 @@ def test_partitioned_predecessor_returns() -> None:
     assert_exactly([*others, new])
 
 
+@pytest.mark.slow
 def test_original_machine_replaces_its_failed_replacement() -> None:
     world, (*others, old) = lan_cluster(5)
     world.crash(old)

@@ -157,6 +157,7 @@ def test_member_revoked_at_any_point_of_its_join_stays_revoked(after_s: float) -
     assert subject.engine.membership.live_count <= 1 or subject.engine.local.has_left
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("after_s", [0.0, 0.001, 0.002, 0.003, 0.004, 0.006, 0.01])
 def test_sync_in_progress_does_not_restore_a_revoked_member(after_s: float) -> None:
     world, nodes = local_cluster(4)
@@ -218,6 +219,7 @@ def test_revocation_spreads_even_if_its_issuer_crashes_at_once(seed: int) -> Non
     assert world.run_until(lambda: is_out([issuer, *others], subject), 30.0) is not None
 
 
+@pytest.mark.slow
 def test_revocation_stored_only_on_the_issuers_disk_applies_after_its_restart() -> None:
     world, nodes = lan_cluster(5)
     issuer, subject, others = nodes[0], nodes[4], nodes[1:4]
@@ -263,6 +265,7 @@ def test_two_members_that_revoke_each_other_leave_one_view() -> None:
 # --- partitions ---------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_member_revoked_during_a_partition_is_rejected_after_healing() -> None:
     world, nodes = local_cluster(5)
     subject, others = nodes[4], nodes[:4]
@@ -280,6 +283,7 @@ def test_member_revoked_during_a_partition_is_rejected_after_healing() -> None:
     assert subject.joins[-1].refusal is Refusal.REVOKED
 
 
+@pytest.mark.slow
 def test_side_that_was_cut_off_with_the_subject_merges_the_revocation() -> None:
     world, nodes = local_cluster(6)
     subject, others = nodes[5], nodes[:5]
@@ -292,6 +296,7 @@ def test_side_that_was_cut_off_with_the_subject_merges_the_revocation() -> None:
     assert world.run_until(lambda: is_out(others, subject) and is_expelled(subject), 30.0) is not None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reinstater", [0, 3], ids=["same side", "other side"])
 def test_subject_reinstated_in_a_partition_returns(reinstater: int) -> None:
     """A member that is revoked, and reinstated on one side of a partition, returns: the newer statement wins."""
@@ -308,6 +313,7 @@ def test_subject_reinstated_in_a_partition_returns(reinstater: int) -> None:
     assert len({node.engine.membership.revocations.get(subject.id) for node in nodes}) == 1
 
 
+@pytest.mark.slow
 def test_later_revocation_beats_a_reinstatement_across_a_partition() -> None:
     world, nodes = local_cluster(6)
     subject, others = nodes[5], nodes[:5]
@@ -359,6 +365,7 @@ def test_invitation_of_a_revoked_member_is_refused() -> None:
     assert subject.engine.local.has_left
 
 
+@pytest.mark.slow
 def test_repeated_revocations_and_reinstatements_apply_in_order() -> None:
     """Each supersedes the previous one, regardless of its signer's clock."""
     world, nodes = local_cluster(4)
@@ -395,6 +402,7 @@ def test_member_that_ignores_its_own_revocation_stays_excluded(loss: float) -> N
     assert not [c for node in others for c in node.changes if c.at >= began and c.id == subject.id]
 
 
+@pytest.mark.slow
 def test_member_that_ignores_revocations_cannot_restore_a_revoked_member() -> None:
     world, nodes = lan_cluster(5)
     subject, loyal, others = nodes[4], nodes[3], nodes[:3]

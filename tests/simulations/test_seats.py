@@ -29,6 +29,7 @@ def gave_way(node: Node) -> bool:
     return any(isinstance(refusal, SteppedDown) for refusal in node.refusals)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(1, 7))
 @pytest.mark.parametrize("count", [2, 4])
 def test_race_for_the_last_seat_has_one_winner(count: int, seed: int) -> None:
@@ -48,6 +49,7 @@ def test_race_for_the_last_seat_has_one_winner(count: int, seed: int) -> None:
     assert not any(gave_way(node) for node in nodes)
 
 
+@pytest.mark.slow
 def test_failed_member_keeps_its_seat_until_force_leave() -> None:
     world, nodes = full_cluster()
     world.crash(nodes[4])
@@ -132,6 +134,7 @@ def test_partition_that_gave_seats_away_heals_with_more_members_than_seats() -> 
     assert all_alive([*nodes[:3], newcomers[1], late])
 
 
+@pytest.mark.slow
 def test_renewed_license_admits_newcomers_and_an_expired_one_does_not() -> None:
     """Existing members are unaffected in both cases."""
     world, nodes = full_cluster()

@@ -49,6 +49,7 @@ def test_documented_commands_and_flags_exist(page: str, typed: str) -> None:
     assert {word.strip(",") for word in arguments if word.startswith("--")} <= {*known, "--help"}, page
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PAGES)
 def test_reference_pages_are_current(name: str) -> None:
     """Regenerate them with `python -m tools.pages.reference`."""
@@ -61,6 +62,7 @@ def test_diagrams_are_current(name: str) -> None:
     assert (PICTURES / name).read_text() == DIAGRAMS[name]()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", drawings.PAGES, ids=lambda page: page.stem)
 def test_generated_tables_match_the_code(page):
     """The generated tables are up to date: `python -m tools.pages.drawings` has nothing to change."""

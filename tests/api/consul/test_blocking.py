@@ -117,6 +117,7 @@ async def test_blocking_query_times_out(wait: str, seconds: float, autojump_cloc
     assert seconds <= waited_s <= seconds * (1 + 1 / JITTER_SHARE)
 
 
+@pytest.mark.slow
 async def test_blocking_query_timeouts_are_jittered(autojump_clock: trio.testing.MockClock) -> None:
     view = MemoryNode()
     ends = {(await _asking(view, f"{SERVICE}?index={_index(view)}&wait=16s", _nothing))[1] for _ in range(20)}
@@ -132,6 +133,7 @@ async def test_blocking_query_without_a_current_index_returns_immediately(
     assert waited_s == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [*LISTINGS, *VACANT, *MESH, *PLACES])
 async def test_blocking_query_with_an_unknown_index_returns_immediately(
     path: str, autojump_clock: trio.testing.MockClock
@@ -362,6 +364,7 @@ class _Steps(trio.abc.Instrument):
         self.count += 1
 
 
+@pytest.mark.slow
 async def test_blocking_queries_do_no_work_while_they_wait(mock_clock: trio.testing.MockClock) -> None:
     """During a minute, a server with 30 waiting connections runs its tasks no more often than one without any."""
     view, steps = MemoryNode(), _Steps()

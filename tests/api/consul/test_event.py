@@ -49,6 +49,7 @@ async def test_a_request_blocks_only_while_its_index_is_equal(autojump_clock: tr
         assert trio.current_time() - began == pytest.approx(waited_s)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("target", "size", "status", "message"),
     [

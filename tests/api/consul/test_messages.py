@@ -23,6 +23,7 @@ def test_quote_matches_go(text: str, shown: str) -> None:
     assert quote(text) == shown
 
 
+@pytest.mark.slow
 @given(st.text(st.characters(exclude_categories=())))
 def test_one_line_is_printable(text: str) -> None:
     assert escape(text).isprintable()

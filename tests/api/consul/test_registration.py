@@ -316,11 +316,13 @@ async def test_check_validation_matches_consul(fields: dict[str, Any], status: i
     _assert_answered(await _register("check", {"ID": "c", "Name": "c", **fields}), status, words)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("fields", "status", "words"), SERVICES, ids=str)
 async def test_service_validation_matches_consul(fields: dict[str, Any], status: int, words: str) -> None:
     _assert_answered(await _register("service", {"ID": "s", "Name": "s", **fields}), status, words)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "body", "status", "words"), [*BODIES, *DIFFERENT], ids=lambda value: str(value)[:60])
 async def test_body_validation_matches_consul(kind: str, body: object, status: int, words: str) -> None:
     _assert_answered(await _register(kind, body), status, words)
@@ -353,6 +355,7 @@ async def test_service_is_shown_as_it_was_registered(fields: object, key: str, s
     assert (await fetch_consul(view, "GET", "/v1/agent/services")).json["s"][key] == shown
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fields", "wanted"),
     [

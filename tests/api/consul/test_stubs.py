@@ -10,6 +10,7 @@ UUID = "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0"
 CONFLICT = "Cannot specify ?stale with ?consistent, conflicting semantics."
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "status", "body"),
     [

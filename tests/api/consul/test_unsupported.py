@@ -33,6 +33,7 @@ OTHER_TENANTS = ("partition=team", "ap=team", "sameness-group=team", "sg=default
 BODY = b'{"Name": "web", "Node": "n9", "Address": "a", "TTL": "1s"}'
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("method", "path"), [*NAMESPACED, *PARTITIONED])
 async def test_other_tenant_is_rejected(method, path):
     view = MemoryNode()
@@ -127,6 +128,7 @@ async def test_other_tenant_in_a_body_is_rejected(path, body, keys):
     await assert_fields(path, body, keys, rejected, accepted)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("path", "body", "keys"), SERVICES)
 async def test_service_that_cannot_be_represented_is_rejected(path, body, keys):
     rejected = [

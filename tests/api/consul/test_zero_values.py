@@ -12,6 +12,7 @@ CONSULS_RESULTS = read_table()
 ROUTES = sorted({case.route for case in cases()})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("route", ROUTES)
 async def test_result_is_consuls(route, direct_asgi):
     view = MemoryNode(1)

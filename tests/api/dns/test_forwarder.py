@@ -216,6 +216,7 @@ async def test_slow_lookup_delays_no_other_on_its_connection(connection, mock_cl
     assert await stream.receive_some() == b""
 
 
+@pytest.mark.slow
 async def test_lookup_outlasts_the_idle_time_of_its_connection(connection, mock_clock):
     stream, release = connection
     await trio.testing.wait_all_tasks_blocked(0.05)
@@ -280,6 +281,7 @@ async def test_lasting_failure_is_cached_briefly(client, upstream, mock_clock):
     assert await client.lookup("a.test") == ["192.0.2.1"]
 
 
+@pytest.mark.slow
 async def test_waiting_queries_are_limited_and_local_names_still_resolve(client, upstream, monkeypatch, mock_clock):
     monkeypatch.setattr(recursors, "WAITING_MAX", 2)
     mock_clock.rate, upstream.is_silent = 0.1, True

@@ -100,6 +100,7 @@ async def test_malformed_queries():
         assert dns.message.from_wire(await client.send(packet)).rcode() == Rcode.FORMERR
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [600, pytest.param(30_000, marks=pytest.mark.long)])
 async def test_damaged_queries_get_a_valid_response_or_none(count, caplog):
     client, rng = with_instances(3), Random(1)

@@ -59,6 +59,7 @@ async def test_connections_are_limited(nursery, monkeypatch):
             assert await second.receive_some() == b""
 
 
+@pytest.mark.slow
 async def test_other_tasks_run_during_a_burst(nursery, monkeypatch):
     ticks = iter(range(10**6))
     monkeypatch.setattr(server, "perf_counter", lambda: next(ticks) * server.BATCH_S / 4)

@@ -54,6 +54,7 @@ CASES = [
 ]  # fmt: skip
 
 
+@pytest.mark.slow
 async def test_names_resolve():
     client = Client()
     client.node.add_member(4, name="Far.Away", datacenter="East", address=Address("10.0.0.4", 4649))
@@ -207,6 +208,7 @@ async def test_a_check_that_moves_to_another_service_counts_only_there():
     assert await client.lookup("db.service.consul") == "NXDOMAIN"
 
 
+@pytest.mark.slow
 async def test_work_of_a_first_lookup_does_not_grow_with_other_services():
     client = Client()
     client.add("web", "10.0.0.1", status="passing")

@@ -20,6 +20,7 @@ SOMEBODY = MemberId(b"\1\x8b" + b"\5" * 14)
 REMEMBERED = 10
 
 
+@pytest.mark.slow
 async def test_deregistration_is_bounded_and_signed_in_time_slices(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -40,6 +40,7 @@ def _found(answer: HttpResponse) -> list[str] | str:
     return entries(answer.json) if answer.status == 200 else answer.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("route", ROWS)
 async def test_filter_results_and_errors_match_consul(route: str) -> None:
     app = make_consul_app(await make_view())
@@ -120,6 +121,7 @@ _PIECES = (
 )
 
 
+@pytest.mark.slow
 @given(
     st.one_of(st.lists(st.sampled_from(_PIECES), max_size=24).map(" ".join), st.text(max_size=60)),
     st.sampled_from(SCHEMAS),
@@ -169,6 +171,7 @@ def _kept(text: str) -> list[bool]:
     return [keep(entry) for entry in ENTRIES]
 
 
+@pytest.mark.slow
 @given(_expressions, _expressions)
 def test_filter_follows_the_laws_of_logic(first: str, second: str) -> None:
     """Not, and, or follow the laws of logic for all operands; brackets change nothing."""
@@ -189,6 +192,7 @@ def test_filter_on_a_list_matches_any_element(field: str, sign: str, value: str)
     ]
 
 
+@pytest.mark.slow
 async def test_filter_of_agent_checks_ignores_selectors_while_empty() -> None:
     """As in a real Consul, an unknown selector is accepted while there is no check; a malformed filter is not."""
     target = "/v1/agent/checks?filter="

@@ -69,6 +69,7 @@ def test_regexps_in_one_filter_share_a_time_budget(monkeypatch: pytest.MonkeyPat
         read_filter("Node matches x or not (Node matches y and Node matches z)", NODE)({"Node": "n1"})
 
 
+@pytest.mark.slow
 @needs_re2
 @given(st.text(alphabet="ab()[]{}*+?|\\^$.,-:<>=!PpQEd01\u00e9\ud800", max_size=20), st.text(max_size=20))
 def test_any_regexp_is_compiled_or_rejected_in_one_line(text: str, searched: str) -> None:

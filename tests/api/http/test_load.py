@@ -125,6 +125,7 @@ async def test_slow_reads_take_half_of_the_time_and_come_in_order(autojump_clock
     assert trio.current_time() - began == pytest.approx(15 - DEBT_ALLOWED_S)
 
 
+@pytest.mark.slow
 async def test_probes_and_changes_do_not_wait_behind_slow_reads(autojump_clock: MockClock) -> None:
     """Health probes and writes bypass the job queue."""
     node = SlowNode(autojump_clock, 1.0)

@@ -63,6 +63,7 @@ async def test_web_page_cannot_write_with_get(path: str, headers: dict[str, str]
     assert snapshot(view) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("headers", PAGES)
 @pytest.mark.parametrize(
     ("method", "path"),
@@ -122,6 +123,7 @@ async def test_program_can_write_with_get(headers: dict[str, str]) -> None:
     assert view.dialed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("headers", [*PAGES, *PROGRAMS])
 async def test_reading_is_open_to_a_browser(headers: dict[str, str]) -> None:
     """A browser may read: a page of another origin cannot see the answer."""

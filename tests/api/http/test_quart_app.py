@@ -63,6 +63,7 @@ async def test_middleware_and_signals_see_repeated_reads(kind):
     assert len(calls) == 3
 
 
+@pytest.mark.slow
 async def test_hook_can_reject_a_request(app):
     app.before_request(lambda: ("closed", 423))
     response = await fetch_app(app, "GET", "/livez")
@@ -84,6 +85,7 @@ async def test_view_reads_json_and_is_validated_and_counted(app):
     assert (await fetch_app(app, "GET", "/openapi.json")).status == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("view", "status"),
     [(lambda: abort(410), 410), (lambda: redirect("/"), 302), (lambda: {}["x"], 409), (lambda: 1 / 0, 500)],

@@ -78,6 +78,7 @@ def _in_steps(value: object, depth: int) -> object:
     return value
 
 
+@pytest.mark.slow
 @given(_values, st.integers(0, 3), st.booleans())
 def test_json_in_steps_has_the_same_bytes(value: object, depth: int, is_pretty: bool) -> None:
     """However deep the steps go."""

@@ -66,6 +66,7 @@ async def test_unclean_path_is_not_found_for_writes(method: str) -> None:
     assert snapshot(view) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["get", "Get", "put", "gEt", "post"])
 async def test_method_is_case_sensitive(method: str) -> None:
     """A method in lower case is 405."""

@@ -174,6 +174,7 @@ async def test_slow_body_times_out(autojump_clock: trio.testing.MockClock) -> No
     assert sent[0]["status"] == 408
 
 
+@pytest.mark.slow
 async def test_absolute_target() -> None:
     """A target with scheme and host, as proxies write it, is served by its path."""
     assert (await fetch(MemoryNode(), "GET", "http://localhost/livez")).status == 200

@@ -143,6 +143,7 @@ async def test_explain_and_metrics_follow_a_watch_connection() -> None:
     assert "reset by a proxy" in last["text"]
 
 
+@pytest.mark.slow
 async def test_restarting_member_is_alive_with_a_deadline() -> None:
     view = MemoryNode()
     view.change_member(2, stop_grace_s=10)

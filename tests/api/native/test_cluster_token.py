@@ -38,6 +38,7 @@ async def statuses(view, token):
     ]
 
 
+@pytest.mark.slow
 async def test_token_works_in_every_dialect_until_it_is_revoked():
     view, (token, body) = make_node(), issue(name="\U0001f41f" * 64)
     created = await fetch(view, "POST", GRANTS, ADMIN, body)

@@ -34,6 +34,7 @@ async def send(app, request, body=None):
     return response
 
 
+@pytest.mark.slow
 async def test_a_members_life_with_its_evidence():
     view = MemoryNode()
     view.set_status(2, Status.SUSPECT)
@@ -130,6 +131,7 @@ CONSUL_ACTIONS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("make", "actions"), [(make_app, NATIVE_ACTIONS), (make_consul_app, CONSUL_ACTIONS)])
 async def test_actions_name_their_token(make, actions):
     view = MemoryNode()

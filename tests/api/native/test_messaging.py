@@ -149,6 +149,7 @@ async def test_message_is_not_given_to_a_reader_that_has_disconnected() -> None:
     assert view.messaging.inbox.waiting_count == 1
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("direct_asgi")
 async def test_hypercorn_disconnects_a_half_closed_reader_and_keeps_the_message(monkeypatch):
     monkeypatch.setattr("tests.api.http_client.server", "hypercorn")

@@ -88,6 +88,7 @@ async def test_metrics_service_is_not_a_consequence(view, cause):
     assert (status["services"]["passing"], status["services"]["degraded"]) == (1, 0)
 
 
+@pytest.mark.slow
 async def test_dead_rack_is_one_finding_with_its_services(view):
     offer(view, "n2", "passing")
     offer(view, "n3", "passing")
@@ -205,6 +206,7 @@ async def test_problem_of_a_newer_version_is_shown(view):
     assert await findings(view) == [("new-kind", "warning", "n2")]
 
 
+@pytest.mark.slow
 async def test_polling_clients_share_one_query(view, autojump_clock):
     app, counters = make_app(view), view.node.engine.counters.unicast
     for count in (1, 2):

@@ -122,6 +122,7 @@ async def test_revoking_the_last_admin_token_returns_409() -> None:
     assert (answer.status, answer.json["code"]) == (409, "LAST_ADMIN_TOKEN")
 
 
+@pytest.mark.slow
 async def test_failed_token_write_returns_500_without_a_secret() -> None:
     view = MemoryNode()
     view.fill_disk()

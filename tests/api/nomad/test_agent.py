@@ -132,6 +132,7 @@ async def test_malformed_query_options_return_a_plain_text_400(path: str, query:
     assert (answer.status, answer.text, answer.headers["content-type"]) == (400, sentence, TEXT)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["PUT", "POST"])
 async def test_servers_replaced(method: str) -> None:
     """The given addresses replace the servers, which are listed in order; the response is empty."""
@@ -362,6 +363,7 @@ GETS = ("agent/self", "agent/members", "agent/health", "agent/servers", "status/
 PUTS = ("agent/join?address=127.0.0.1:4648", "agent/force-leave?node=n2", "agent/servers?address=127.0.0.1:4648")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", GETS)
 @pytest.mark.parametrize("method", ["HEAD", "OPTIONS", "DELETE", "PATCH"])
 async def test_wrong_method_returns_405(method: str, path: str) -> None:

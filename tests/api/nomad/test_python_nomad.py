@@ -48,6 +48,7 @@ async def test_python_nomad_reads() -> None:
     assert health["server"]["ok"]
 
 
+@pytest.mark.slow
 async def test_python_nomad_writes() -> None:
     """Joins by text and by list, replaces the servers, forces a leave."""
     view = MemoryNode()

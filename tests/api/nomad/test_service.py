@@ -254,6 +254,7 @@ async def test_blocking_query_times_out(
     assert shortest_s <= trio.current_time() - began <= longest_s
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [*PATHS, "/v1/service/new"])
 async def test_blocking_query_returns_on_a_change(autojump_clock: MockClock, path: str) -> None:
     """The service need not exist beforehand. The token is checked again."""

@@ -215,6 +215,7 @@ def test_schema_fields_keep_their_order_and_docstrings() -> None:
     assert fields["local_id"]["description"] == "The ID of the responding node."
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/openapi.json", "/docs"])
 async def test_documentation_needs_no_token(path: str) -> None:
     answer = await fetch(MemoryNode(), "GET", path, acl=True)
@@ -223,6 +224,7 @@ async def test_documentation_needs_no_token(path: str) -> None:
     assert ADMIN_TOKEN not in answer.text
 
 
+@pytest.mark.slow
 def test_operations_have_unique_ids_and_a_summary() -> None:
     for build, _ in APPS.values():
         paths = build_document(build(MemoryNode(), False), "Shoal", "1")["paths"]
@@ -232,6 +234,7 @@ def test_operations_have_unique_ids_and_a_summary() -> None:
         assert all(operation["summary"].endswith(".") for operation in operations)
 
 
+@pytest.mark.slow
 def test_http_reference_is_up_to_date() -> None:
     assert PAGE.read_text() == render(), "python -m tools.pages.http_page writes it again"
 

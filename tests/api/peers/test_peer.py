@@ -121,6 +121,7 @@ async def test_trailing_slash_returns_404_with_a_hint(method: str) -> None:
 # --- adding -----------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("content_type", ["application/json", "text/plain", "application/x-www-form-urlencoded", ""])
 async def test_peer_is_added_regardless_of_content_type(content_type: str) -> None:
     """A new peer is 201 whatever the Content-Type; other fields of the body are ignored."""

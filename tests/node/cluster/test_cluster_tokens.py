@@ -133,6 +133,7 @@ async def test_setting_needs_the_operator_key(start, tmp_path):
     assert not (tmp_path / "a").exists()
 
 
+@pytest.mark.slow
 async def test_node_without_the_setting_rejects_tokens_but_revokes_them(start):
     async with start("a") as a, start("b", a, cluster_tokens=False) as b:
         token, grant = await create(a)
@@ -242,6 +243,7 @@ async def test_failing_disk_blocks_a_new_token_but_no_revocation(start, monkeypa
         assert not accepts(node, token)
 
 
+@pytest.mark.slow
 async def test_node_that_has_left_revokes_locally_and_announces_it_when_it_returns(start):
     async with start("a") as a, start("b", a) as b:
         token, grant = await create(b)
@@ -255,6 +257,7 @@ async def test_node_that_has_left_revokes_locally_and_announces_it_when_it_retur
         await until(lambda: not accepts(a, token))
 
 
+@pytest.mark.slow
 async def test_another_operator_key_invalidates_tokens_and_keeps_their_revocations(start):
     async with start("a") as node:
         (revoked, grant), (kept, _) = await create(node), await create(node)

@@ -76,6 +76,7 @@ async def test_each_copy_of_the_settings_restores_the_other(spent, issuer, confi
             await meet(node, issuer)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", ["inherited.json", "state.db"])
 async def test_config_show_finds_the_settings_of_the_service(spent, tmp_path, monkeypatch, lost):
     monkeypatch.setattr("shoal.client.token_file.SERVICE_DATA_DIR", tmp_path / "host")
@@ -86,6 +87,7 @@ async def test_config_show_finds_the_settings_of_the_service(spent, tmp_path, mo
         assert json.loads(shown.stdout)["settings"]["acl"]["value"] is has_acl
 
 
+@pytest.mark.slow
 async def test_restored_host_keeps_its_settings_without_its_database(spent, config, tmp_path):
     write_backup(tmp_path / "host", tmp_path / "backup")
     restore_backup(tmp_path / "backup", tmp_path / "copy")
@@ -94,6 +96,7 @@ async def test_restored_host_keeps_its_settings_without_its_database(spent, conf
         assert node.config.acl
 
 
+@pytest.mark.slow
 async def test_write_ahead_log_lost_in_a_crash_undoes_no_rotation_or_revocation(spent, issuer, tmp_path):
     def crash(name):
         shutil.copytree(tmp_path / "issuer", tmp_path / name, ignore=shutil.ignore_patterns("state.db-*"))
@@ -129,6 +132,7 @@ async def test_host_without_either_copy_needs_a_valid_token(spent, issuer, confi
         assert node.config.acl
 
 
+@pytest.mark.slow
 async def test_settings_do_not_follow_a_directory_into_another_cluster(spent, config, tmp_path):
     (tmp_path / "host" / "state.db").unlink()
     write_key_file(tmp_path / "key")
@@ -137,6 +141,7 @@ async def test_settings_do_not_follow_a_directory_into_another_cluster(spent, co
             assert not node.config.acl
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("copied_at", ["before", "during"])
 async def test_lost_database_does_not_bring_back_a_retired_key(config, tmp_path, copied_at):
     async with bring_up(config()) as node:

@@ -135,6 +135,7 @@ async def test_lookup_falls_back_to_https(tmp_path: Path) -> None:
         assert await look_up_gossip_address(address) == GOSSIP
 
 
+@pytest.mark.slow
 async def test_lookup_times_out_on_a_silent_or_slow_server(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(identity_lookup, "LOOKUP_TIMEOUT_S", 0.1)
 

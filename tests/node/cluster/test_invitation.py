@@ -85,6 +85,7 @@ async def test_invitations_to_the_same_resolved_address_are_serialized(
     assert len(node.inviter._queues) == 0
 
 
+@pytest.mark.slow
 async def test_queued_invitation_times_out_with_its_own_reason(
     mock_clock: trio.testing.MockClock, node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -74,6 +74,7 @@ async def test_token_is_all_that_a_host_needs_and_a_restart_needs_none(config, t
         assert [list(token.used_by.values()) for token in issuer.join_tokens.list()] == [["new"]]
 
 
+@pytest.mark.slow
 async def test_host_gets_the_keys_after_a_rotation_and_can_issue_tokens(issuer, config):
     text, _ = await issuer.join_tokens.create()
     first = issuer.driver.keyring.primary
@@ -111,6 +112,7 @@ async def test_spent_tokens_get_clear_errors_and_leave_no_files(issuer, config, 
     assert len(issuer.members()) == 1  # a token's stream never reaches the engine
 
 
+@pytest.mark.slow
 async def test_concurrent_hosts_share_the_uses(issuer, config):
     text, _ = await issuer.join_tokens.create(uses=2)
     admitted = []
@@ -126,6 +128,7 @@ async def test_concurrent_hosts_share_the_uses(issuer, config):
     assert len(admitted) == 2
 
 
+@pytest.mark.slow
 async def test_start_that_fails_after_the_handover_can_be_retried(issuer, config):
     text, _ = await issuer.join_tokens.create()
     with socket.create_server(("127.0.0.1", 0)) as taken:
@@ -135,6 +138,7 @@ async def test_start_that_fails_after_the_handover_can_be_retried(issuer, config
         pass
 
 
+@pytest.mark.slow
 async def test_lost_handover_is_requested_again(issuer, config, monkeypatch):
     monkeypatch.setattr(enrollment, "RETRY_EVERY_S", 0)
     text, _ = await issuer.join_tokens.create()
@@ -152,6 +156,7 @@ async def test_lost_handover_is_requested_again(issuer, config, monkeypatch):
         pass
 
 
+@pytest.mark.slow
 async def test_identity_that_may_have_spent_the_token_survives_a_later_rejection(issuer, config, monkeypatch):
     monkeypatch.setattr(enrollment, "RETRY_EVERY_S", 0)
     text, _ = await issuer.join_tokens.create()
@@ -168,6 +173,7 @@ async def test_identity_that_may_have_spent_the_token_survives_a_later_rejection
         pass
 
 
+@pytest.mark.slow
 async def test_uses_and_revocations_survive_the_issuers_restart(config):
     async with bring_up(config("issuer")) as issuer:
         address = str(issuer.address)
@@ -182,6 +188,7 @@ async def test_uses_and_revocations_survive_the_issuers_restart(config):
             pass
 
 
+@pytest.mark.slow
 async def test_host_that_left_rejoins_only_while_it_has_a_token(issuer, config, tmp_path):
     text, _ = await issuer.join_tokens.create()
     for _ in range(2):
@@ -191,6 +198,7 @@ async def test_host_that_left_rejoins_only_while_it_has_a_token(issuer, config, 
         assert node.is_waiting
 
 
+@pytest.mark.slow
 async def test_new_token_restores_the_settings_after_both_copies_were_lost(issuer, config, tmp_path):
     async with joined(config("new", join_token=(await issuer.join_tokens.create())[0])):
         pass
@@ -220,6 +228,7 @@ async def test_use_that_cannot_be_stored_hands_over_nothing(issuer, config, monk
     assert "cannot write" in await refusal(config("new", join_token=text))
 
 
+@pytest.mark.slow
 async def test_revoked_host_cannot_fetch_new_keys_with_its_old_token(issuer, config, tmp_path):
     text, _ = await issuer.join_tokens.create()
     async with joined(config("new", join_token=text)) as node:
@@ -242,6 +251,7 @@ async def test_unreachable_issuer_is_named(issuer, config, closed_address, monke
     assert f"cannot reach the join token's issuer at {closed_address}" in await refusal(config("new", join_token=text))
 
 
+@pytest.mark.slow
 async def test_only_a_node_without_peers_switches_clusters(issuer, config, tmp_path):
     text, _ = await issuer.join_tokens.create(uses=5)
     async with bring_up(config("lone")):
@@ -256,6 +266,7 @@ async def test_only_a_node_without_peers_switches_clusters(issuer, config, tmp_p
     assert "different clusters" in await refusal(config("new", join_token=text, key_file=tmp_path / "key"))
 
 
+@pytest.mark.slow
 async def test_systemd_placeholders_count_as_missing(issuer, config, tmp_path, monkeypatch):
     monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(tmp_path))
     files = {"key_file": tmp_path / "cluster.key", "join_token_file": tmp_path / "join.token"}
@@ -305,6 +316,7 @@ def test_issuer_cannot_set_anything_else():
     assert inherit_settings(Config.lan(), json.dumps(hostile)) == Config.lan()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_invalid_settings_raise_only_config_error(seed):
     rng, config = Random(seed), Config.lan()

@@ -94,6 +94,7 @@ async def test_key_in_use_is_not_retired(pair: KeyedPair, tmp_path: Path) -> Non
     assert parse_key_file((tmp_path / KEY_FILE_NAME).read_text()).key_ids == (added,)
 
 
+@pytest.mark.slow
 async def test_old_key_stays_until_every_live_member_confirms_the_new_one(
     pair: KeyedPair, autojump_clock: MockClock
 ) -> None:

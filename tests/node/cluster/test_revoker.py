@@ -108,6 +108,7 @@ async def test_invite_rejects_an_invalid_address(node: Node, text: str) -> None:
     assert script.tried == []
 
 
+@pytest.mark.slow
 async def test_invitation_makes_both_nodes_list_and_store_each_other(two: tuple[Node, Node]) -> None:
     a, b = two
     assert await a.inviter.invite(str(b.address)) == Invitation(b.local.id)
@@ -119,6 +120,7 @@ async def test_invitation_makes_both_nodes_list_and_store_each_other(two: tuple[
     assert await a.inviter.invite(f"localhost:{a.address.port}") == Invitation(a.local.id, was_member=True)
 
 
+@pytest.mark.slow
 async def test_concurrent_invitations_report_one_new_member(two: tuple[Node, Node]) -> None:
     a, b = two
     invitations = []
@@ -133,6 +135,7 @@ async def test_concurrent_invitations_report_one_new_member(two: tuple[Node, Nod
     assert {invitation.peer for invitation in invitations} == {b.local.id}
 
 
+@pytest.mark.slow
 async def test_peer_is_invited_by_its_http_address(two: tuple[Node, Node]) -> None:
     a, b = two
     body = b'{"address": "%s"}' % str(b.address).encode()
@@ -281,6 +284,7 @@ async def test_revoked_peer_is_not_reinstated_without_the_operator_key(operated:
     assert _is_revoked(operated)
 
 
+@pytest.mark.slow
 async def test_revoked_peer_returns_by_an_invitation(two: tuple[Node, Node]) -> None:
     a, b = two
     await a.inviter.invite(str(b.address))
@@ -376,6 +380,7 @@ async def test_invalid_revocation_is_rejected(operated: Node) -> None:
 # --- names ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_display_name_precedence(two: tuple[Node, Node]) -> None:
     """The operator's display name overrides the peer's, which overrides its member name; an empty one removes it."""
     a, b = two
@@ -400,6 +405,7 @@ async def test_display_name_precedence(two: tuple[Node, Node]) -> None:
     assert a._state.store.load_display_names() == {}
 
 
+@pytest.mark.slow
 async def test_display_name_is_deleted_with_its_peer(two: tuple[Node, Node]) -> None:
     a, b = two
     await a.inviter.invite(str(b.address))
@@ -415,6 +421,7 @@ async def test_display_name_is_deleted_with_its_peer(two: tuple[Node, Node]) -> 
     assert a._state.store.load_display_names() == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_own", [True, False])
 @pytest.mark.parametrize("name", ["x" * 129, "🐟" * 65, "a\nb", "\0", "\ud800"])
 async def test_invalid_display_name_changes_nothing(node: Node, name: str, is_own: bool) -> None:
@@ -438,6 +445,7 @@ async def test_display_name_is_unchanged_on_a_full_disk(node: Node, monkeypatch:
     assert node.peer_names.version == 0
 
 
+@pytest.mark.slow
 async def test_own_display_name_survives_a_restart(tmp_path: Path) -> None:
     """A display name set at runtime overrides the configuration after a restart, even an empty one."""
     config = Config.local(name="a", data_dir=tmp_path, bind="127.0.0.1:0", display_name="configured")

@@ -115,6 +115,7 @@ async def test_command_is_retried_and_its_arguments_stay_private(tmp_path, caplo
     assert "hunter2" not in f"{shown} {caplog.text}"
 
 
+@pytest.mark.slow
 async def test_only_the_configuration_can_name_a_command(tmp_path, monkeypatch):
     failed = record_failures(monkeypatch)
     marker = tmp_path / "ran"

@@ -110,6 +110,7 @@ async def test_source_is_read_again_until_it_lists_a_member(tmp_path, server, ki
         assert Facade(b).cluster.servers() == (str(b.address),)
 
 
+@pytest.mark.slow
 async def test_join_request_cannot_name_a_source(tmp_path, server, monkeypatch):
     failed = record_failures(monkeypatch)
     file = tmp_path / "seeds"

@@ -185,6 +185,7 @@ async def test_kind_of_rejection_decides_when_startup_fails(
     assert end_s is not None or len(world.times(address)) > 100
 
 
+@pytest.mark.slow
 async def test_cleartext_rejection_is_reported_until_a_member_responds(autojump_clock: MockClock, world: World) -> None:
     address = world.add("a", 1, Attempt(refusal=Refusal.UNKNOWN_KEY, reason="wrong key"))
     world.add("b", 2)
@@ -259,6 +260,7 @@ async def test_temporary_refusal_is_forgotten_after_a_success(autojump_clock: Mo
 # --- this node among its own seeds --------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("are_members_known", [True, False])
 async def test_temporary_rejection_timer_restarts(
     autojump_clock: MockClock, world: World, are_members_known: bool

@@ -231,6 +231,7 @@ PIECES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("suffix", "clean"), [("json", json.dumps(CONSUL)), ("toml", TOML), ("hcl", HCL)], ids=range(3)
 )
@@ -320,6 +321,7 @@ def test_hcl_needs_memory_in_proportion_to_the_file(form, piece):
     assert peak < 10 * len(text)
 
 
+@pytest.mark.slow
 def test_hcl_is_read_without_docstrings_and_assertions():
     program = "import sys; from shoal.node.config.hcl import parse_hcl; print(parse_hcl(sys.stdin.read()))"
     command = [sys.executable, "-OO", "-bb", "-W", "error", "-c", program]

@@ -238,6 +238,7 @@ def test_duration_is_the_sum_of_its_parts(hours: int, minutes: int, seconds: int
     assert parse_duration(f"{hours}h{minutes}m{seconds}s") == hours * 3600 + minutes * 60 + seconds
 
 
+@pytest.mark.slow
 @given(st.text(max_size=20))
 def test_arbitrary_text_is_a_nonnegative_duration_or_rejected(text: str) -> None:
     try:

@@ -188,6 +188,7 @@ async def test_service_burst_does_not_affect_member_readers():
     assert bus.since(FIRST, kinds=CATALOG).gap
 
 
+@pytest.mark.slow
 def test_mixed_reader_gets_events_in_order_and_one_gap_per_loss():
     """Paging through a history that lost service events reports the loss once and skips no member event."""
     bus = EventBus(FIRST)

@@ -85,6 +85,7 @@ async def test_a_stalled_write_delays_a_producer_only_once(path, autojump_clock,
     assert trio.current_time() == module.CAPACITY_WAIT_S
 
 
+@pytest.mark.slow
 async def test_a_full_baseline_stays_bounded_and_reports_nothing_twice(path):
     for _ in range(2):
         journal, began = start(path), time.time()

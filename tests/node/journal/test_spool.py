@@ -27,6 +27,7 @@ async def after_crash(machine, kind="check"):
     return [entry["name"] for entry in reversed(await machine.journal(f"kind={kind}"))]
 
 
+@pytest.mark.slow
 @simulated(nodes=1)
 async def test_entries_are_recovered_once(cluster):
     n1, database, spool = await settle(cluster)
@@ -42,6 +43,7 @@ async def test_entries_are_recovered_once(cluster):
     assert await after_crash(n1) == ["a", "b", "c"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["no database", "other database", "no spool", "unwritable spool", "invalid text"])
 @simulated(nodes=1)
 async def test_transaction_replaces_an_impossible_append(cluster, fault):
@@ -69,6 +71,7 @@ async def test_long_queue_empties_the_spool(cluster):
     assert (b"earliest" in database.read_bytes(), spool.read_bytes()) == (True, b"")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_routine", [False, True])
 @simulated(nodes=1)
 async def test_action_does_not_wait_for_the_spool(cluster, is_routine):
@@ -78,6 +81,7 @@ async def test_action_does_not_wait_for_the_spool(cluster, is_routine):
     assert "urgent" in await after_crash(n1, "admin")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("event", ["token-create", "join-token-create", "key-add", "peer-revoke", "leave"])
 @simulated(nodes=2)
 async def test_acknowledged_action_survives_an_immediate_crash(cluster, event):

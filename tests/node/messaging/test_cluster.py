@@ -38,6 +38,7 @@ async def take(events, count):
     return [await anext(events) for _ in range(count)]
 
 
+@pytest.mark.slow
 async def test_events_queries_and_messages(start):
     async with start("a") as a, start("b", a) as b:
         here, there = a.subscribe(), b.subscribe()

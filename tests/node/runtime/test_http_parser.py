@@ -35,6 +35,7 @@ def test_pattern_is_replaced(name: str) -> None:
     assert linear in getattr(h11._readers, name).pattern
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "begin", "end"), [("header_field_re", b"a:", b""), ("chunk_header_re", b"1", b"\r\n")]
 )

@@ -151,6 +151,7 @@ async def test_backoff_does_not_charge_for_other_tasks(autojump_clock: MockClock
         assert backoff.remaining_s("key", 2) <= 0
 
 
+@pytest.mark.slow
 async def test_job_is_not_charged_while_other_processes_have_the_cpu() -> None:
     def preempted():
         time.sleep(2 * EXPENSIVE_S)
@@ -163,6 +164,7 @@ async def test_job_is_not_charged_while_other_processes_have_the_cpu() -> None:
         await run_job(abs, 1)
 
 
+@pytest.mark.slow
 async def test_job_is_charged_for_the_cpu_time_of_all_its_slices() -> None:
     def job():
         for _ in range(10):

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+import pytest
 import trio
 import trio.testing
 
@@ -204,6 +205,7 @@ async def test_wait_ends_with_a_change_and_leaves_nothing_behind() -> None:
     assert not place.held.topics._waiting_on
 
 
+@pytest.mark.slow
 def test_member_accused_before_first_contact_is_shown_as_failed() -> None:
     place = ThreeMembers()
     place.offer(1, "web1", "web")

@@ -132,6 +132,7 @@ async def test_new_instance_is_critical_until_all_checks_arrive(owner):
     assert (shown(reader), check_ids(reader)) == ((1, PASSING), {"a", "b"})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", [WARNING, CRITICAL])
 async def test_failing_instance_never_passes_as_it_comes_and_goes(owner, status):
     """The service and its check may be registered and removed in any order."""
@@ -140,6 +141,7 @@ async def test_failing_instance_never_passes_as_it_comes_and_goes(owner, status)
     assert (1, PASSING) not in sightings(owner, [], owner.take())
 
 
+@pytest.mark.slow
 async def test_old_passing_check_does_not_vouch_for_a_new_registration(owner):
     """The reader still holds the passing check of an earlier instance with the same IDs."""
     await owner.registry.register_service(WEB, [bad("a")])
@@ -204,6 +206,7 @@ async def test_node_checks_and_statuses_republish_no_service(owner):
     assert service_key("web") not in {fact.key for fact in owner.take()}
 
 
+@pytest.mark.slow
 async def test_check_that_passes_during_maintenance_does_not_end_it(owner):
     """The reader may get the new status and miss the maintenance."""
     await owner.registry.register_service(WEB, [bad("a")])
@@ -213,6 +216,7 @@ async def test_check_that_passes_during_maintenance_does_not_end_it(owner):
     assert sightings(owner, before, owner.take()) == {(1, CRITICAL)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_removed", [False, True])
 async def test_node_recovery_does_not_hide_a_missed_service_failure(owner, is_removed):
     await owner.registry.register_service(WEB, [good("a")])
@@ -314,6 +318,7 @@ async def test_external_instance_never_passes_for_lack_of_a_check(owner, scope):
     assert sightings(owner, before, owner.take(), EXTERNAL) == {(1, CRITICAL)}
 
 
+@pytest.mark.slow
 async def test_external_node_recovery_does_not_hide_a_missed_service_failure(owner):
     await owner.external.save(entries(Check("a", "a", PASSING, service_id="web"), Check("n", "n"), port=1))
     before = owner.take()
@@ -322,6 +327,7 @@ async def test_external_node_recovery_does_not_hide_a_missed_service_failure(own
     assert sightings(owner, before, owner.take(), EXTERNAL) == {(1, CRITICAL)}
 
 
+@pytest.mark.slow
 async def test_external_checks_may_change_at_another_member(owner, tmp_path, monkeypatch, nursery):
     """The holder of the service follows with its manifest, and a healthy instance does not flap meanwhile."""
     other = await Owner(ACCUSER, ServiceFixture(tmp_path / "b", nursery, monkeypatch)).start()
@@ -389,6 +395,7 @@ def assert_converges(owner, reader):
     assert {id: held.value for id, held in facts.checks.items()} == owner.registry.checks()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(examples(10)))
 async def test_instance_that_never_passed_is_never_shown_passing(owner, monkeypatch, seed):
     """An instance may pass once its own checks have all passed and, then or later, those of its node."""

@@ -226,6 +226,7 @@ async def test_backup_works_without_serialize(tmp_path: Path, monkeypatch: pytes
     assert (tmp_path / "new" / "identity.key").read_bytes() == (tmp_path / "former" / "identity.key").read_bytes()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [0, 3 << 20])
 @pytest.mark.parametrize("command", ["backup", "restore"])
 async def test_database_is_streamed(tmp_path: Path, command: str, size: int) -> None:

@@ -239,6 +239,7 @@ async def _be_silent(stream: Stream, channel: Channel) -> None:
     await trio.sleep(QUIET_MIN_S * 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("act", "reason"),
     [

@@ -92,6 +92,7 @@ def test_mock_clock_falls_back_to_tasks(directory: Path) -> None:
     assert trio.run(main, clock=MockClock(rate=1.0)) == 0
 
 
+@pytest.mark.slow
 def test_changed_trio_internals_fall_back_to_tasks(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(idle_loop, "_trio_loop", lambda: None)
 
@@ -116,6 +117,7 @@ def test_other_tasks_wake_on_time(directory: Path) -> None:
     assert trio.run(main)[10] < 0.03  # it would take minutes
 
 
+@pytest.mark.slow
 def test_wait_all_tasks_blocked_returns(directory: Path) -> None:
     async def main() -> int:
         async with running(directory, "n1"):
@@ -127,6 +129,7 @@ def test_wait_all_tasks_blocked_returns(directory: Path) -> None:
     assert trio.run(main) == 1
 
 
+@pytest.mark.slow
 def test_threads_and_sockets_wake_trio(directory: Path) -> None:
     async def main() -> tuple[int, bytes]:
         async with running(directory, "n1"):
@@ -139,6 +142,7 @@ def test_threads_and_sockets_wake_trio(directory: Path) -> None:
     assert trio.run(main) == (7, b"x")
 
 
+@pytest.mark.slow
 def test_signals_wake_trio(directory: Path) -> None:
     async def main() -> int:
         async with running(directory, "n1"):

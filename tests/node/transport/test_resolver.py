@@ -111,6 +111,7 @@ async def test_resolve_returns_ip_addresses_unchanged(text: str, found: Address)
     assert await Resolver().resolve(text, 7946) == [found]
 
 
+@pytest.mark.slow
 async def test_resolve_deduplicates_and_caps_addresses_in_order(monkeypatch: pytest.MonkeyPatch) -> None:
     _answer_with([f"10.{n // 512}.{n // 2 % 256}.1" for n in range(10_000)], monkeypatch)
     found = await Resolver().resolve("pods.example:99", 1)

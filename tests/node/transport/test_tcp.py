@@ -81,6 +81,7 @@ async def _newcomer(nursery: trio.Nursery, served: Served) -> Served:
     return newcomer
 
 
+@pytest.mark.slow
 async def test_join_over_tcp_succeeds(served: Served, nursery: trio.Nursery) -> None:
     newcomer = await _newcomer(nursery, served)
     ended = await newcomer.join(served.address)
@@ -237,6 +238,7 @@ async def test_newcomer_is_rejected_as_busy_when_older_members_fill_the_slots(
             await trio.testing.wait_all_tasks_blocked()
 
 
+@pytest.mark.slow
 async def test_silent_connections_do_not_block_a_join(
     served: Served, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:

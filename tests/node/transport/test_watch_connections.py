@@ -66,6 +66,7 @@ async def test_watch_outlives_the_limits_of_other_streams(config, mock_clock):
         assert (watches(a), watches(b)) == before
 
 
+@pytest.mark.slow
 async def test_only_the_dialing_side_sends_keepalives(config):
     async with open_node(config("a")) as a, open_peer(config, "b", a) as b:
         incoming = a.streams._connections[a.engine.watches.watchers[b.local.id]]

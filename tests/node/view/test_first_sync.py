@@ -93,6 +93,7 @@ async def write(agent, path, body):
     return response.status_code
 
 
+@pytest.mark.slow
 async def test_writes_that_build_on_the_catalog_wait_for_it(start, short_wait):
     async with start("a", "b") as a:
         for path, body in (
@@ -105,6 +106,7 @@ async def test_writes_that_build_on_the_catalog_wait_for_it(start, short_wait):
         assert await write(a, "catalog/register", {"Node": "db", **whole}) == 200
 
 
+@pytest.mark.slow
 async def test_alias_of_another_node_has_no_result_before_the_sync(start):
     async with start("a", "b") as a:
         await a.offer()
@@ -179,6 +181,7 @@ async def test_left_node_doubts_at_its_next_start_and_syncs_when_it_returns(star
             assert len(await list_instances(Facade(a.node), "web")) == 1
 
 
+@pytest.mark.slow
 async def test_leave_before_exit_does_not_empty_open_queries(start):
     async with start("b") as b, start("a", "b") as a:
         await b.offer()
@@ -193,6 +196,7 @@ async def test_leave_before_exit_does_not_empty_open_queries(start):
         assert (await fetch(a.nomad, "/v1/service/web")).status == 500
 
 
+@pytest.mark.slow
 async def test_indexes_grow_across_a_quick_restart(start):
     async with start("a") as a:
         for number in range(20):

@@ -74,6 +74,7 @@ def test_check_from_arbitrary_bytes_is_decoded_or_malformed(data: bytes) -> None
         pass
 
 
+@pytest.mark.slow
 @given(checks, st.integers(0, 5), st.one_of(st.none(), st.integers(0, 9), st.text(), st.binary(), st.booleans()))
 def test_check_with_a_mutated_field_is_decoded_or_malformed(check: Check, index: int, value: Any) -> None:
     """A field of another type or size is malformed; the kind of a later version is shown as none."""
@@ -87,6 +88,7 @@ def test_check_with_a_mutated_field_is_decoded_or_malformed(check: Check, index:
     assert read.encode() == data or (index == 5 and read == replace(check, id="a", kind=CheckKind.NONE))
 
 
+@pytest.mark.slow
 @given(checks, st.lists(st.one_of(st.none(), st.integers(0, 9), st.text(max_size=9)), max_size=8))
 def test_extra_check_fields_from_later_versions_are_ignored(check: Check, more: list[Any]) -> None:
     assert Check.decode("a", pack([*unpack(check.encode()), *more])) == Check.decode("a", check.encode())

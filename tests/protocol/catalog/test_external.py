@@ -79,6 +79,7 @@ def test_entry_from_arbitrary_bytes_is_decoded_or_malformed(
         pass
 
 
+@pytest.mark.slow
 @given(st.integers(0, 5), st.one_of(st.none(), st.integers(-9, 9), st.text(), st.binary(), st.lists(st.integers())))
 def test_node_with_a_mutated_field_is_decoded_or_malformed(index: int, value: Any) -> None:
     fields = list(unpack(NODE.encode()))

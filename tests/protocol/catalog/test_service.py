@@ -48,6 +48,7 @@ def test_service_from_arbitrary_bytes_is_decoded_or_malformed(data: bytes) -> No
         pass
 
 
+@pytest.mark.slow
 @example(Service("a", "web"), WEIGHTS, [1, 2, 3])
 @given(
     services, st.integers(0, 7), st.one_of(st.none(), st.integers(), st.text(), st.binary(), st.lists(st.integers()))

@@ -108,6 +108,7 @@ def test_fuzzed_token_is_malformed_or_unsigned(seed):
                 assert parse_token(text).is_signed_by(OPERATOR.public_key, CLUSTER) == (text == token)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_fuzzed_record_is_malformed_or_unsigned(seed):
     rng, (_, grant) = Random(seed), issue()

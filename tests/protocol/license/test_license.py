@@ -125,6 +125,7 @@ def test_license_identity_fits_a_record() -> None:
     assert make_license(max_nodes=9, issued_at_ms=1).identity == make_license().identity
 
 
+@pytest.mark.slow
 @given(st.data())
 def test_changed_license_byte_is_detected_or_harmless(data: st.DataObject) -> None:
     license = make_license()
@@ -137,6 +138,7 @@ def test_changed_license_byte_is_detected_or_harmless(data: st.DataObject) -> No
         pass
 
 
+@pytest.mark.slow
 @given(st.text(max_size=300) | st.binary(max_size=300).map(lambda raw: raw.decode("latin-1")))
 def test_license_refuses_arbitrary_text(text: str) -> None:
     with pytest.raises(InvalidRequest):

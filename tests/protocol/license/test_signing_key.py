@@ -63,6 +63,7 @@ def test_signing_key_hides_its_secret() -> None:
     assert repr(SEED)[2:-1] not in repr(make_key())
 
 
+@pytest.mark.slow
 @given(st.data())
 def test_signing_key_file_corruption_is_detected(data: st.DataObject) -> None:
     text = make_key().encode_file()

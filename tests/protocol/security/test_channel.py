@@ -19,6 +19,7 @@ def make_channels() -> tuple[Channel, Channel]:
     )
 
 
+@pytest.mark.slow
 @given(st.lists(st.binary(max_size=100), max_size=6), st.integers(1, 50))
 def test_channel_carries_texts_in_order(texts: list[bytes], step: int) -> None:
     here, there = make_channels()

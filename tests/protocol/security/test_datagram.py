@@ -101,6 +101,7 @@ def test_datagram_answer_is_never_longer_than_the_introduction() -> None:
         other.seal(one, b"x" * (room + 1))
 
 
+@pytest.mark.slow
 @given(st.integers(0, PAYLOAD_MAX), st.booleans(), st.sampled_from([0, 100, 200]))
 def test_payload_capacity_is_exact(size: int, answered: bool, padding: int) -> None:
     """A payload of `payload_max` bytes fits a datagram of 1,400 bytes, and a larger one goes without the record."""

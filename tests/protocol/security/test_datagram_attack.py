@@ -179,6 +179,7 @@ def test_invalid_stored_public_key_drops_the_datagram() -> None:
     assert reason(other, one.seal(other)) is DropReason.MALFORMED
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=1_500))
 def test_arbitrary_bytes_are_dropped(data: bytes) -> None:
     _, other = make_pair()
@@ -187,6 +188,7 @@ def test_arbitrary_bytes_are_dropped(data: bytes) -> None:
     assert isinstance(other.gate.open(0.0, b"\xd1\x02" + other.keyring.primary + data), DropReason)
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=700))
 def test_attack_arbitrary_bodies_of_introductions(body: bytes) -> None:
     """An introduction with any body, as a holder of the cluster key can write it, is dropped without an error."""
@@ -194,6 +196,7 @@ def test_attack_arbitrary_bodies_of_introductions(body: bytes) -> None:
     assert isinstance(other.gate.open(0.0, introduction_by_hand(one, other, body)), DropReason)
 
 
+@pytest.mark.slow
 @given(st.integers(0, 10_000), st.booleans())
 def test_attack_mutated_datagrams(bit: int, introduces: bool) -> None:
     """A datagram with one changed bit is dropped, and the original still opens afterwards."""

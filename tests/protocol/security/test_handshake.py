@@ -62,6 +62,7 @@ def test_handshake_establishes_a_channel_both_ways() -> None:
     assert here.closed_by_peer
 
 
+@pytest.mark.slow
 @given(st.integers(1, 40), st.booleans())
 def test_handshake_works_with_any_chunking(step: int, responder_first: bool) -> None:
     """Pieces of any size, and both orders of the decisions, lead to an established channel."""

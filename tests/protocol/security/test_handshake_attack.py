@@ -320,6 +320,7 @@ def test_hello_content_survives_arbitrary_bytes(content: bytes) -> None:
         make_responder().receive(encode_frame(forged))
 
 
+@pytest.mark.slow
 @given(st.integers(0, 100_000), st.sampled_from(["hello", "answer", "proof", "accept"]))
 def test_handshake_survives_mutated_bytes(bit: int, which: str) -> None:
     """With one changed bit in any frame no peer is accepted, and no other errors are raised."""

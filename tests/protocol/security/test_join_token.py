@@ -62,6 +62,7 @@ def test_later_versions_may_add_fields():
     assert decode_handover(pack(("", "keys\n", "license\n", "{}", 7))) == HANDOVER
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_decoders_raise_only_malformed_message(seed):
     rng = Random(seed)

@@ -1,5 +1,6 @@
 """The replay window against a plain set of the accepted counters."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -8,6 +9,7 @@ from shoal.protocol.security.session import WINDOW, ReplayWindow
 COUNTERS = st.integers(0, 3 * WINDOW) | st.integers(0, (1 << 64) - 1)
 
 
+@pytest.mark.slow
 @given(st.lists(COUNTERS, max_size=60))
 def test_replay_window_agrees_with_a_set(counters: list[int]) -> None:
     """Exactly the unseen counters within 1,024 of the largest are accepted."""

@@ -114,6 +114,7 @@ def test_watermark_is_published_without_the_facts_it_removes() -> None:
 # --- budgets ----------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_gossiped_facts_are_rate_limited_per_owner() -> None:
     """Beyond its budget an owner's gossiped facts are dropped until time has passed; other owners keep theirs."""
     engine = quiet_engine()
@@ -153,6 +154,7 @@ def test_watermarks_of_one_owner_have_a_separate_budget() -> None:
     assert published(deliver_claim(engine, 1.0, sign_fact(SUBJECT, b"web", T + 1_001, b"v")))
 
 
+@pytest.mark.slow
 def test_equivocator_has_no_more_than_its_budget() -> None:
     """Facts of the same version with ever larger digests spend the budget like any other news."""
     engine = quiet_engine()
@@ -162,6 +164,7 @@ def test_equivocator_has_no_more_than_its_budget() -> None:
     assert count <= FACTS_BURST + 1
 
 
+@pytest.mark.slow
 def test_facts_below_a_watermark_cost_no_budget() -> None:
     """Facts older than the watermark cost no budget, so a peer that replays them cannot block the owner's news."""
     engine = quiet_engine()

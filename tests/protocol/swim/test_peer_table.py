@@ -114,6 +114,7 @@ STEPS = [
 ]
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.sampled_from(PeerState), max_size=4),
     st.lists(st.tuples(st.sampled_from(STEPS), st.sampled_from(IDS[:4])), max_size=12),

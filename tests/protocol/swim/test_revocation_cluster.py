@@ -28,6 +28,7 @@ def revoked_cluster(size: int = 5, seed: int = 1) -> tuple[World, list[Node], No
     return world, nodes, subject
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_revoked_member_is_on_no_list_and_sends_nothing(seed: int) -> None:
     """Within seconds a revoked member is on no list and sends nothing more; no member is suspected for it."""
@@ -88,6 +89,7 @@ def test_revoked_member_stays_silent_after_a_restart() -> None:
     assert subject.engine.context.silent
 
 
+@pytest.mark.slow
 def test_revoked_member_that_lost_its_disk_is_refused() -> None:
     """A revoked node that lost its disk is refused as well: the others know its id."""
     world, nodes, subject = revoked_cluster()
@@ -176,6 +178,7 @@ def test_member_revoked_while_it_was_down_learns_of_it() -> None:
 # --- seats --------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_last_seat_has_one_winner(seed: int) -> None:
     """Of three nodes that join at once through different members one gets the last seat, and all views agree."""

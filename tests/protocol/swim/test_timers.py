@@ -62,6 +62,7 @@ def test_postpone_shifts_all_timers_and_enforces_a_floor() -> None:
     assert queue.pop_due(6.0) == ((Timer.PROBE, None), 6.0)
 
 
+@pytest.mark.slow
 def test_rearming_keeps_the_heap_bounded() -> None:
     queue = TimerQueue()
     for step in range(100_000):
@@ -74,6 +75,7 @@ keys = st.integers(0, 5)
 steps = st.lists(st.one_of(st.tuples(keys, st.integers(0, 50)), st.tuples(keys, st.none())), max_size=60)
 
 
+@pytest.mark.slow
 @given(steps)
 def test_deadline_queue_agrees_with_a_plain_dict(plan: list[tuple[int, int | None]]) -> None:
     """After any sequence of arming and disarming the queue returns the timers that a dict holds, earliest first."""

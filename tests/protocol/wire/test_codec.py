@@ -78,6 +78,7 @@ def test_codec_claim_is_never_larger_than_announced(claim: Claim) -> None:
     assert alone <= encoded_claim_size(claim)
 
 
+@pytest.mark.slow
 @given(messages)
 def test_control_message_fits_its_reserved_space(message: Message) -> None:
     assert len(encode_packet(Packet((message,)))) - 1 <= MESSAGE_SIZE_MAX
@@ -277,6 +278,7 @@ def test_codec_claims_beyond_their_size_are_refused() -> None:
         decode_stream_message(encode_stream_message(SyncClaims((claim,) * (count + 1), (), (), True)), open_any)
 
 
+@pytest.mark.slow
 @given(messages)
 def test_fast_path_encoding_matches_the_general_one(message: Message) -> None:
     """A lone message has the same bytes as in a packet that is composed piece by piece, and is read back."""

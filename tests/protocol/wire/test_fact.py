@@ -36,6 +36,7 @@ def read(*fields: Any) -> Fact:
     return fact
 
 
+@pytest.mark.slow
 @given(facts())
 def test_fact_is_read_back(fact: Fact) -> None:
     """A fact is equal after decoding; its owner is both its author and its subject."""
@@ -44,6 +45,7 @@ def test_fact_is_read_back(fact: Fact) -> None:
     assert statement_author(fact) == statement_subject(fact) == fact.owner
 
 
+@pytest.mark.slow
 @given(facts(), ages)
 def test_fact_travels_in_packets_and_in_syncs(fact: Fact, age_s: int) -> None:
     """A fact is a claim in packets and syncs like any other statement."""

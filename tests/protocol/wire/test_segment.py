@@ -74,6 +74,7 @@ def test_messages_round_trip_and_damage_is_only_malformed(message, data):
         decode(bytes(payload))
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(30))
 @given(st.lists(events, min_size=1, max_size=20), st.binary())
 def test_events_round_trip_and_other_bytes_are_only_malformed(batch, junk):

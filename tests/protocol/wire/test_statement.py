@@ -36,6 +36,7 @@ def raw_record(**changes: Any) -> bytes:
     return bytes(64) + b"\x01" + bytes(msgpack.packb(fields, use_bin_type=True))
 
 
+@pytest.mark.slow
 @given(statements)
 def test_statement_round_trips(statement: Statement) -> None:
     assert decode_statement(statement.raw) == statement

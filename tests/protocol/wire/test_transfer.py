@@ -52,6 +52,7 @@ def test_round_trip(message):
     assert decode(encode_packet(Packet((message,)))) == message
 
 
+@pytest.mark.slow
 @given(st.sampled_from([FRAGMENT, ACK]), st.integers(1, 11), values, st.booleans())
 @settings(max_examples=examples(60), deadline=None)
 def test_damaged_message_raises_only_malformed_message(message, index, value, is_cut):

@@ -338,6 +338,7 @@ SILENT_CHANGES = (
 """Each prepares a node, and returns a change of a member that raises no event for that member."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prepare", [first_seen_as_left, *SILENT_CHANGES])
 @pytest.mark.parametrize("listener", ["http", "consul"])
 async def test_member_list_shows_a_change_without_an_event(rig, mock_clock, prepare, listener):
@@ -375,6 +376,7 @@ async def test_left_member_hides_no_node_whose_name_differs_in_case(rig, mock_cl
     assert (await fetch_app(rig.apps["consul"], "GET", "/v1/catalog/node/a")).json["Node"]["Node"] == "A"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["node/me", "checks/web", "service/web", "state/any"])
 async def test_health_shows_the_latest_output_of_a_local_check(rig, mock_clock, path):
     await rig.node.services.register_service(Service("s1", "web"), [CheckDefinition("c", "c", ttl_s=600)])

@@ -46,6 +46,7 @@ async def running(directory):
         yield node, call
 
 
+@pytest.mark.slow
 async def test_definition_is_returned_after_a_restart_and_on_other_nodes(tmp_path, monkeypatch):
     checks = [{"Name": str(number), **given} for number, (given, _, _) in enumerate(DEFINITIONS)]
     async with running(tmp_path) as (_, call):

@@ -38,6 +38,7 @@ async def test_metrics_page_and_alert_rules_match_the_exported_metrics(tmp_path:
     assert named <= series
 
 
+@pytest.mark.slow
 async def test_series_count_does_not_grow_with_the_cluster_by_default(tmp_path: Path) -> None:
     async with bring_up(Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path)) as node:
         alone = _series_count(node)
@@ -69,6 +70,7 @@ async def test_every_engine_counter_is_exported(tmp_path: Path) -> None:
     assert {name for name, value in counted.items() if value not in shown} == set()
 
 
+@pytest.mark.slow
 async def test_per_member_round_trip_metrics_are_opt_in(tmp_path: Path) -> None:
     config = Config.local(name="n1", bind="127.0.0.1:0", data_dir=tmp_path / "n1", metrics_per_member=True)
     async with bring_up(config) as first:
@@ -85,6 +87,7 @@ async def test_per_member_round_trip_metrics_are_opt_in(tmp_path: Path) -> None:
     assert 0 < histogram.sum < histogram.count
 
 
+@pytest.mark.slow
 def test_alerts_fire_for_a_dead_node_or_partition_but_not_a_rolling_upgrade() -> None:
     promtool = shutil.which("promtool")
     if promtool is None:

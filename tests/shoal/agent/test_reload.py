@@ -30,6 +30,7 @@ ttl = "1h"
 """
 
 
+@pytest.mark.slow
 async def test_reload_logs_a_line_for_each_change(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """Settings that require a restart are logged without their values."""
     caplog.set_level(logging.INFO, "shoal")
@@ -134,6 +135,7 @@ async def test_reload_on_a_full_disk_changes_nothing(tmp_path: Path, monkeypatch
         assert me.node.config.log_level == "info"
 
 
+@pytest.mark.slow
 async def test_reload_over_http_reports_changes_and_pending_restarts(tmp_path: Path) -> None:
     async with reloading(tmp_path, WEB) as me:
         me.file.write_text('region = "eu"')
@@ -143,6 +145,7 @@ async def test_reload_over_http_reports_changes_and_pending_restarts(tmp_path: P
             await Facade(me.node).reload()
 
 
+@pytest.mark.slow
 async def test_reload_keeps_the_status_of_unchanged_checks(tmp_path: Path) -> None:
     async with reloading(tmp_path, WEB) as me:
         services = me.node.services

@@ -102,6 +102,7 @@ def test_agent_without_http_imports_no_client_or_tables() -> None:
     assert done.stdout.strip() == "[]"
 
 
+@pytest.mark.slow
 def test_process_exits_if_its_parent_is_already_gone() -> None:
     program = "from shoal.node.process import parent_death; parent_death.die_with_parent(); print('alive')"
     environ = os.environ | {parent_death.VARIABLE: "1" if os.getpid() != 1 else "2"}
@@ -111,6 +112,7 @@ def test_process_exits_if_its_parent_is_already_gone() -> None:
     assert (done.returncode, done.stdout) == (1, "")
 
 
+@pytest.mark.slow
 def test_process_exits_when_its_parent_is_killed() -> None:
     child = (
         "from shoal.node.process import parent_death; import time\n"

@@ -99,6 +99,7 @@ def test_key_file_of_another_cluster(starts, config, tmp_path):
     assert not starts(f"--key-file={tmp_path / 'b'}")
 
 
+@pytest.mark.slow
 def test_stored_tags_count_and_a_running_agent_is_allowed(starts, run, config):
     async def set_tags():
         async with open_node(config) as node:
@@ -128,6 +129,7 @@ def test_world_writable_data_directory(starts, config):
     assert not starts()
 
 
+@pytest.mark.slow
 def test_tls_files_saved_on_windows(starts, tmp_path):
     certificate, key = make_certificate(tmp_path)
     for path in (certificate, key):

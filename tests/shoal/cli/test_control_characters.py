@@ -96,6 +96,7 @@ def lines_of(text: str) -> Iterator[str]:
         yield line
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_terminal", [False, True], ids=["pipe", "terminal"])
 @pytest.mark.parametrize("arguments", COMMANDS)
 def test_command_escapes_control_characters(
@@ -120,6 +121,7 @@ def test_json_output_escapes_control_characters_and_round_trips(run: Run, argume
         assert msgspec.json.decode(result.stdout) == [PEER]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("body", [msgspec.json.encode({"error": SPITE, "code": SPITE}), SPITE.encode(), b"\xff\x9b[2J"])
 @pytest.mark.parametrize("arguments", COMMANDS)
 def test_error_response_is_printed_on_one_line(agent: FakeAgent, run: Run, arguments: str, body: bytes) -> None:

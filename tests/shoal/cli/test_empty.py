@@ -9,6 +9,7 @@ from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import FakeAgent, three_members
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "flag", ["--token", "--token-file", "--data-dir", "--ca-file", "--client-cert", "--client-key", "--name"]
 )

@@ -45,6 +45,7 @@ def test_connection_refused_error_has_the_address_and_a_hint(run: Run, arguments
     assert "`shoal agent`" in result.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", SPEAKING, ids=" ".join)
 @pytest.mark.parametrize("body", [b"\x00\xff<html>", b"", b"[1, 2", b"[]", b"3", b'{"members": 4}'])
 def test_garbage_with_status_404_is_reported(agent: FakeAgent, run: Run, arguments: list[str], body: bytes) -> None:

@@ -18,6 +18,7 @@ def _is_man_db() -> bool:
     return programs.run("man", "--version").stdout.startswith("man 2.")
 
 
+@pytest.mark.slow
 def test_man_pages_are_up_to_date() -> None:
     """The pages are up to date: `python -m tools.pages.man_pages` has nothing to change."""
     assert read_pages() == render()

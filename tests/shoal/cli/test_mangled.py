@@ -137,6 +137,7 @@ def check_sentence(result: Result, code: int) -> str:
 # --- files of the agent -----------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", MANGLED)
 @pytest.mark.parametrize(
     ("setting", "code"),
@@ -201,6 +202,7 @@ def test_agent_rejects_a_mismatched_or_encrypted_tls_key(
     assert "has a passphrase: use an unencrypted key" in check_sentence(start(), 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", [how for how in MANGLED if how != "missing"])
 @pytest.mark.parametrize("name", ["identity.key", "admin.token", "state.db"])
 def test_agent_rejects_a_damaged_file_in_its_data_directory(
@@ -300,6 +302,7 @@ NO_ADDRESS = (
 )  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", NO_ADDRESS)
 @pytest.mark.parametrize("flag", ["--bind", "--advertise", "--http", "--consul-http", "--join"])
 def test_agent_rejects_an_invalid_address(start: Run, tmp_path: Path, flag: str, text: str) -> None:

@@ -59,6 +59,7 @@ def _assert_hidden(secret, output):
     assert not any(secret[start : start + 12] in output for start in range(len(secret) - 11)), output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("secret", SECRETS.values(), ids=SECRETS)
 def test_a_secret_is_not_echoed(run, agent, secret):
     for line in SECRET_FILES + OTHER_FILES:

@@ -38,6 +38,7 @@ async def test_service_with_a_ttl_check_needs_no_port():
         assert (await client.register("job", checks=[{"ttl": "30s"}]))["port"] == 0
 
 
+@pytest.mark.slow
 async def test_service_is_registered_kept_alive_and_removed():
     async with agent() as (client, run):
         await run("services register web --id a/b --port 80 --tag v1 --meta k=v --check-ttl 1m")
@@ -136,6 +137,7 @@ async def test_script_check_needs_the_admin_token_without_acl():
     assert (await fetch(MemoryNode(), "PUT", "/v1/cluster/registrations", body=body)).status == 401
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("flag", "scope"), [("", "node"), ("--service web", "service")])
 async def test_maintenance_shows_with_its_reason(flag, scope):
     async with agent() as (client, run):

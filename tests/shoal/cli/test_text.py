@@ -32,6 +32,7 @@ def test_color_codes_do_not_count_toward_the_width() -> None:
     assert fold(f"{coloured} now", 17) == [coloured, "  now"]
 
 
+@pytest.mark.slow
 @given(WORDS, st.integers(32, 120))
 def test_wrapped_text_fits_and_keeps_every_word(arguments: list[str], width: int) -> None:
     lines = fold(" ".join(arguments), width)

@@ -33,6 +33,7 @@ def secure(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, str]
         yield served
 
 
+@pytest.mark.slow
 def test_private_ca_requires_a_ca_file(run: Run, secure: tuple[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
     url, certificate = secure
     refused = run("members", "--http", url)
@@ -63,6 +64,7 @@ def test_tls_certificate_for_another_name_is_rejected(run: Run, tmp_path: Path) 
     assert "does not match the host name: connect with a name that it lists" in result.stderr
 
 
+@pytest.mark.slow
 def test_client_certificate_is_presented(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with _serve_tls(tmp_path, "IP:127.0.0.1", asks_clients=True) as (url, certificate):
         monkeypatch.setenv("SHOAL_CA_FILE", certificate)

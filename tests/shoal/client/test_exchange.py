@@ -57,6 +57,7 @@ def drip(head: bytes) -> Callable[[socket.socket, Event], None]:
     return speak
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("head", [b"HTTP/1.1 200 OK\r\nX-Slow: ", HEAD + b"Content-Length: 1000000\r\n\r\n"])
 def test_timeout_covers_a_response_sent_byte_by_byte(head: bytes) -> None:
     with raw_server(drip(head)) as url, pytest.raises(UnreachableError, match=r"did not respond within 0\.2 s"):
@@ -115,6 +116,7 @@ def test_events_are_returned_promptly_across_chunk_boundaries() -> None:
     assert [(event.kind, event.index, event.data) for event in rest] == [("e", None, [2])]
 
 
+@pytest.mark.slow
 def test_stalled_stream_raises_stream_broken_error() -> None:
     """A stream that never started raises a different error."""
     quiet = HEAD + b"\r\nid: 1\n\n"

@@ -92,6 +92,7 @@ def secure(tmp_path_factory):
         yield agent, authority
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("recorded", ["sibling.pem", "ca.pem", "served.csr"])
 def test_only_the_recorded_certificate_is_accepted(secure, tmp_path, recorded):
     agent, authority = secure

@@ -78,6 +78,7 @@ async def test_trio_node_serves_both_meanings_of_its_names(config):
         node.watch()
 
 
+@pytest.mark.slow
 async def test_trio_node_watches_and_messages_another_member(config, tmp_path):
     other = config.replace(name="n2", data_dir=tmp_path / "n2", key_file=tmp_path / "n1" / "cluster.key")
     with trio.fail_after(20):

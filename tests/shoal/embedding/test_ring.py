@@ -75,6 +75,7 @@ def test_ring_contains_alive_and_suspect_members_with_matching_tags() -> None:
         ring_of().owner("x")
 
 
+@pytest.mark.slow
 def test_keys_of_a_restarted_member_count_as_moved() -> None:
     """The new process has lost the data of the old one."""
     old = member(1)

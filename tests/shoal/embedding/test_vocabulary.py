@@ -90,6 +90,7 @@ def test_members_and_tags(call, interfaces):
     assert next(interfaces["blocking"].messages()).payload == b"hello"
 
 
+@pytest.mark.slow
 def test_services_status_and_journal(call):
     call("register", "web", 8080, tags="v1", meta={"a": "b"}, checks={"ttl": "10m"})
     assert len(call("instances", "web", tags="v1")) == 1
@@ -164,6 +165,7 @@ def test_constructors_take_plain_values(interfaces, tmp_path):
     assert (instance.service.tags, instance.service.meta) == (("v1",), (("ab", "c"),))
 
 
+@pytest.mark.slow
 def test_client_watches_a_service_until_closed(interfaces):
     client = interfaces["client"]
     with ThreadPoolExecutor() as pool:
@@ -189,6 +191,7 @@ def test_snapshots_and_live_entries_are_members(interfaces):
     assert isinstance(interfaces["trio"].local, shoal.Member)
 
 
+@pytest.mark.slow
 async def test_ring_follows_a_trio_node(tmp_path):
     keys, other = list(map(str, range(64))), configure(tmp_path / "b", key_file=tmp_path / "a" / "cluster.key")
     with trio.fail_after(40):

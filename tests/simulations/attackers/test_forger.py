@@ -6,6 +6,7 @@ from shoal.simulations.world.signature_oracle import SignatureOracle
 from tests.simulations.attackers.attack_harness import AttackHarness
 
 
+@pytest.mark.slow
 def test_forger_is_muted_under_every_id_and_no_forgery_is_stored() -> None:
     harness = AttackHarness("forger")
     attacker = harness.attack(5.0, 40.0)

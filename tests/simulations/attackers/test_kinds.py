@@ -102,6 +102,7 @@ def test_only_budgets_limit_the_gossip_of_flooded_records(monkeypatch: pytest.Mo
     assert updates(open_to_all) > 1.5 * updates(guarded)
 
 
+@pytest.mark.slow
 def test_slow_streams_are_capped_by_the_per_peer_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = AttackHarness("slow_stream", 3)
     attacker = harness.attack(4.0, 40.0)

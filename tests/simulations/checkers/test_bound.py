@@ -88,6 +88,7 @@ BOUNDS: dict[str, tuple[object, str, Callable[[CheckerHarness], None]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bound", BOUNDS)
 def test_bounds_reports_each_exceeded_limit(monkeypatch: pytest.MonkeyPatch, bound: str) -> None:
     module, name, fill = BOUNDS[bound]
@@ -99,6 +100,7 @@ def test_bounds_reports_each_exceeded_limit(monkeypatch: pytest.MonkeyPatch, bou
     assert any(violation.text.endswith(f"set by {name}") for violation in harness.watch.violations)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bound", BOUNDS)
 def test_bounds_accepts_the_production_engine(bound: str) -> None:
     harness = CheckerHarness()

@@ -59,6 +59,7 @@ DEFECTS: dict[str, tuple[type, str, Callable[..., object]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("defect", DEFECTS)
 def test_parts_agree_reports_a_component_that_misses_an_update(monkeypatch: pytest.MonkeyPatch, defect: str) -> None:
     where, method, broken = DEFECTS[defect]

@@ -37,6 +37,7 @@ def play(harness: CheckerHarness) -> None:
     world.run(5.0)
 
 
+@pytest.mark.slow
 def test_published_changes_accepts_the_production_engine() -> None:
     harness = CheckerHarness()
     play(harness)
@@ -45,6 +46,7 @@ def test_published_changes_accepts_the_production_engine() -> None:
     assert harness.complainers() == set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KEPT, ids=lambda kind: kind.value)
 def test_published_changes_reports_a_missing_event(monkeypatch: pytest.MonkeyPatch, kind: ChangeKind) -> None:
     change = Context.change
@@ -59,6 +61,7 @@ def test_published_changes_reports_a_missing_event(monkeypatch: pytest.MonkeyPat
     assert harness.complainers() == {"published-changes"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wrong", [{"status": Status.ALIVE}, {"incarnation": 7}, {"kind": ChangeKind.LEAVE}])
 def test_published_changes_reports_a_wrong_event(monkeypatch: pytest.MonkeyPatch, wrong: dict[str, object]) -> None:
     emit = Context.emit

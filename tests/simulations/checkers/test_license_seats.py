@@ -33,6 +33,7 @@ def test_seats_accepts_a_full_cluster() -> None:
     assert harness.complainers() == set()
 
 
+@pytest.mark.slow
 def test_seats_reports_a_newcomer_over_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = full()
     monkeypatch.setattr(Admission, "admits", lambda self, now, id, license_id, **_: True)
@@ -40,6 +41,7 @@ def test_seats_reports_a_newcomer_over_the_limit(monkeypatch: pytest.MonkeyPatch
     assert "seats" in harness.complainers()
 
 
+@pytest.mark.slow
 def test_seats_reports_more_excess_members_than_a_race_allows(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = full()
     monkeypatch.setattr(Admission, "admits", lambda self, now, id, license_id, **_: True)
@@ -48,6 +50,7 @@ def test_seats_reports_more_excess_members_than_a_race_allows(monkeypatch: pytes
     assert any("the seat limit" in v.text for v in harness.watch.violations if v.checker == "seats")
 
 
+@pytest.mark.slow
 def test_seats_reports_reuse_of_a_failed_members_seat(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Membership, "seats_taken", property(lambda self: self.live_count))
     harness = full()

@@ -62,10 +62,12 @@ def short_convergence_deadline(monkeypatch):
     monkeypatch.setattr("shoal.simulations.run.convergence_bound_s", lambda *_: 15.0)
 
 
+@pytest.mark.slow
 def test_production_engine_breaks_no_law():
     assert broken_laws(EVENTS) == broken_laws(REQUESTS) == set()
 
 
+@pytest.mark.slow
 def test_forgeries_are_delivered_only_without_the_signature_check(monkeypatch):
     faults = [(0.0, ForgeEvents(3, 2.0)), *((0.2 * number, Fire(0)) for number in range(1, 7))]
     assert broken_laws(faults, 2.0) <= {"convergence"}  # the forger is muted for longer than this deadline
@@ -73,16 +75,19 @@ def test_forgeries_are_delivered_only_without_the_signature_check(monkeypatch):
     assert "events-genuine" in broken_laws(faults, 2.0)
 
 
+@pytest.mark.slow
 def test_engine_that_ignores_its_cursors_is_caught(monkeypatch):
     monkeypatch.setattr(EventWindow, "restore", lambda *_: None)
     assert broken_laws(EVENTS) == {"events-in-order"}
 
 
+@pytest.mark.slow
 def test_engine_that_skips_events_silently_is_caught(monkeypatch):
     alter_effects(monkeypatch, EventsDelivered, lambda effect: [replace(effect, events=())])
     assert broken_laws(EVENTS) == {"events-in-order"}
 
 
+@pytest.mark.slow
 def test_engine_that_overstates_a_loss_is_caught(monkeypatch):
     def lose(effect):
         return [EventsLost(effect.cursor.sender, effect.cursor.run, len(effect.events) + 1, effect.cursor)]
@@ -97,6 +102,7 @@ def test_engine_that_does_not_repair_is_caught(monkeypatch):
     assert broken_laws(EVENTS) == {"convergence"}
 
 
+@pytest.mark.slow
 def test_newcomer_that_delivers_old_events_is_caught(monkeypatch):
     start = EventLog.start
     monkeypatch.setattr(EventLog, "start", lambda self, now, cursors, _: start(self, now, cursors, float("-inf")))
@@ -128,6 +134,7 @@ def test_wrong_outcome_of_a_request_is_caught(monkeypatch, kind, alter, law):
     assert broken_laws(REQUESTS, 2.0) == {law}
 
 
+@pytest.mark.slow
 def test_gap_is_kept_open_while_its_only_holder_is_considered_failed():
     """The sender has restarted, so the only member that n2 can reach at first denies the gap."""
     faults = (

@@ -25,6 +25,7 @@ def test_one_record_reports_a_tag_change_without_a_new_incarnation() -> None:
     assert harness.complainers() == {"one-record"}
 
 
+@pytest.mark.slow
 def test_one_record_exempts_only_declared_equivocators() -> None:
     harness = CheckerHarness()
     node = harness.nodes[4]

@@ -23,6 +23,7 @@ def revoke(harness: CheckerHarness, subject: int = 4, *, revoked: bool = True, r
     harness.world.run(run_s)
 
 
+@pytest.mark.slow
 def test_revocation_and_reinstatement_break_no_law() -> None:
     """A member is revoked, fails to join, and is then reinstated and invited."""
     harness = CheckerHarness()
@@ -114,6 +115,7 @@ def test_removed_with_cause_reports_an_engine_that_drops_a_live_member(monkeypat
     assert "removed-with-cause" in harness.complainers()
 
 
+@pytest.mark.slow
 def test_removed_with_cause_reports_an_engine_that_reaps_too_early() -> None:
     harness = CheckerHarness()
     harness.crash(harness.nodes[4], 30.0)

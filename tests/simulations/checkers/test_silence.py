@@ -25,6 +25,7 @@ def test_silent_after_leave_reports_continued_gossip(monkeypatch: pytest.MonkeyP
     assert harness.complainers() == {"silent-after-leave"}
 
 
+@pytest.mark.slow
 def test_silent_after_leave_accepts_a_node_that_leaves_and_returns() -> None:
     harness = CheckerHarness()
     harness.world.leave(harness.nodes[1])

@@ -31,6 +31,7 @@ def test_incarnation_grows_reports_an_engine_that_stores_older_records(monkeypat
     assert harness.complainers() == {"incarnation-grows"}
 
 
+@pytest.mark.slow
 def test_no_resurrection_reports_an_engine_where_an_old_record_revives_a_member(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -51,6 +52,7 @@ def test_no_resurrection_reports_an_engine_where_an_old_record_revives_a_member(
     assert harness.complainers() == {"no-resurrection"}
 
 
+@pytest.mark.slow
 def test_no_resurrection_reports_a_pruned_member_back_at_the_same_incarnation(monkeypatch: pytest.MonkeyPatch) -> None:
     forget = Membership.forget
 

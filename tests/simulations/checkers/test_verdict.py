@@ -16,6 +16,7 @@ def _deadline(share: float) -> property:
     return property(lambda self: self.started_at + share * self.timeout_s)
 
 
+@pytest.mark.slow
 def test_verdict_in_time_reports_a_suspicion_that_is_too_short(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Suspicion, "deadline", _deadline(0.3))
     harness = CheckerHarness()
@@ -23,6 +24,7 @@ def test_verdict_in_time_reports_a_suspicion_that_is_too_short(monkeypatch: pyte
     assert harness.complainers() == {"verdict-in-time"}
 
 
+@pytest.mark.slow
 def test_verdict_in_time_reports_a_suspicion_that_does_not_end(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Suspicion, "deadline", _deadline(100.0))
     harness = CheckerHarness()
@@ -30,6 +32,7 @@ def test_verdict_in_time_reports_a_suspicion_that_does_not_end(monkeypatch: pyte
     assert harness.complainers() == {"verdict-in-time"}
 
 
+@pytest.mark.slow
 def test_verdict_in_time_reports_a_silent_host_that_gets_only_the_grace_period(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Suspicion, "timeout_s", property(lambda self: self.gone_s))
     harness = CheckerHarness()
@@ -47,6 +50,7 @@ def test_verdict_in_time_reports_a_paused_process_that_gets_the_host_timeout(mon
     assert harness.complainers() == {"verdict-in-time"}
 
 
+@pytest.mark.slow
 def test_stalled_judge_reports_an_engine_that_blames_others_for_its_own_stall(monkeypatch: pytest.MonkeyPatch) -> None:
     handle_ack = Prober._handle_direct
 
@@ -68,6 +72,7 @@ def test_stalled_judge_reports_an_engine_that_blames_others_for_its_own_stall(mo
     assert harness.complainers() == {"stalled-judge"}
 
 
+@pytest.mark.slow
 def test_stalled_judge_accepts_an_engine_that_notices_its_stall() -> None:
     harness = CheckerHarness()
     node = harness.nodes[0]
@@ -78,6 +83,7 @@ def test_stalled_judge_accepts_an_engine_that_notices_its_stall() -> None:
     assert harness.complainers() == set()
 
 
+@pytest.mark.slow
 def test_stalled_judge_reports_an_engine_that_gives_relays_no_time(monkeypatch: pytest.MonkeyPatch) -> None:
     handle_timeout = Prober.handle_timeout
 
@@ -92,6 +98,7 @@ def test_stalled_judge_reports_an_engine_that_gives_relays_no_time(monkeypatch: 
     assert harness.complainers() == {"stalled-judge"}
 
 
+@pytest.mark.slow
 def test_stalled_judge_accepts_simultaneous_deadlines(monkeypatch: pytest.MonkeyPatch) -> None:
     """After a stall, the relay requests and the probe deadline may be due together. The deadline is then extended."""
     monkeypatch.setattr(Prober, "begin_anew", lambda self, now: None)

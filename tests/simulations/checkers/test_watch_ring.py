@@ -15,6 +15,7 @@ def test_too_many_connections_are_reported(monkeypatch: pytest.MonkeyPatch) -> N
     assert CheckerHarness().complainers() == {"watch-ring"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("redials", [True, False])
 def test_connection_that_is_not_redialed_is_reported(redials: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     if not redials:

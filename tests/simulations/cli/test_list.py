@@ -3,6 +3,8 @@
 import json
 import sys
 
+import pytest
+
 from shoal.simulations.processes import REAL_SCENARIOS
 from shoal.simulations.scenarios import SCENARIOS
 from tests.simulations.cli.invocation import invoke
@@ -25,6 +27,7 @@ def test_list_as_json_is_one_object() -> None:
     assert found["scenarios"][0]["promises"]
 
 
+@pytest.mark.slow
 def test_help_imports_no_engine() -> None:
     code = (
         "import sys; sys.argv = ['simulations', '--help']\n"

@@ -14,6 +14,7 @@ from tests.support import ROOT
 from tests.support.programs import run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "line",
     [

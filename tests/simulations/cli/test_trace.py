@@ -16,6 +16,7 @@ def _trace(file: Path, line: str) -> list[str]:
     return file.read_text().splitlines()
 
 
+@pytest.mark.slow
 def test_trace_begins_with_its_legend_and_ends_with_the_digest(tmp_path: Path) -> None:
     lines = _trace(tmp_path / "trace", "run crash --nodes 4 --seed 2")
     assert re.fullmatch(r"# crash: 4 nodes, seed 2, profile (lan|wan|local)", lines[0])
@@ -26,6 +27,7 @@ def test_trace_begins_with_its_legend_and_ends_with_the_digest(tmp_path: Path) -
     assert [line for line in events if not LINE.match(line)] == []
 
 
+@pytest.mark.slow
 def test_trace_shows_inputs_outputs_and_changes(tmp_path: Path) -> None:
     """A trace of a crash has the fault, pings, ping-reqs, accusations, and the changes."""
     text = "\n".join(_trace(tmp_path / "trace", "run crash --nodes 5 --seed 1"))

@@ -37,6 +37,7 @@ async def test_node_returns_with_its_identity_and_services(cluster, ending, stat
     assert await n1.dig("svc-n3.service.consul") == ("NOERROR", ["10.0.0.4"])
 
 
+@pytest.mark.slow
 @simulated(nodes=2)
 async def test_closed_port_refuses_and_lost_host_is_silent(cluster):
     n1, n2 = cluster.machines

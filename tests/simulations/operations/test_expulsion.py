@@ -109,6 +109,7 @@ async def test_routine_rotation_and_revocation_alone_keep_tokens(cluster):
         assert keys(await redeem(cluster, token)) == keys(n1)
 
 
+@pytest.mark.slow
 @simulated(nodes=2)
 async def test_key_that_arrives_during_a_use_and_before_its_revocation_is_withheld(cluster, monkeypatch):
     n1, issuer = cluster.machines
@@ -144,6 +145,7 @@ async def test_token_of_an_earlier_release_is_judged_by_its_date(cluster):
     assert await statuses(n1) == ["revoked", "valid"]
 
 
+@pytest.mark.slow
 @simulated(nodes=1)
 async def test_clock_that_steps_back_revives_and_extends_no_token(cluster):
     [n1] = cluster.machines
@@ -157,6 +159,7 @@ async def test_clock_that_steps_back_revives_and_extends_no_token(cluster):
     assert await statuses(n1) == ["expired", "expired"]
 
 
+@pytest.mark.slow
 @simulated(nodes=1)
 async def test_revocations_take_effect_on_a_full_disk_and_are_saved_later(cluster):
     [n1] = cluster.machines

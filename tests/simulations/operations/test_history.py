@@ -58,6 +58,7 @@ def test_malformed_option_is_rejected(options):
         History.parse(f"lan 3 {options}")
 
 
+@pytest.mark.slow
 def test_generated_and_shrunk_histories_can_be_replayed_from_their_text():
     smaller = [one for history in HISTORIES[:10] for propose in SHRINK_PASSES for one in propose(history)]
     for history in (*HISTORIES, *smaller):

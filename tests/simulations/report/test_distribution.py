@@ -32,6 +32,7 @@ def test_percentiles_are_actual_samples(values: list[float]) -> None:
     assert (spread.least, spread.most) == (min(values), max(values))
 
 
+@pytest.mark.slow
 @given(values, st.integers(min_value=2, max_value=50))
 def test_downsampled_ecdf_is_accurate_and_keeps_its_endpoints(values: list[float], points_max: int) -> None:
     across, up = draw_ecdf(values, points_max)

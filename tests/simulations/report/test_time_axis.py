@@ -3,6 +3,7 @@
 from dataclasses import replace
 from itertools import pairwise
 
+import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -40,6 +41,7 @@ def test_axis_is_monotonic_and_hides_no_event(times: list[float], end: float) ->
     assert all(first.end == second.begin for first, second in pairwise(axis.stretches))
 
 
+@pytest.mark.slow
 @given(st.lists(moments, max_size=40), moments)
 def test_tick_labels_avoid_each_other_and_collapsed_periods(times: list[float], end: float) -> None:
     axis = lay_out_time(times, end, LEFT, RIGHT)

@@ -240,12 +240,14 @@ def test_name_reuse_judge_reports_admission_under_a_used_name(monkeypatch: pytes
     assert "although the name was in use" in verdict(carry_out("name_reuse", 1, 6))
 
 
+@pytest.mark.slow
 def test_address_reuse_judge_reports_a_dead_member_listed_as_alive() -> None:
     run = carry_out("address_reuse", 1, 6)
     revive(run)
     assert "lists dead member" in verdict(run)
 
 
+@pytest.mark.slow
 def test_asymmetric_link_judge_reports_a_suspicion() -> None:
     seed = next(s for s in range(1, 50) if len(SCENARIOS["asymmetric_link"].plan(s, 6).faults) == 2)
     run = carry_out("asymmetric_link", seed, 6)
@@ -254,6 +256,7 @@ def test_asymmetric_link_judge_reports_a_suspicion() -> None:
     assert "caused by one broken link" in verdict(run)
 
 
+@pytest.mark.slow
 def test_clock_jump_judge_reports_an_accusation() -> None:
     run = carry_out("clock_jump", 1, 6)
     assert verdict(run) == ""
@@ -264,6 +267,7 @@ def test_clock_jump_judge_reports_an_accusation() -> None:
     assert "which stayed up" in verdict(run)
 
 
+@pytest.mark.slow
 def test_graceful_leave_judge_reports_a_leaver_declared_failed() -> None:
     run = carry_out("graceful_leave", 1, 6)
     leaver = next(fault.concerns[0] for _, fault in faults_of(run, Leave))
@@ -271,6 +275,7 @@ def test_graceful_leave_judge_reports_a_leaver_declared_failed() -> None:
     assert "although it left" in verdict(run)
 
 
+@pytest.mark.slow
 def test_rolling_restart_judge_reports_a_missing_leave_event() -> None:
     run = carry_out("rolling_restart", 1, 4)
     assert verdict(run) == ""
@@ -320,6 +325,7 @@ def test_slow_member_judge_reports_a_missing_verdict() -> None:
     assert "others did so within" in verdict(run)
 
 
+@pytest.mark.slow
 def test_udp_blocked_judge_reports_an_engine_without_tcp_pings() -> None:
     run = carry_out("udp_blocked", 1, 6, settings={"stream_fallback": False})
     assert "which is reachable over TCP" in verdict(run)

@@ -45,6 +45,7 @@ def test_lazy_probes_match_detection_times_and_traffic() -> None:
     assert lazy[3:] == pytest.approx(eager[3:], rel=0.05)
 
 
+@pytest.mark.slow
 def test_watched_world_sends_every_packet() -> None:
 
     class Watcher:

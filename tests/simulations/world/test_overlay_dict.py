@@ -10,6 +10,7 @@ keys = st.integers(0, 7)
 steps = st.lists(st.tuples(st.sampled_from(["set", "pop"]), keys, st.integers()), max_size=30)
 
 
+@pytest.mark.slow
 @given(st.dictionaries(keys, st.integers()), steps)
 def test_overlay_dict_matches_a_plain_dict(base: dict[int, int], plan: list[tuple[str, int, int]]) -> None:
     """It has the content and order of a plain dict; a key of the base moves to the end when it is first written."""

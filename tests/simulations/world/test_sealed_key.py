@@ -42,6 +42,7 @@ def test_sealed_key_rotation_reaches_all_under_loss() -> None:
     assert failures(nodes) == []
 
 
+@pytest.mark.slow
 def test_key_activation_needs_all_confirmations_or_force() -> None:
     world, transport, nodes = sealed_cluster()
     world.pause(nodes[4], 1.0)
@@ -57,6 +58,7 @@ def test_key_activation_needs_all_confirmations_or_force() -> None:
     assert all_alive(nodes)
 
 
+@pytest.mark.slow
 def test_keys_survive_a_restart() -> None:
     """A member that missed a rotation also returns with the key that it still has."""
     world, transport, nodes = sealed_cluster()
@@ -106,6 +108,7 @@ def test_absent_member_returns_with_a_retired_key_after_the_others_restart() -> 
     assert {transport.keyring(node).key_ids for node in nodes} == {(transport.keyring(nodes[0]).primary,)}
 
 
+@pytest.mark.slow
 def test_key_changes_apply_despite_clock_skew() -> None:
     """A change from a clock two years ahead is merged everywhere, and superseded by one from a clock in 1970."""
     world, transport, nodes = sealed_cluster()

@@ -40,6 +40,7 @@ def test_join_and_sync_streams_close_cleanly_at_both_ends() -> None:
     assert transport.streams.handshakes["ok"] >= 16
 
 
+@pytest.mark.slow
 def test_sealed_name_in_use_is_refused_at_both_ends() -> None:
     world, transport, nodes = sealed_cluster()
     newcomer = world.add("n3", address=ELSEWHERE)
@@ -50,6 +51,7 @@ def test_sealed_name_in_use_is_refused_at_both_ends() -> None:
     assert all_alive(nodes)
 
 
+@pytest.mark.slow
 def test_sealed_wrong_cluster_key_never_joins() -> None:
     """It is rejected in plaintext, and its datagrams cannot be decrypted."""
     world, transport, nodes = sealed_cluster()
@@ -63,6 +65,7 @@ def test_sealed_wrong_cluster_key_never_joins() -> None:
     assert all_alive(nodes)
 
 
+@pytest.mark.slow
 def test_sealed_other_cluster_with_the_same_key_never_joins() -> None:
     """The cluster ID is authenticated too."""
     world, transport, nodes = sealed_cluster()
@@ -175,6 +178,7 @@ def test_streams_over_the_limit_end_early() -> None:
     assert transport.open_streams(nodes[0]) == 0
 
 
+@pytest.mark.slow
 def test_sealed_streams_survive_loss() -> None:
     """TCP retransmits, so every node joins despite 20% loss."""
     world, _, nodes = sealed_cluster(1)

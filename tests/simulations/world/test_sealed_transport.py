@@ -33,6 +33,7 @@ def recorded(transport: SealedTransport) -> list[tuple[Node, Node, bytes]]:
     return seen
 
 
+@pytest.mark.slow
 def test_sealed_cluster_of_five_joins_and_nothing_is_dropped() -> None:
     _, transport, nodes = sealed_cluster()
     assert all_alive(nodes)
@@ -47,6 +48,7 @@ def test_ids_sort_in_creation_order() -> None:
     assert ids == sorted(ids)
 
 
+@pytest.mark.slow
 def test_sealed_crash_is_detected_and_a_restart_comes_back() -> None:
     world, _, nodes = sealed_cluster()
     world.crash(nodes[4])
@@ -55,6 +57,7 @@ def test_sealed_crash_is_detected_and_a_restart_comes_back() -> None:
     assert world.run_until(lambda: all_alive(nodes), 30.0) is not None
 
 
+@pytest.mark.slow
 def test_sealed_quick_restart_is_heard_at_once() -> None:
     """Peers still have the old process's keys and counters, so the new one introduces itself."""
     world, _, nodes = sealed_cluster()
@@ -67,6 +70,7 @@ def test_sealed_quick_restart_is_heard_at_once() -> None:
     assert failures(nodes) == []
 
 
+@pytest.mark.slow
 def test_restart_below_the_previous_start_resets_the_counter() -> None:
     """A node that restarts without disk, and with a clock set back, is heard again once its start is raised."""
     world, transport, nodes = sealed_cluster()
@@ -82,6 +86,7 @@ def test_restart_below_the_previous_start_resets_the_counter() -> None:
     assert transport.drops["replayed"] == stale
 
 
+@pytest.mark.slow
 def test_sealed_leave_is_shown_as_left() -> None:
     world, _, nodes = sealed_cluster()
     world.leave(nodes[4])
@@ -99,6 +104,7 @@ def test_sealed_partition_heals() -> None:
     assert world.run_until(lambda: all_alive(nodes), 60.0) is not None
 
 
+@pytest.mark.slow
 def test_paused_node_stays_a_member_and_reads_its_backlog() -> None:
     world, transport, nodes = sealed_cluster()
     world.pause(nodes[2], 1.5)
@@ -145,6 +151,7 @@ def test_sealed_false_statement_mutes_its_sender_for_a_minute() -> None:
     assert transport.drops.total() == dropped
 
 
+@pytest.mark.slow
 def test_sealed_false_record_in_an_introduction_mutes_nobody() -> None:
     """Anyone with a cluster key can put any sender ID in an introduction."""
     world, transport, nodes = sealed_cluster()
@@ -158,6 +165,7 @@ def test_sealed_false_record_in_an_introduction_mutes_nobody() -> None:
     assert not world.mute_count
 
 
+@pytest.mark.slow
 def test_sealed_replayed_datagram_is_dropped() -> None:
     """The original receiver drops it as a replay, and other nodes cannot decrypt it."""
     world, transport, nodes = sealed_cluster()
@@ -177,6 +185,7 @@ def test_sealed_replayed_datagram_is_dropped() -> None:
     assert transport.drops == {"replayed": 1, "not_opened": 1, "own_echo": 1}
 
 
+@pytest.mark.slow
 def test_sealed_noise_is_dropped_and_counted() -> None:
     world, transport, nodes = sealed_cluster()
     rng = Random(5)
@@ -209,6 +218,7 @@ def test_sealed_injection_that_is_too_long_is_refused() -> None:
         transport.inject(nodes[1], nodes[0], Packet((), claims))
 
 
+@pytest.mark.slow
 def test_sealed_twin_is_detected() -> None:
     """Of two sealed processes with one identity, each with a keyring, one ends."""
     world, transport, nodes = sealed_cluster(4)

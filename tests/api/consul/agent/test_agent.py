@@ -59,6 +59,7 @@ async def test_self_reports_the_emulated_consul_version() -> None:
         assert (member["Tags"]["build"], member["Tags"]["shoal-version"]) == ("1.8.7:", VERSION)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/v1/agent/members", "/v1/agent/members?wan=1"])
 async def test_user_tags_do_not_override_consul_tags(path: str) -> None:
     """The user's value appears in the node's metadata instead."""
@@ -127,6 +128,7 @@ async def test_node_is_leaving_between_its_announcement_and_its_exit(monkeypatch
     assert (await fetch_consul(view, "GET", "/v1/agent/members")).json[0]["Status"] == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("query", "name"), [("?wan=1", "n1.dc1"), ("?wan=false", "n1.dc1"), ("?wan", "n1"), ("?wan=", "n1"), ("", "n1")]
 )
@@ -135,6 +137,7 @@ async def test_wan_members_have_a_datacenter_suffix(query: str, name: str) -> No
     assert (await fetch_consul(MemoryNode(), "GET", f"/v1/agent/members{query}")).json[0]["Name"] == name
 
 
+@pytest.mark.slow
 async def test_members_segment() -> None:
     """There are no segments, and a request for all of them lists every member."""
     assert (await fetch_consul(MemoryNode(), "GET", "/v1/agent/members?segment=_all")).status == 200
@@ -246,6 +249,7 @@ async def test_agent_token_update_is_rejected() -> None:
     assert answer.text.startswith('Token "default" is unknown: Shoal agents do not call servers')
 
 
+@pytest.mark.slow
 async def test_root_and_unknown_paths() -> None:
     """The root identifies the API. An unknown path is 404 with a message and the index header that clients read."""
     assert (await fetch_consul(MemoryNode(), "GET", "/")).text == "Consul Agent"
@@ -341,6 +345,7 @@ async def test_metrics_include_go_runtime_gauges(name: str) -> None:
     assert value > 0
 
 
+@pytest.mark.slow
 async def test_head_is_405_and_options_lists_the_allowed_methods() -> None:
     app = make_consul_app(MemoryNode())
     methods = defaultdict[str, set[str]](set)

@@ -174,6 +174,7 @@ async def test_service_check_requires_a_registered_service(key: str) -> None:
     assert (listed["ServiceID"], listed["ServiceName"], listed["ServiceTags"]) == ("web", "web", ["t"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["GET", "PUT"])
 @pytest.mark.parametrize(("word", "status"), [("pass", "passing"), ("warn", "warning"), ("fail", "critical")])
 @pytest.mark.parametrize(("query", "output"), [("?note=all+is%20well", "all is well"), ("", ""), ("?note=", "")])
@@ -242,6 +243,7 @@ async def test_update_output_accepts_arbitrary_bytes(body: bytes, output: str) -
     assert _result(view) == (CheckStatus.PASSING, _kept(output))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("query", "output"),
     [
@@ -270,6 +272,7 @@ async def test_note_accepts_arbitrary_bytes(query: str, output: str, verb: str, 
     assert _result(view) == (CheckStatus(status), _kept(output))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", ["note=a%zzb", "note=%", "note=%2", "x=%zz&note=ok", "%zz=x&note=ok"])
 async def test_malformed_query_escape_is_rejected_first(query: str) -> None:
     """This matches Consul 1.8.7 on every route."""

@@ -7,6 +7,7 @@ from tests.api.http_client import fetch_consul
 from tests.api.memory_node import MemoryNode
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "words"),
     [

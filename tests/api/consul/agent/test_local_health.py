@@ -57,6 +57,7 @@ async def test_service_health_defaults_to_json(query: str) -> None:
     assert answer.json["AggregatedStatus"] == "passing"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "reason", "shape"),
     [

@@ -23,6 +23,7 @@ from tests.api.memory_node import MemoryNode, token_of
 _log = logging.getLogger("shoal.test")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", ["x", "8", "information", "warning", "off"])
 async def test_unknown_monitor_level_returns_400(level: str) -> None:
     answer = await fetch_consul(MemoryNode(), "GET", f"/v1/agent/monitor?loglevel={level}")

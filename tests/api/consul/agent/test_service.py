@@ -264,6 +264,7 @@ async def test_deregister_decodes_the_id_once(method: str, sent: str, id: str) -
     assert view.catalog.local_checks() == {}
 
 
+@pytest.mark.slow
 async def test_deregister_unknown_missing_and_builtin_service() -> None:
     """An unknown service is 200, a missing ID 500, and the node's own service cannot be removed."""
     for path, status, text in (

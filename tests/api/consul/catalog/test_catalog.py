@@ -259,6 +259,7 @@ async def test_all_listings_reject_malformed_options_alike(shared_app, path: str
     assert (answer.status, answer.text) == (400, sentence)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", LISTINGS)
 @pytest.mark.parametrize("query", ["", "stale=", "consistent=1", "index=0", "index=&wait=", "pretty", "dc=dc1", "dc="])
 async def test_all_listings_have_the_required_headers(path: str, query: str) -> None:

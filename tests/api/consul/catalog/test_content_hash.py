@@ -29,6 +29,7 @@ CASES: list[tuple[dict[str, Any], str]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("body", "wanted"), CASES)
 async def test_content_hash_matches_consul(body: dict[str, Any], wanted: str) -> None:
     view = MemoryNode()

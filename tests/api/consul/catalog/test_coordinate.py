@@ -77,6 +77,7 @@ async def test_malformed_options_are_rejected(path: str, query: str, status: int
     assert (answer.status, answer.text) == (status, sentence)
 
 
+@pytest.mark.slow
 async def test_datacenters_list_coordinates_with_the_local_one_first() -> None:
     for query in ("", "?dc=dc9", "?stale&consistent"):
         answer = await fetch_consul(_placed(), "GET", f"/v1/coordinate/datacenters{query}")

@@ -131,6 +131,7 @@ async def test_failed_member_is_critical() -> None:
     assert (await fetch_consul(view, "GET", "/v1/health/node/n3")).json == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
     [

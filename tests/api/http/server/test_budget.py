@@ -85,6 +85,7 @@ async def test_bodies_are_decoded_within_the_budget(monkeypatch: pytest.MonkeyPa
     assert (most == 1) == (round_s < inf)
 
 
+@pytest.mark.slow
 @with_and_without_budget
 async def test_chunks_are_read_within_the_budget(monkeypatch: pytest.MonkeyPatch, round_s: float) -> None:
     """One read may hold ten thousand."""

@@ -13,6 +13,7 @@ from tests.api.http_client import RawClient, add_routes, fetch_app, make_app, se
 from tests.api.memory_node import MemoryNode
 
 
+@pytest.mark.slow
 async def test_connection_idle_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     """A connection without a further request is closed, as is one whose head never ends."""
     monkeypatch.setattr(connection_limit, "KEEP_ALIVE_S", 0.1)

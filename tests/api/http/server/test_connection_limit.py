@@ -102,6 +102,7 @@ async def test_reserved_connection_frees_no_slot() -> None:
 STEPS = ("add", "mark_busy", "mark_idle", "remove", "record_progress", "end_sending", "evict")
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from(STEPS), st.integers(0, 30)), max_size=120))
 def test_bound_holds(steps: list[tuple[str, int]]) -> None:
     """No sequence of events leaves more connections open than the limit; all others were closed or have left."""

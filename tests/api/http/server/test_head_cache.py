@@ -190,6 +190,7 @@ async def test_path_that_is_valid_only_while_registered_is_not_replayed() -> Non
         assert (await client.fetch("GET", "/v1/agent/service//a")).status == 301
 
 
+@pytest.mark.slow
 async def test_replay_ignores_pieces_of_requests() -> None:
     """A head in two pieces, and one whose body follows later, are never replayed as whole requests."""
     view = MemoryNode()

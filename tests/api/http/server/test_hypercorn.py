@@ -95,6 +95,7 @@ async def test_blocking_queries_share_a_connection_with_the_write_that_wakes_the
             assert all(["web" in (await client.response(number)).json for number in waiting])
 
 
+@pytest.mark.slow
 async def test_tokens_hosts_and_body_sizes_are_checked():
     async with serving(make_consul_app(MemoryNode(), acl=True)) as address, connect(address) as client:
         token = [("x-consul-token", ADMIN_TOKEN)]
@@ -144,6 +145,7 @@ async def test_stalled_reader_gets_backpressure_and_then_a_reset(monkeypatch):
         assert (await client.fetch("GET", "/livez")).status == 200
 
 
+@pytest.mark.slow
 async def test_streams_count_against_the_limit_but_health_probes_do_not():
     async with serving(make_consul_app(MemoryNode()), connections_max=2) as address, connect(address) as client:
         index = (await client.fetch("GET", "/v1/catalog/services")).headers["x-consul-index"]
@@ -153,6 +155,7 @@ async def test_streams_count_against_the_limit_but_health_probes_do_not():
         assert (await client.fetch("GET", "/v1/catalog/services")).status == 503
 
 
+@pytest.mark.slow
 async def test_large_responses_arrive_whole():
     app, body = make_app(MemoryNode()), bytes(range(256)) * 1_000
     add_routes(app, [("/large", GET, lambda _: Response(body))])
@@ -161,6 +164,7 @@ async def test_large_responses_arrive_whole():
         assert [(await client.response(number)).body == body for number in numbers] == [True] * 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_canceled", [True, False], ids=["canceled", "stalled"])
 async def test_abandoned_download_does_not_delay_the_next_one(is_canceled):
     app, body = make_app(MemoryNode()), bytes(300_000)
@@ -195,6 +199,7 @@ async def test_disconnect_releases_the_connection(activity):
     assert writes.finished == (activity == "write")
 
 
+@pytest.mark.slow
 async def test_request_that_hypercorn_cannot_decode_closes_only_its_connection():
     async with serving(make_app(MemoryNode())) as address, connect(address) as good, connect(address) as bad:
         assert (await good.fetch("GET", "/livez")).status == 200

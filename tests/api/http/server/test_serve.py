@@ -38,6 +38,7 @@ async def test_serve_reports_bound_port() -> None:
             assert (await client.fetch("GET", "/livez")).status == 200
 
 
+@pytest.mark.slow
 async def test_serve_on_ipv6() -> None:
     """The server listens on an IPv6 address."""
     app = make_app(MemoryNode())

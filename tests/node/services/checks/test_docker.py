@@ -65,6 +65,7 @@ async def test_docker_exit_code_decides(path: str, code: int, status: CheckStatu
     assert json.loads(server.bodies[1]) == {"Detach": False, "Tty": False}
 
 
+@pytest.mark.slow
 async def test_docker_keeps_the_tail_of_long_output(path: str) -> None:
     start = b"HTTP/1.1 200 OK\r\n\r\n" + _frame(1, b"a" * 5_000) + _frame(1, b"b" * 4_000)
     async with serving(_docker(start=start), path=path):

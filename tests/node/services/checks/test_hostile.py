@@ -32,6 +32,7 @@ def test_long_host_is_read_in_linear_time(host: str) -> None:
     assert _clean_host(host) == host
 
 
+@pytest.mark.slow
 def test_dot_segments_are_resolved_in_linear_time() -> None:
     assert Url.parse("../" * (LONG // 4), Url.parse("http://a/" + "b/" * (LONG // 4))).target == "/"
 

@@ -166,6 +166,7 @@ async def test_http_silence_is_critical_after_the_timeout(fields: dict[str, Any]
     assert took[0] >= timeout_s
 
 
+@pytest.mark.slow
 async def test_http_slow_body_is_truncated_at_the_timeout() -> None:
     result: list[CheckResult] = []
 
@@ -343,6 +344,7 @@ async def test_http_redirect_to_another_host_drops_the_token() -> None:
 # --- TLS --------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_https_is_verified_by_default(certificate: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch) -> None:
     """An unknown authority is critical, unless the check turns verification off or the machine trusts it."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)

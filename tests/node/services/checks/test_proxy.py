@@ -84,6 +84,7 @@ async def test_http_is_forwarded_and_each_redirect_chooses_again(monkeypatch: py
     assert b"authorization" not in server.heads[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scheme", ["http", "https"])
 async def test_https_is_tunneled(monkeypatch: pytest.MonkeyPatch, certificate: tuple[Path, Path], scheme: str) -> None:
     """The certificate is checked against the service's name, and the service never sees the proxy's credentials."""

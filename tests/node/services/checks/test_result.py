@@ -8,6 +8,7 @@ from shoal.node.services.checks.result import Tail, timed_out
 from shoal.protocol.catalog.check import clip_text
 
 
+@pytest.mark.slow
 @given(st.lists(st.binary(max_size=3_000), max_size=12))
 def test_tail_keeps_the_last_4096_bytes_and_notes_truncation(parts: list[bytes]) -> None:
     tail = Tail()

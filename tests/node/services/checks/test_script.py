@@ -61,6 +61,7 @@ async def test_script_gets_verbatim_arguments_and_the_environment(monkeypatch: p
     assert result == CheckResult(CheckStatus.PASSING, "['$HOME *', 'b\N{SNOWMAN}'] here True\n")
 
 
+@pytest.mark.slow
 async def test_script_runs_below_the_nodes_priority() -> None:
     """A program runs with a lower priority than the node, in its own session, so that it can be killed as a whole."""
     result = await _sh("sleep 0.1; nice; ps -o sid= -p $$; echo $$")

@@ -244,6 +244,7 @@ def test_relative_redirect_follows_rfc_3986(base: str, location: str, led: str) 
     assert str(Url.parse(location, Url.parse(base))) == led
 
 
+@pytest.mark.slow
 @given(st.text(alphabet="htp:/[]@%25?#. a\u00e9\x00", max_size=40) | st.text(max_size=40))
 def test_any_text_is_a_url_or_rejected(text: str) -> None:
     """Any text is a URL or a BadUrl, and what is sent has no control character."""

@@ -181,6 +181,7 @@ def test_timeout_for_an_exited_process_is_independent_of_cluster_size() -> None:
     assert large.shortest_s == 4 * small.shortest_s
 
 
+@pytest.mark.slow
 def test_corroboration_is_in_the_evidence() -> None:
     engine, _ = accused()
     run_corroboration(engine, nacks=True, refused=True)

@@ -148,6 +148,7 @@ def test_bytes_are_counted_as_facts_come_and_go() -> None:
 # --- compaction -------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_compaction_keeps_facts_and_bounds_tombstones() -> None:
     """A node that sets and removes facts endlessly holds its facts, a few tombstones and a watermark."""
     engine = engine_with((b"stays", b"1"))
@@ -160,6 +161,7 @@ def test_compaction_keeps_facts_and_bounds_tombstones() -> None:
     assert engine.membership.facts.get(ME.id, WATERMARK_KEY) is not None
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(40), deadline=None)
 @given(st.lists(st.tuples(st.integers(0, 9), st.sampled_from((b"", b"1", b"2"))), max_size=80), st.randoms())
 def test_observer_that_missed_facts_converges_after_a_sync(faults: list[tuple[int, bytes]], random: object) -> None:

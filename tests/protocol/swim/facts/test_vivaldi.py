@@ -397,6 +397,7 @@ def test_distance_is_symmetric(here: Coordinate, there: Coordinate) -> None:
     assert here.shift_s(here) == 0.0
 
 
+@pytest.mark.slow
 @given(coordinates, coordinates, coordinates)
 def test_shift_bounds_what_distances_change(before: Coordinate, after: Coordinate, other: Coordinate) -> None:
     """No distance to a third coordinate changes by more than the shift, while adjustments are not negative."""

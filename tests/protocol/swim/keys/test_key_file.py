@@ -46,6 +46,7 @@ def test_key_file_corruption_is_detected(data: st.DataObject) -> None:
         parse_key_file(text[:at] + letter + text[at + 1 :])
 
 
+@pytest.mark.slow
 @given(st.text(max_size=200))
 def test_key_file_refuses_arbitrary_text(text: str) -> None:
     with pytest.raises(InvalidRequest):

@@ -63,6 +63,7 @@ def exchange(*keyrings: Keyring) -> None:
                     change_keys(other, change)
 
 
+@pytest.mark.slow
 @given(st.lists(st.lists(st.sampled_from(CHANGES), max_size=12), min_size=2, max_size=3))
 def test_keyrings_converge(histories: list[list[KeyChange]]) -> None:
     """Keyrings that merged different changes, in any order, hold and use the same keys after some syncs."""
@@ -75,6 +76,7 @@ def test_keyrings_converge(histories: list[list[KeyChange]]) -> None:
     assert len({keyring.key_ids[0] for keyring in keyrings}) == 1
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from(CHANGES), max_size=20))
 def test_keyring_always_holds_a_key_in_use(history: list[KeyChange]) -> None:
     """The first key is the one in use, and there is one whatever is retired."""

@@ -120,6 +120,7 @@ def test_no_stored_fact_is_below_its_owners_watermark(history: list[Fact]) -> No
         assert all(fact.version > below for key, fact in held.of(who.id).items() if key != WATERMARK_KEY)
 
 
+@pytest.mark.slow
 @given(histories)
 def test_no_fact_returns_below_a_watermark(history: list[Fact]) -> None:
     """After a watermark each older fact is outdated, and the watermark is the answer to it."""

@@ -2,6 +2,7 @@
 
 from random import Random
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -18,6 +19,7 @@ def over(base: list[MemberId]) -> LiveSet:
     return LiveSet(dict.fromkeys(base), tuple(base))
 
 
+@pytest.mark.slow
 @given(st.lists(people, unique=True), st.lists(people, max_size=60), st.integers(0, 1 << 30))
 def test_live_set_matches_a_plain_list(base: list[MemberId], turned: list[MemberId], seed: int) -> None:
     """After any additions and removals the set has the members of a list, each once, and samples only those."""

@@ -52,6 +52,7 @@ def test_every_second_probe_targets_a_long_lived_peer() -> None:
     assert Counter(turns) == {None: 20, PEER.id: 10, SUBJECT.id: 10}
 
 
+@pytest.mark.slow
 def test_failed_long_lived_peer_is_skipped_and_a_revoked_one_is_dropped() -> None:
     engine = crowded()
     known = engine.context.long_lived_peers

@@ -139,6 +139,7 @@ def test_new_incarnation_resets_the_age() -> None:
     assert member.age_s(20.0) == 10
 
 
+@pytest.mark.slow
 def test_membership_admits_by_license_and_limit() -> None:
     """A join is refused by license and by limit; a live member is always admitted."""
     members = make(A.record(5), settings=Settings.lan(members_max=2))

@@ -109,6 +109,7 @@ def test_accusations_in_any_order_have_one_result(
     assert add_all(top, accusations_against) == add_all(top, shuffled)
 
 
+@pytest.mark.slow
 @given(st.lists(statements, max_size=60))
 def test_entry_is_bounded_and_consistent(history: list[MemberStatement]) -> None:
     """A state has at most 8 accusations, one per accuser, all of the record's incarnation."""

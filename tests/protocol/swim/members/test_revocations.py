@@ -85,6 +85,7 @@ def test_revocations_merge_is_idempotent(history: list[Revocation]) -> None:
     assert root(held) == before
 
 
+@pytest.mark.slow
 @given(histories, decisions)
 def test_revocation_merge_is_monotonic(history: list[Revocation], decision: Revocation) -> None:
     """A merge never lowers the rank of an id's revocation, and returns whether it changed anything."""
@@ -222,6 +223,7 @@ def flood(held: Revocations, issuers: int, each: int) -> None:
             held.merge(author(100 + issuer).revoke(made_up, 4_000_000_000_000 + number))
 
 
+@pytest.mark.slow
 def test_revocation_flood_evicts_only_its_issuers_entries() -> None:
     honest = [ISSUERS[index % 2].revoke(author(50 + index).id, 10 + index) for index in range(10)]
     held = store_of(honest)

@@ -74,6 +74,7 @@ def crash(engine: Engine, who: Author, until: float) -> None:
 # --- its content --------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_shared_view_equals_a_view_learned_by_records() -> None:
     """An engine with a shared view has the view hash, statuses, names and contacts of one that merged each record."""
     learned = make_engine(ME, LAN)
@@ -275,6 +276,7 @@ def test_shared_view_member_that_leaves_is_removed_from_one_address_book() -> No
     assert (status(one), status(other)) == (Status.LEFT, Status.ALIVE)
 
 
+@pytest.mark.slow
 def test_shared_view_member_changes_its_name_in_one_engine() -> None:
     """A member of a shared view can change its name in one engine, and keeps it in the others."""
     shared_view = shared_view_of(*MANY)
@@ -308,6 +310,7 @@ def test_shared_view_member_that_is_accused_gets_the_accusation() -> None:
 plans = st.lists(st.tuples(some_claims, st.sampled_from([0.0, 0.3, 7.0, 40.0, 90_000.0])), max_size=25)
 
 
+@pytest.mark.slow
 @given(plans)
 @settings(max_examples=examples(12), deadline=None)
 def test_shared_view_and_records_lead_to_the_same_events(plan: list[tuple[tuple[Claim, ...], float]]) -> None:

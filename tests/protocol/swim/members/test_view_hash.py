@@ -25,6 +25,7 @@ def hash_of(view: dict[MemberId, bytes]) -> ViewHash:
     return view_hash
 
 
+@pytest.mark.slow
 @given(marks, st.randoms())
 def test_view_hash_does_not_depend_on_order(view: dict[MemberId, bytes], rng: Random) -> None:
     items = list(view.items())

@@ -182,6 +182,7 @@ def test_stream_pong_of_another_number_is_ignored(number: int) -> None:
     assert engine.prober.current is not None
 
 
+@pytest.mark.slow
 def test_stream_opened_after_its_probe_was_over_is_closed() -> None:
     """A probe's stream that opens after the probe has ended is closed at once, so that neither side waits on it."""
     engine, stream = dialling()

@@ -14,6 +14,7 @@ from tests.support import programs
 HANDLER = "[[handler]]\nname='a'\nevents=['user', 'member-join']\nscript='(echo {}; cat) >> out'\n"
 
 
+@pytest.mark.slow
 async def test_reload_adds_changes_and_rejects_handlers(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     async with reloading(tmp_path, "") as agent, trio.open_nursery() as nursery:

@@ -123,6 +123,7 @@ async def test_query_finishes_with_the_output_or_is_declined(handlers, response)
     assert node.responses == [(2, response)]
 
 
+@pytest.mark.slow
 async def test_slow_handler_drops_only_its_own_events_and_keeps_its_queue_across_a_reload(tmp_path):
     node = MemoryNode()
     slow = spec("user=while test ! -e go; do sleep 0.02; done; cat >> out", queue_size=2)
@@ -143,6 +144,7 @@ async def test_slow_handler_drops_only_its_own_events_and_keeps_its_queue_across
     assert {sample.labels["handler"]: sample.value for sample in dropped.samples} == {"h": 2, "new": 0}
 
 
+@pytest.mark.slow
 async def test_timeout_kills_the_process_group(tmp_path):
     node = MemoryNode()
     os.mkfifo(tmp_path / "pipe")
@@ -162,6 +164,7 @@ def _has_no_writer(pipe):
         return False
 
 
+@pytest.mark.slow
 async def test_member_events_of_serf_style_scripts_share_one_order(tmp_path):
     node = MemoryNode()
     leave = spec("member-leave=for i in $(seq 400); do test -e go || sleep 0.05; done; echo leave >> out", "leave")
