@@ -58,13 +58,17 @@ def require_sync(request: Request, catalog: CatalogView) -> None:
     raise _unavailable(request, reason)
 
 
-def require_contact(request: Request, catalog: CatalogView) -> None:
+def require_contact(request: Request, catalog: CatalogView, datacenter: str | None = None) -> None:
     """Return if an empty result can be trusted. Call it before reporting that something does not exist.
+
+    Args:
+        datacenter: the only one that the result covers, or None if it covers all.
 
     Raises:
         Problem: the node is cut off from its cluster: 503 on the native routes, 500 in the dialects.
     """
-    if reason := catalog.sync.cut_off_reason:
+    reason = catalog.sync.cut_off_reason if datacenter is None else catalog.sync.cut_off_reason_in(datacenter)
+    if reason:
         raise _unavailable(request, f"{reason}, and nothing in its partial view matches")
 
 

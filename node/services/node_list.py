@@ -13,6 +13,7 @@ from shoal.node.services.external_entries import ExternalEntries
 from shoal.node.services.listings import Listings
 from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, NODES, SERVICES, Topic
 from shoal.node.transport.driver import MembersChanged
+from shoal.node.view.datacenters import datacenter_of as datacenter_of  # noqa: PLC0414
 from shoal.protocol.address import Address
 from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.external import ExternalNode, external_id
@@ -209,8 +210,3 @@ class NodeList:
         self._listings.set_name(id, None if node is None or fold_name(node.name) in self._by_name else node.name)
         topics = (NODES, SERVICES, ALL_CHECKS, COORDINATES, old_topic, self._listings.node_topic(id))
         return self._listings.topics.touch(topics, (("service", id), ("checks", id)))
-
-
-def datacenter_of(member: Member) -> str:
-    """Return the datacenter in a member's tags, or the default."""
-    return dict(member.record.tags).get("dc", "dc1")

@@ -12,6 +12,7 @@ from typing import Final
 import trio
 
 from shoal.node.transport.driver import Driver, MembersChanged
+from shoal.node.view.datacenters import PeerDatacenters
 from shoal.node.view.fact_count import Doubt, FactCounts, counts_facts, is_recount
 from shoal.node.view.member_list import MemberList
 from shoal.protocol.purpose import Purpose
@@ -74,6 +75,8 @@ class Completeness:
         self._members = members
         self._is_stopping = False
         self._counts = FactCounts(driver)
+        self._datacenters = PeerDatacenters(self._peers)
+        self._trusted_datacenters: frozenset[str] = frozenset()
         self._on_change = on_change
         self._reported = self._summarize()
         self._changed = trio.Event()
@@ -109,6 +112,14 @@ class Completeness:
         if self.view is View.PARTIAL and self._membership.facts.is_full:
             return CATALOG_FULL
         return _CUT_OFF.get(self.view, "")
+
+    def cut_off_reason_in(self, datacenter: str) -> str:
+        """Like `cut_off_reason`, for a result that is limited to one datacenter. Case is ignored."""
+        return "" if datacenter.lower() in self._trusted_datacenters else self.cut_off_reason
+
+    def is_partial_in(self, datacenter: str) -> bool:
+        """Like `is_partial`, for one datacenter."""
+        return not self.is_readable or bool(self.cut_off_reason_in(datacenter))
 
     @property
     def unreadable_reason(self) -> str:
@@ -209,6 +220,7 @@ class Completeness:
     def dismiss(self, id: MemberId) -> None:
         """Stop missing a member, because it is known to be gone."""
         self._peers.apply(self._driver.now, Input.ENDED, [id])
+        self._datacenters.update(id, self._members.known(id))
         self._update()
 
     def _on_revocation(self, effect: RevocationMerged) -> None:
@@ -274,6 +286,7 @@ class Completeness:
                 self._peers.apply(self._driver.now, input, [id])
             is_suspected = member is not None and member.status is Status.SUSPECT and not member.record.stop_grace_s
             self._peers.set_suspected(id, is_suspected=is_suspected)
+            self._datacenters.update(id, self._members.known(id))
         self._update()
         self._members.store(ids)
         self._arm()
@@ -393,8 +406,12 @@ class Completeness:
         now = self._driver.now
         before = self.view
         self._peers.handle_contact(self._context.answered_at)
-        self._members.store(self._peers.advance(now))
+        believed = self._peers.advance(now)
+        self._members.store(believed)
+        for id in believed:
+            self._datacenters.update(id, self._members.known(id))
         self.view = self._peers.view(now)
+        self._trusted_datacenters = self._datacenters.trusted(self.view, self._membership.get(self._context.own_id))
         if (summary := self._summarize()) != self._reported:
             self._reported = summary
             _log_change(before, self.view)
@@ -410,7 +427,8 @@ class Completeness:
 
     def _summarize(self) -> tuple[object, ...]:
         peers = self._peers
-        return self.view, peers.first_sync, peers.is_provisional, peers.doubted_count, self._doubt, self._is_stopping
+        doubts = (peers.doubted_count, self._doubt, self._trusted_datacenters)
+        return self.view, peers.first_sync, peers.is_provisional, doubts, self._is_stopping
 
     @property
     def _doubt(self) -> Doubt:

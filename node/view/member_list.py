@@ -97,6 +97,10 @@ class MemberList:
             text, lambda id: self._past[id].member if id in self._remembered else None
         )
 
+    def known(self, id: MemberId) -> Member | None:
+        """Return a listed or remembered member, even one that is not shown yet."""
+        return self._past[id].member if id in self._remembered else self._membership.get(id)
+
     def is_remembered(self, id: MemberId) -> bool:
         """Return whether a member is known only from an earlier run."""
         return id in self._remembered

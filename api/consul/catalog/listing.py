@@ -163,11 +163,11 @@ class Lister(Handlers):
         elif listing.key:
             content = yield from self._find_or_build(request, listing, options, index)
             if content.is_empty:
-                require_contact(request, self._facade.catalog)
+                require_contact(request, self._facade.catalog, options.datacenter)
         else:
             content = yield from self._build(listing, options, index)
         is_cached = listing.may_be_cached and options.query.first("cached") is not None
-        return content.response(self._known_leader(), is_cached)
+        return content.response(self._known_leader(options.datacenter), is_cached)
 
     def _find_or_build(self, request: Request, listing: Listing, options: Options, index: int) -> Steps[Content]:
         """Return the current content, or an earlier one that is large, recent and still new to this watcher."""
@@ -205,7 +205,10 @@ class Lister(Handlers):
         directory = Directory(self._facade.catalog, options, self._facade.members.local().name)
         return (yield from Content.of(listing.build(directory), index, options.is_pretty))
 
-    def _known_leader(self) -> str:
+    def _known_leader(self, datacenter: str) -> str:
+        sync = self._facade.catalog.sync
+        if sync.is_partial:
+            return "false" if sync.is_partial_in(datacenter) else "true"
         generation = self._facade.generation
         if self._leader_header[0] != generation:  # `has_leader` may scan all members
             self._leader_header = (generation, "true" if self._facade.catalog.has_leader() else "false")

@@ -1,0 +1,39 @@
+"""Narrows a partial view to the datacenters that it concerns, so that a site without its uplink can serve its own."""
+
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.peer_table import GONE, PRESENT, SILENT, FirstSync, PeerTable, View
+from shoal.protocol.ulid import MemberId
+
+
+def datacenter_of(member: Member) -> str:
+    """Return the datacenter in a member's tags, or the default."""
+    return dict(member.record.tags).get("dc", "dc1")
+
+
+class PeerDatacenters:
+    """The lowercase datacenter of each peer in the `PeerTable`. A lost peer stays there after it is reaped."""
+
+    def __init__(self, peers: PeerTable) -> None:
+        self._peers = peers
+        self._names: dict[MemberId, str] = {}
+
+    def update(self, id: MemberId, member: Member | None) -> None:
+        """Record a change to a peer. `member` is None if it is no longer listed."""
+        if member is not None:
+            self._names[id] = datacenter_of(member).lower()
+        elif self._peers.state(id) is GONE:
+            self._names.pop(id, None)
+
+    def trusted(self, view: View, local: Member | None) -> frozenset[str]:
+        """Return the datacenters of a partial view that have a live member, and none in doubt."""
+        peers = self._peers
+        knows_cluster = peers.first_sync is not FirstSync.JOINING and not peers.is_provisional
+        if view not in (View.PARTIAL, View.ISOLATED) or not knows_cluster or local is None:
+            return frozenset()
+        # An isolated node hears nothing from the peers that still await their verdict, either.
+        doubted_states = (*PRESENT, SILENT) if view is View.ISOLATED else peers.doubted_states
+        doubted = set(map(self._names.get, peers.ids(*doubted_states)))
+        if None in doubted:
+            return frozenset()
+        live = filter(None, map(self._names.get, peers.ids(*PRESENT)))
+        return frozenset({datacenter_of(local).lower(), *live} - doubted)
