@@ -44,6 +44,9 @@ class Kind(StrEnum):
     RELOAD_REJECTED = "reload-rejected"
     CERTIFICATE_EXPIRING = "certificate-expiring"
     CERTIFICATE_NOT_RENEWED = "certificate-not-renewed"
+    CERTIFICATE_LACKS_ADDRESS = "certificate-lacks-address"
+    NO_SIGNER = "no-signer"
+    CA_NOT_VALID = "ca-not-valid"
     TOKEN_EXPIRING = "token-expiring"
     LICENSE_EXPIRING = "license-expiring"
 
@@ -83,8 +86,17 @@ ADVICE: Final[dict[str, str]] = {
         "`shoal reload` is enough if the agent's user can read the key file."
     ),
     Kind.CERTIFICATE_NOT_RENEWED: (
-        "Start a signer, or copy ca.key to /etc/shoal on any host and restart its agent. "
+        "Start a signer, or copy ca.key to any host's configuration or data directory and restart its agent. "
         "If a signer is running, see its `shoal logs`."
+    ),
+    Kind.CERTIFICATE_LACKS_ADDRESS: (
+        "Let a signer connect to that address, and upgrade the signers that are older than that member. "
+        "Or add the member's advertised address to its `http` setting, and restart it."
+    ),
+    Kind.NO_SIGNER: "Copy ca.key to any host's configuration or data directory, and restart its agent.",
+    Kind.CA_NOT_VALID: (
+        "If that member's clock is wrong, correct it. "
+        'Otherwise follow "Replace the CA" on the TLS page of the manual, or wait if the CA becomes valid soon.'
     ),
     Kind.TOKEN_EXPIRING: "Replace it with `shoal token create`, and remove the old one with `shoal token revoke`.",
     Kind.LICENSE_EXPIRING: "Run `shoal license apply FILE` with the renewed license on every member.",
