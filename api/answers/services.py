@@ -7,8 +7,8 @@ from shoal.api.answers.members import InMaintenanceAnswer
 from shoal.protocol.catalog.check import CheckStatus
 
 
-class ServiceAnswer(TypedDict):
-    """One service of the cluster; instances are counted by the worst of their checks and their node's."""
+class ServiceCountsAnswer(TypedDict):
+    """The instances of a service, counted by the worst of their checks and their node's."""
 
     name: str
     tags: Sequence[str]
@@ -20,6 +20,15 @@ class ServiceAnswer(TypedDict):
     """How many of the critical instances are in maintenance. Older agents omit it."""
     maintenance_reasons: NotRequired[Sequence[str]]
     """Up to eight different reasons for their maintenance."""
+    datacenter: NotRequired[str]
+    """Present if only the instances in this datacenter are counted."""
+
+
+class ServiceAnswer(ServiceCountsAnswer):
+    """One service of the cluster; instances are counted by the worst of their checks and their node's."""
+
+    by_datacenter: NotRequired[Sequence[ServiceCountsAnswer]]
+    """If the cluster has several datacenters, the counts for each one in which the service has instances."""
 
 
 class ServicesAnswer(TypedDict):
@@ -27,6 +36,8 @@ class ServicesAnswer(TypedDict):
 
     index: int
     services: Sequence[ServiceAnswer]
+    datacenters: NotRequired[Sequence[str]]
+    """All datacenters in lowercase, beginning with this node's. Older agents omit it."""
     partial: NotRequired[bool]
     """Present and true while the node serves its local view, because it has not synced or is cut off."""
 
@@ -150,6 +161,8 @@ class InstancesAnswer(TypedDict):
     index: int
     service: str
     instances: Sequence[InstanceAnswer]
+    datacenters: NotRequired[Sequence[str]]
+    """All datacenters in lowercase, beginning with this node's. Older agents omit it."""
     partial: NotRequired[bool]
     """Present and true while the node serves its local view, because it has not synced or is cut off."""
 

@@ -6,7 +6,7 @@ from itertools import islice
 
 from shoal.api.answers.members import ExplanationAnswer
 from shoal.api.facade.explain import explain
-from shoal.node.cluster.tags import RESERVED_TAGS
+from shoal.node.cluster.tags import RESERVED_TAGS, with_reserved_tags
 from shoal.node.node import Node
 from shoal.node.services.node_list import datacenter_of
 from shoal.node.view.entry import ListEntry, combine
@@ -64,6 +64,11 @@ class MemberView:
     """Whether it counts as failed only because it has not responded since this node started."""
     is_signer: bool = False
     """Whether it has the key of the cluster's CA, and issues certificates."""
+
+    @property
+    def all_tags(self) -> Mapping[str, str]:
+        """The tags that filters match: the user's, `region` and `dc`."""
+        return with_reserved_tags(self.tags, self.region, self.datacenter)
 
 
 @dataclass(frozen=True, slots=True)

@@ -71,7 +71,7 @@ class LookupRoutes(Handlers):
         best_score = b""
         count = 0
         for member in self._facade.members.all():
-            if member.status in LIVE and tags <= member.tags.items():
+            if member.status in LIVE and tags <= member.all_tags.items():
                 count += 1
                 if (own := score(key, member.id, read_weight(member.tags.get(weight_tag, "")))) >= best_score:
                     best, best_score = member, own

@@ -1,7 +1,7 @@
 """Query parameters that filter the member list by status, name and tag."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from fnmatch import translate
 from typing import Final
 
@@ -46,16 +46,16 @@ def read_filter(query: QueryParameters) -> Callable[[MemberView], bool] | None:
             return False
         if patterns and not any(pattern.match(member.name) for pattern in patterns):
             return False
-        return all(_has_tag(member, *tag) for tag in tags)
+        return all(_has_tag(member.all_tags, *tag) for tag in tags)
 
     return is_wanted
 
 
-def _has_tag(member: MemberView, key: str, equals_sign: str, value: str) -> bool:
-    if key not in member.tags:
+def _has_tag(tags: Mapping[str, str], key: str, equals_sign: str, value: str) -> bool:
+    if key not in tags:
         return False
     accepts_any_value = not equals_sign
-    return accepts_any_value or member.tags[key] == value
+    return accepts_any_value or tags[key] == value
 
 
 def _read_name(text: str) -> re.Pattern[str]:

@@ -71,7 +71,7 @@ async def members(facade: Facade, request: Fields) -> Record:
         if has_status is not None and not has_status(shown_status):
             return False
         # A missing tag is matched as an empty one.
-        return all(matches(serf_tags(member).get(key, "")) for key, matches in has_tags.items())
+        return all(matches(member.all_tags.get(key, "")) for key, matches in has_tags.items())
 
     def select(_: None) -> Steps[list[Record]]:
         selected = []

@@ -13,6 +13,11 @@ RESERVED_TAGS = frozenset({"region", "dc"})
 """Tags that only the configuration can set, because the HTTP dialects of all nodes rely on them."""
 
 
+def with_reserved_tags(tags: Mapping[str, str], region: str, datacenter: str) -> dict[str, str]:
+    """Return a member's tags as its record has them. Every tag filter matches against these."""
+    return {**tags, "region": region, "dc": datacenter}
+
+
 class Tags:
     """Validates, stores and publishes tag changes. The methods of `Node` document the contract."""
 

@@ -41,7 +41,12 @@ def rtt(session: Session, first: str, second: str | None) -> None:
 @click.command()
 @click.argument("key")
 @click.option(
-    "--tag", "tags", metavar="K=V", type=TagParam(), multiple=True, help="Only members with this tag. Repeatable."
+    "--tag",
+    "tags",
+    metavar="K=V",
+    type=TagParam(),
+    multiple=True,
+    help="Only members with this tag, which may be dc or region. Repeatable.",
 )
 @click.option("--weight-tag", metavar="K", default="", help="The tag that holds each member's weight, from 1 to 100.")
 @agent_command

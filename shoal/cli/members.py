@@ -2,11 +2,13 @@
 
 import re
 import time
+from collections.abc import Sequence
 
 import click
 
 from shoal.api.native.answers import MemberAnswer, MembersAnswer, ProtocolAnswer
 from shoal.cli.completion import complete_members
+from shoal.cli.datacenter import HEADING, are_several, datacenter_option, describe_unknown, is_selected, with_column
 from shoal.cli.output import NO_REASON, UNKNOWN, format_duration, print_json, print_table, print_text, read_time
 from shoal.cli.parameter import TagParam
 from shoal.cli.session import Session, agent_command
@@ -14,7 +16,7 @@ from shoal.protocol.escape import escape
 from shoal.protocol.status import Status
 
 COLUMNS = ("Name", "Address", "Status", "Since", "RTT", "Tags")
-DETAILED_COLUMNS = ("Name", "Id", *COLUMNS[1:-1], "Incarnation", "Version", "Protocol", "Region", "DC", "Tags")
+DETAILED_COLUMNS = ("Name", "Id", *COLUMNS[1:-1], "Incarnation", "Version", "Protocol", "Region", HEADING, "Tags")
 OPTIONAL_COLUMNS = ("Maintenance", "Note")
 """Shown only if a member is in maintenance or restarting."""
 
@@ -30,12 +32,18 @@ OPTIONAL_COLUMNS = ("Maintenance", "Note")
     metavar="K=V",
     type=TagParam(),
     multiple=True,
-    help="Show only members with this tag. Repeat to require several tags.",
+    help="Show only members with this tag, which may be dc or region. Repeat to require several tags.",
 )
+@datacenter_option
 @click.option("--detailed", is_flag=True, help="Also show ID, incarnation, versions, region and datacenter.")
 @agent_command
 def members(
-    session: Session, statuses: tuple[str, ...], pattern: str | None, tags: tuple[tuple[str, str], ...], detailed: bool
+    session: Session,
+    statuses: tuple[str, ...],
+    pattern: str | None,
+    tags: tuple[tuple[str, str], ...],
+    datacenter: str,
+    detailed: bool,
 ) -> None:
     """List the cluster's members, as seen by this agent. An asterisk marks the agent itself.
 
@@ -43,6 +51,7 @@ def members(
     Examples:
       shoal members
       shoal members --status failed --status left
+      shoal members --datacenter dc2
       shoal members --name 'web-.*' --tag role=web --detailed
       shoal members --json | jq -r '.[].address'
     """
@@ -54,22 +63,28 @@ def members(
             return False
         if name is not None and not name.fullmatch(row["name"]):
             return False
-        return wanted.items() <= row["tags"].items()
+        all_tags = {**row["tags"], "region": row.get("region", ""), "dc": row.get("datacenter", "")}
+        return is_selected(all_tags["dc"], datacenter) and wanted.items() <= all_tags.items()
 
     response = session.client.members()
     rows = list(filter(is_wanted, response["members"]))
     if response.get("partial"):
         _warn_partial(response)
+    datacenters = {row.get("datacenter", "") for row in response["members"]}
+    if unknown := describe_unknown(datacenter, datacenters):
+        print_text(f"shoal: {unknown}", err=True)
     if session.as_json:
         print_json(rows)
+    elif detailed:
+        _print_members(rows, DETAILED_COLUMNS)
     else:
-        _print_members(rows, detailed=detailed)
+        _print_members(rows, with_column(COLUMNS, HEADING) if are_several(datacenters) else COLUMNS)
 
 
-def _print_members(rows: list[MemberAnswer], *, detailed: bool) -> None:
+def _print_members(rows: list[MemberAnswer], columns: Sequence[str]) -> None:
     now = time.time()
     described = [_describe(row, now) for row in sorted(rows, key=_natural_order)]
-    headings = [*(DETAILED_COLUMNS if detailed else COLUMNS)]
+    headings = list(columns)
     for heading in OPTIONAL_COLUMNS:
         is_used = any(cells[heading] for cells in described)
         if is_used:
@@ -107,7 +122,7 @@ def _describe(row: MemberAnswer, now: float) -> dict[str, str]:
         "Version": row.get("version", ""),
         "Protocol": _show_protocol(row.get("protocol")),
         "Region": row.get("region", ""),
-        "DC": row.get("datacenter", ""),
+        HEADING: row.get("datacenter", ""),
         "Tags": ",".join(f"{key}={value}" for key, value in sorted(row["tags"].items())),
         "Maintenance": (maintenance["reason"] or NO_REASON) if maintenance else "",
         "Note": "" if back_at is None else f"restarting, {format_duration(max(0.0, back_at - now))} left",

@@ -9,9 +9,10 @@ from typing import Any, NamedTuple
 
 import click
 
-from shoal.api.native.answers import InstanceAnswer, ServiceAnswer
+from shoal.api.answers.services import InstanceAnswer, ServiceCountsAnswer
 from shoal.cli import output
 from shoal.cli.completion import complete_services
+from shoal.cli.datacenter import HEADING, are_several, datacenter_option, describe_unknown, is_selected, with_column
 from shoal.cli.lazy_group import LIST_WORDS
 from shoal.cli.registration import deregister, heartbeat, register
 from shoal.cli.root import Failure
@@ -32,6 +33,7 @@ OUTPUT_LENGTH_MAX = 160
 """Longer check output is truncated, except with --json."""
 UNAVAILABLE = "CATALOG_UNAVAILABLE"
 """The error code of an agent that is starting or shutting down."""
+TOO_OLD = "this agent is too old to list services by datacenter: upgrade it, or omit --datacenter"
 PARTIAL = "this list may be incomplete: the agent has not synced its catalog, or is cut off from its cluster"
 
 SERVICE_HEADINGS = ("Service", "Instances", "Passing", "Warning", "Critical", "Tags")
@@ -44,6 +46,24 @@ class Row(NamedTuple):
     key: str
     cells: Sequence[str]
     words: Sequence[str]
+
+    def in_datacenter(self, name: str) -> "Row":
+        """Return the row with the DC column. Its key is unchanged."""
+        return Row(self.key, with_column(self.cells, name), with_column(self.words, name))
+
+
+class Filters(NamedTuple):
+    """The options that narrow a listing."""
+
+    tags: Sequence[str] = ()
+    passing: bool = False
+    datacenter: str = ""
+
+    def accepts(self, item: ServiceCountsAnswer) -> bool:
+        """Return whether a service has the required tags and health."""
+        if self.passing and not item["passing"]:
+            return False
+        return set(self.tags) <= set(item["tags"])
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,14 +130,19 @@ class ServicesGroup(click.Group):
 @click.argument("name", metavar="[NAME]", required=False, shell_complete=complete_services)
 @click.option("--tag", "tags", metavar="T", multiple=True, help="Filter by tag. Repeat to require several tags.")
 @click.option("--passing", is_flag=True, help="Show only passing instances, or services that have one.")
+@datacenter_option
 @click.option("--watch", is_flag=True, help="Keep showing changes until you press Ctrl-C.")
 @agent_command
-def services(session: Session, name: str | None, tags: tuple[str, ...], passing: bool, watch: bool) -> None:
+def services(
+    session: Session, name: str | None, tags: tuple[str, ...], passing: bool, datacenter: str, watch: bool
+) -> None:
     """List the cluster's services, or the instances of the service NAME.
 
     An instance's status is the worst status among its own checks and its node's checks, or maintenance. The
     name of a subcommand on its own is the name of a service, so `shoal services register` lists a service's instances.
     `shoal services list` and `shoal services ls` list all services, unless a service has that name.
+
+    If the cluster has several datacenters, a service has one row for each datacenter in which it has instances.
 
     On a terminal, --watch redraws the table after each change. In a pipe it prints a line for each changed row, and
     with --json it prints each new list on one line.
@@ -125,6 +150,7 @@ def services(session: Session, name: str | None, tags: tuple[str, ...], passing:
     \b
     Examples:
       shoal services
+      shoal services --datacenter dc2
       shoal services web --tag v2 --passing
       shoal services web --watch
       shoal services web --json | jq -r '.[].address'
@@ -133,9 +159,10 @@ def services(session: Session, name: str | None, tags: tuple[str, ...], passing:
         raise click.BadParameter("the service name must not be empty", param_hint="NAME")
     if name in LIST_WORDS and not _is_registered(session, name, retries=watch):
         name = None
-    fetch: Fetch = partial(_fetch_services, session, tags, passing)
+    filters = Filters(tags, passing, datacenter)
+    fetch: Fetch = partial(_fetch_services, session, filters)
     if name is not None:
-        fetch = partial(_fetch_instances, session, name, tags, passing)
+        fetch = partial(_fetch_instances, session, name, filters)
     if watch:
         _watch(fetch, as_json=session.as_json)
         return
@@ -156,7 +183,7 @@ def services(session: Session, name: str | None, tags: tuple[str, ...], passing:
 
 def _is_registered(session: Session, name: str, *, retries: bool = False) -> bool:
     """Return whether a service has any instance. With `retries`, wait for an agent that is still starting."""
-    fetch = partial(_fetch_instances, session, name, (), False)
+    fetch = partial(_fetch_instances, session, name, Filters())
     return bool((next(_follow(fetch, _warn)) if retries else fetch(None)).rows)
 
 
@@ -164,25 +191,53 @@ def _warn(message: str) -> None:
     output.print_text(message, err=True)
 
 
-def _fetch_services(session: Session, tags: Sequence[str], passing: bool, index: int | None) -> Listing:
+def _fetch_services(session: Session, filters: Filters, index: int | None) -> Listing:
     listed = session.client.services(index, timeout=WAIT_S)
-    kept = [item for item in listed["services"] if set(tags) <= set(item["tags"]) and (item["passing"] or not passing)]
-    has_maintenance = any(item.get("maintenance") for item in kept)
-    headings = (*SERVICE_HEADINGS, "Maintenance") if has_maintenance else SERVICE_HEADINGS
-    rows = [_service_row(item, has_maintenance) for item in kept]
-    empty = "no services match" if tags or passing else "no services are registered"
-    return Listing(listed["index"], "services", kept, headings, rows, empty, listed.get("partial", False))
+    datacenters = listed.get("datacenters", ())
+    if filters.datacenter and not datacenters:
+        raise Failure(TOO_OLD)
+    own_datacenter = datacenters[0] if datacenters else ""
+    kept: list[tuple[str, ServiceCountsAnswer]] = []
+    for service in listed["services"]:
+        for part in service.get("by_datacenter") or [service]:
+            datacenter = part.get("datacenter", own_datacenter)
+            if is_selected(datacenter, filters.datacenter) and filters.accepts(part):
+                kept.append((datacenter, part))
+
+    has_maintenance = any(part.get("maintenance") for _, part in kept)
+    headings: Sequence[str] = (*SERVICE_HEADINGS, "Maintenance") if has_maintenance else SERVICE_HEADINGS
+    rows = [_service_row(part, datacenter, has_maintenance) for datacenter, part in kept]
+    if are_several(datacenters):
+        headings = with_column(headings, HEADING)
+        rows = [row.in_datacenter(datacenter) for row, (datacenter, _) in zip(rows, kept, strict=True)]
+
+    # Unlike the table, the JSON always has one entry per service.
+    items = [part for _, part in kept] if filters.datacenter else list(filter(filters.accepts, listed["services"]))
+    empty = "no services match" if any(filters) else "no services are registered"
+    empty = describe_unknown(filters.datacenter, datacenters) or empty
+    return Listing(listed["index"], "services", items, headings, rows, empty, listed.get("partial", False))
 
 
-def _fetch_instances(session: Session, name: str, tags: Sequence[str], passing: bool, index: int | None) -> Listing:
-    listed = session.client.instances(name, tags=tags, passing=passing, index=index, timeout=WAIT_S)
-    found = listed["instances"]
+def _fetch_instances(session: Session, name: str, filters: Filters, index: int | None) -> Listing:
+    listed = session.client.instances(name, tags=filters.tags, passing=filters.passing, index=index, timeout=WAIT_S)
+    datacenters = listed.get("datacenters", ())
+    occupied = {item.get("datacenter", "") for item in listed["instances"]}
+    if filters.datacenter and "" in occupied:
+        raise Failure(TOO_OLD)
+    found = [item for item in listed["instances"] if is_selected(item.get("datacenter", ""), filters.datacenter)]
+
+    headings: Sequence[str] = INSTANCE_HEADINGS
     rows = [_instance_row(item) for item in found]
-    empty = f"no instances of {escape(name)} {'match' if tags or passing else 'are registered'}"
-    return Listing(listed["index"], "instances", found, INSTANCE_HEADINGS, rows, empty, listed.get("partial", False))
+    if are_several(datacenters or occupied):
+        headings = with_column(headings, HEADING)
+        rows = [row.in_datacenter(item.get("datacenter", "")) for row, item in zip(rows, found, strict=True)]
+
+    empty = f"no instances of {escape(name)} {'match' if any(filters) else 'are registered'}"
+    empty = describe_unknown(filters.datacenter, datacenters) or empty
+    return Listing(listed["index"], "instances", found, headings, rows, empty, listed.get("partial", False))
 
 
-def _service_row(item: ServiceAnswer, has_maintenance: bool) -> Row:
+def _service_row(item: ServiceCountsAnswer, datacenter: str, has_maintenance: bool) -> Row:
     maintenance = item.get("maintenance", 0)
     counts = [str(item["instances"]), str(item["passing"]), str(item["warning"]), str(item["critical"] - maintenance)]
     nouns = ("instance" if item["instances"] == 1 else "instances", "passing", "warning", "critical")
@@ -194,7 +249,7 @@ def _service_row(item: ServiceAnswer, has_maintenance: bool) -> Row:
         cells.append(f"{maintenance}{reasons}")
     if maintenance:
         words.append(f"{maintenance} in maintenance{reasons}")
-    return Row(item["name"], cells, (item["name"], *words, tags))
+    return Row(f"{datacenter} {item['name']}", cells, (item["name"], *words, tags))
 
 
 def _instance_row(item: InstanceAnswer) -> Row:

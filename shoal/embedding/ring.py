@@ -24,6 +24,7 @@ from shoal.node.arguments import (
     as_text,
     invalid,
 )
+from shoal.node.cluster.tags import with_reserved_tags
 
 Key = str | bytes
 K = TypeVar("K", str, bytes)
@@ -80,7 +81,8 @@ class Ring(Generic[C]):
 
         Args:
             cluster: A `Cluster` of `shoal.aio` or `shoal.blocking`, or a Trio `Node`.
-            tags: Include only the members that have all of these tags, with exactly these values.
+            tags: Include only the members that have all of these tags, with exactly these values. `dc` and
+                `region` count as tags.
             weight_tag: A tag that holds each member's weight, 1 to 100. A missing or invalid weight is 1.
 
         Raises:
@@ -95,9 +97,11 @@ class Ring(Generic[C]):
 
     def members(self) -> tuple[Member, ...]:
         """Return the members of the ring, by id."""
-        return tuple(
-            member for member in self._members() if member.is_live and self._tags.items() <= member.tags.items()
-        )
+        return tuple(member for member in self._members() if member.is_live and self._has_tags(member))
+
+    def _has_tags(self, member: Member) -> bool:
+        all_tags = with_reserved_tags(member.tags, member.region, member.datacenter)
+        return self._tags.items() <= all_tags.items()
 
     def owner(self, key: Key) -> Member:
         """Return the member that owns a key.

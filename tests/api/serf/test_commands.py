@@ -34,6 +34,7 @@ async def test_member_filters_are_anchored_and_must_all_match(autojump_clock, no
         assert await statuses(client, Name="n[23]", Status="fail.*") == {"n3": "failed"}
         assert await statuses(client, Tags={"rack": "r2", "missing": ""}) == {"n2": "alive"}
         assert await statuses(client, Tags={"rack": ""}) == {}
+        assert len(await statuses(client, Tags={"dc": "dc1", "region": "global"})) == 3
         assert await client.call("members-filtered", {"Name": "("}) != ""
         assert await client.read() == {"Members": []}
         assert await client.is_closed()

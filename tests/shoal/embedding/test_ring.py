@@ -85,3 +85,9 @@ def test_keys_of_a_restarted_member_count_as_moved() -> None:
     assert moved
     assert set(moved.values()) == {(old, new)}
     assert RingChange((), (old,), lambda _: 1).moved(["x"]) == {"x": (None, old)}
+
+
+@pytest.mark.parametrize("tags", [{"dc": "dc2"}, {"region": "eu"}])
+def test_datacenter_and_region_count_as_tags(tags) -> None:
+    remote = replace(member(2), datacenter="dc2", region="eu")
+    assert ring_of(member(1), remote, tags=tags).members() == (remote,)
