@@ -25,8 +25,12 @@ FILE_BYTES_MAX = 256 * 1_024
 _log = logging.getLogger("shoal.join")
 
 
-async def resolve_source(source: SeedSource, resolve: Callable[[str], Awaitable[list[Address]]]) -> list[Address]:
+async def resolve_source(
+    source: SeedSource, resolve: Callable[[str], Awaitable[list[Address]]], *, has_joined: bool = False
+) -> list[Address]:
     """Read a source and resolve its entries. An entry that fails is logged and skipped.
+
+    To a node that `has_joined`, a name that does not exist is a retired host, and no cause for a warning.
 
     Raises:
         NoSuchName: the source does not exist or is empty.
@@ -62,7 +66,8 @@ async def resolve_source(source: SeedSource, resolve: Callable[[str], Awaitable[
     if not addresses:
         raise NoSuchName(f"{label}: {errors[0]}" if errors else f"{label} lists no seeds")
     if errors:
-        _log.warning("skipped %d of the seeds in %s: %s", len(errors), label, errors[0])
+        level = logging.DEBUG if has_joined and not failures else logging.WARNING
+        _log.log(level, "skipped %d of the seeds in %s: %s", len(errors), label, (failures or errors)[0])
     return addresses[:RESOLVED_MAX]
 
 

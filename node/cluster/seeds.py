@@ -4,6 +4,9 @@ A seed is a name with any number of addresses, which include this node's own if 
 settled once each of its addresses belongs to a member or was tried recently. Checking every address merges two halves
 of a cluster that formed around different ones.
 
+Hosts are retired without an update to everyone's seeds, so an absent seed is no cause for a warning once the node has
+reached its cluster. It is still retried, because it may be on the other side of a partition.
+
 A new node whose seeds include itself is the first member if the others fail: it starts the cluster, and keeps trying
 them. A rejection prevents that, because it shows that a cluster exists (see `seed_rejections`).
 
@@ -28,6 +31,7 @@ from shoal.node.cluster.dialer import CLEAR_REFUSALS_MAX, RETRY_FIRST_S, Dialer
 from shoal.node.cluster.seed_rejections import SeedRejections
 from shoal.node.config.seed_source import mask_seed
 from shoal.node.process.periodic import until_due_s
+from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.address import Address
 from shoal.protocol.bounded import back_off
 from shoal.protocol.error import InvalidRequest
@@ -96,6 +100,8 @@ class Seeds:
         """What each seed last resolved to."""
         self._only_self: set[str] = set()
         """The seeds that last led to this node alone."""
+        self._absent: set[str] = set()
+        """The seeds whose current absence has been logged."""
         self._refused: dict[str, Attempt] = {}
         """The last result of each seed that rejected us."""
         self._final: set[str] = set()
@@ -149,6 +155,7 @@ class Seeds:
         self.is_first = False
         self._addresses.clear()
         self._only_self.clear()
+        self._absent.clear()
         self._forget_refusals()
         self._on_progress()
         self._changed.set()
@@ -269,6 +276,9 @@ class Seeds:
             return True
         try:
             addresses = await self._resolve(seed)
+        except NoSuchName as error:
+            self._log_absence(seed, str(error))
+            return False
         except InvalidRequest as error:
             _warn(seed, str(error))
             return False
@@ -278,6 +288,7 @@ class Seeds:
         unknown = [address for address in addresses if address not in members]
         has_member = len(unknown) < len(addresses)
         if has_member:
+            self._absent.discard(seed)
             unknown = self._dialer.not_tried_for(WATCH_INTERVAL_S, unknown)
             if not unknown:
                 return True
@@ -307,13 +318,23 @@ class Seeds:
         if attempt.is_self:
             self._only_self.add(seed)
             return False  # others may be about to start, so keep resolving the name, with backoff
-        if attempt.refusal is Refusal.LEFT and self._knows_members():  # this node need not join through it
+        if attempt.refusal is Refusal.LEFT and self.joined:  # this node need not join through it
             return True
-        if attempt.refusal is not None and self._is_final(seed, attempt.refusal):
+        if attempt.refusal is None:
+            self._log_absence(seed, attempt.reason)
+            return False
+        if self._is_final(seed, attempt.refusal):
             self._final.add(seed)
             return True
         _warn(seed, attempt.reason)
         return False
+
+    def _log_absence(self, seed: str, reason: str) -> None:
+        if not self.answered:
+            _warn(seed, reason)
+        elif seed not in self._absent:
+            self._absent.add(seed)
+            _log.info("cannot reach the seed %s, and will keep trying in the background: %s", mask_seed(seed), reason)
 
     def _is_final(self, seed: str, refusal: Refusal) -> bool:
         match refusal.finality:

@@ -8,12 +8,12 @@ import trio
 
 from shoal import Config, open_node
 from shoal.api.facade import Facade
-from shoal.node.cluster.seed_list import FILE_BYTES_MAX
+from shoal.node.cluster.seed_list import FILE_BYTES_MAX, resolve_source
 from shoal.node.config.seed_source import SrvName, parse_source
 from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
-from tests.node.cluster.seed_sources import OWN, addresses, config, record_failures
+from tests.node.cluster.seed_sources import OWN, addresses, config, record_failures, resolve
 from tests.support.polling import until
 
 
@@ -132,3 +132,12 @@ async def test_seed_file_is_read_or_its_encoding_is_named(tmp_path):
         file.write_text("127.0.0.2\n", encoding)
         with pytest.raises(InvalidRequest, match="UTF-16"):
             await addresses(file)
+
+
+@pytest.mark.parametrize(
+    ("entry", "has_joined", "warns"), [("gone.test", False, True), ("gone.test", True, False), ("a:b:c", True, True)]
+)
+async def test_a_member_does_not_warn_of_a_retired_name(tmp_path, caplog, entry, has_joined, warns):
+    (tmp_path / "seeds").write_text(f"{OWN} {entry}")
+    assert await resolve_source(tmp_path / "seeds", resolve, has_joined=has_joined) == [OWN]
+    assert any(record.levelname == "WARNING" for record in caplog.records) == warns

@@ -20,7 +20,7 @@ from shoal.node.cluster.seeds import (
 from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.refusal import Refusal
+from shoal.protocol.refusal import IN_CLEAR, Refusal
 from shoal.protocol.ulid import MemberId
 
 PEER = MemberId(bytes(16))
@@ -458,3 +458,32 @@ async def test_node_that_leaves_cancels_its_attempts(autojump_clock: MockClock, 
     await _run_for(world, 100)
     assert ended == []
     assert world.seeds.is_paused
+
+
+@pytest.mark.parametrize("listed", [1, 3], ids=["pruned", "listed"])
+@pytest.mark.parametrize("fate", ["silent", "left", "name removed"])
+async def test_a_departed_seed_is_retried_without_warnings(autojump_clock, world, caplog, nursery, fate, listed):
+    caplog.set_level("INFO", "shoal.join")
+    address = world.add("gone", 1, JOINED)
+    world.seeds.replace(["gone"])
+    nursery.start_soon(world.seeds.run)
+    await trio.sleep(1)
+    world.live_count = listed
+    world.answers[address] = Attempt(refusal=Refusal.LEFT, reason="it has left") if fate == "left" else SILENT
+    if fate == "name removed":
+        del world.addresses["gone"]
+    await trio.sleep(300)
+    assert [record.levelname for record in caplog.records] in ([], ["INFO"])
+
+    returned = world.add("gone", 2, JOINED)
+    await trio.sleep(2 * RETRY_LONGEST_S)
+    assert world.times(returned)
+
+
+async def test_a_member_still_warns_of_a_rejection_or_a_broken_resolver(autojump_clock, world, caplog):
+    world.add("rejecting", 1, Attempt(refusal=min(IN_CLEAR, key=str), reason="rejected"))
+    world.broken.add("unresolved")
+    world.seeds.answered = True
+    world.seeds.replace(["rejecting", "unresolved"])
+    await _run_for(world, 1)
+    assert {record.args[0] for record in caplog.records if record.levelname == "WARNING"} == set(world.seeds.seeds)
