@@ -46,15 +46,15 @@ class ConsulCoordinate(TypedDict):
 
 
 class ConsulSelf(TypedDict):
-    """The responding node."""
+    """The responding node. `--loopback-reads` opens only `Config.NodeName` and `Config.Datacenter`."""
 
     Config: dict[str, Any]
     """All keys of Consul's configuration; unsupported settings are zero or empty."""
-    DebugConfig: dict[str, Any]
-    Coord: ConsulCoordinate | None
-    Member: ConsulMember
-    Stats: dict[str, dict[str, str]]
-    Meta: dict[str, str]
+    DebugConfig: NotRequired[dict[str, Any]]
+    Coord: NotRequired[ConsulCoordinate | None]
+    Member: NotRequired[ConsulMember]
+    Stats: NotRequired[dict[str, dict[str, str]]]
+    Meta: NotRequired[dict[str, str]]
 
 
 class ConsulHost(TypedDict):

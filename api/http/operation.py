@@ -51,7 +51,7 @@ class Operation:
     is_filtered: bool = False
     """Whether a token without the scope gets an empty list, as in Consul. See `Access.shows`."""
     is_discovery: bool = False
-    """Whether `--loopback-reads` opens this read. If it lists checks, it must honor `Request.is_redacted`."""
+    """Whether `--loopback-reads` opens this read. If it shows secrets, it must honor `Request.is_redacted`."""
 
     def required_scopes(self, request: Request) -> Sequence[Scope]:
         """Return the scopes that a request needs: those that its query selects, if any, or else the declared one."""

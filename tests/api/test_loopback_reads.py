@@ -22,7 +22,7 @@ NOMAD = ["/v1/agent/members", "/v1/services", "/v1/service/web"]
 CONSUL = [
     *(f"/v1/catalog/{rest}" for rest in ("nodes", "services", "service/web", "node/n1", "node-services/n1")),
     *(f"/v1/health/{rest}" for rest in ("node/n1", "checks/web", "state/any", "service/web")),
-    *(f"/v1/agent/{rest}" for rest in ("members", "services", "service/web", "checks")),
+    *(f"/v1/agent/{rest}" for rest in ("self", "members", "services", "service/web", "checks")),
     *(f"/v1/agent/health/service/{by}/web" for by in ("id", "name")),
 ]
 LISTENERS = pytest.mark.parametrize(
@@ -159,3 +159,11 @@ async def test_identical_requests_from_two_clients_are_not_replayed_to_each_othe
                 client = RawClient(stream)
                 await client.send(b"GET /v1/catalog/services HTTP/1.1\r\nHost: localhost\r\n\r\n")
                 assert ("web" in (await client.read_answer()).json) == (source == "127.0.0.1")
+
+
+@pytest.mark.parametrize("path", ["/v1/agent/self", "/v1/agent/self?pretty"])
+async def test_self_shows_only_the_name_and_datacenter_whoever_fills_the_cache(autojump_clock, path):
+    app = build_consul_app(MemoryNode(1), ON)
+    for _ in range(2):
+        assert (await fetch_app(app, "GET", path)).json == {"Config": {"Datacenter": "dc1", "NodeName": "n1"}}
+        assert "DebugConfig" in (await fetch_app(app, "GET", path, ADMIN)).json

@@ -66,9 +66,13 @@ class AgentRoutes(Handlers):
         """Identify the agent, or redirect a browser to the dashboard."""
         return TO_PAGE if is_browser(request) else ROOT
 
-    @operation(Scope.AGENT_READ, PRETTY, answer=ConsulSelf)
+    @operation(Scope.AGENT_READ, PRETTY, answer=ConsulSelf, is_discovery=True)
     def self(self, request: Request) -> Response:
         """Show the node's configuration, network coordinate, member record and statistics."""
+        if request.is_redacted:  # `consul watch` and Prometheus read these two fields before anything else
+            config = self._facade.config
+            identity: ConsulSelf = {"Config": {"Datacenter": config.datacenter, "NodeName": config.name}}
+            return json_response(request, identity)
         return self._self.response(_own_address(request), is_pretty(request.query()))
 
     def _build_self(self, own_address: Address | None, pretty: bool) -> Response:
