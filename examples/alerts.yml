@@ -3,6 +3,84 @@
 groups:
   - name: shoal
     rules:
+      # Several agents export each datacenter's services. In a partition, believe those that see most of its members.
+      - record: shoal:trusted_exporters
+        expr: >
+          shoal_datacenter_live_members == on (job, cluster, datacenter) group_left ()
+          max by (job, cluster, datacenter) (shoal_datacenter_live_members)
+      # One series for each service, datacenter and health. An instance is critical only if the exporters agree.
+      - record: shoal:service_instances
+        expr: >
+          min by (job, cluster, datacenter, service, health) (
+            shoal_service_instances{health="critical"} and on (job, cluster, datacenter, instance) shoal:trusted_exporters
+          )
+          or max by (job, cluster, datacenter, service, health) (
+            shoal_service_instances and on (job, cluster, datacenter, instance) shoal:trusted_exporters
+          )
+      # While all of a datacenter's exporters are restarting or being replaced, its service alerts keep firing.
+      - record: shoal:datacenter_unobserved
+        expr: >
+          count by (job, cluster, datacenter) (count_over_time(shoal_datacenter_live_members[10m]))
+          unless on (job, cluster, datacenter) shoal_datacenter_live_members
+      - alert: ShoalServiceDown
+        expr: >
+          max by (job, cluster, datacenter, service) (
+            shoal:service_instances{health="critical"} > 0
+            unless ignoring (health) shoal:service_instances{health=~"passing|warning"} > 0
+          )
+          or max by (job, cluster, datacenter, service) (
+            ALERTS{alertname="ShoalServiceDown", alertstate="firing"}
+            and on (job, cluster, datacenter) shoal:datacenter_unobserved
+          )
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Service {{ $labels.service }} has no passing instance in {{ $labels.datacenter }}"
+          runbook: "`shoal services NAME` shows the failing checks and hosts. If the service is gone for good, deregister it, or `shoal force-leave` its failed hosts."
+      - alert: ShoalServiceDegraded
+        expr: >
+          max by (job, cluster, datacenter, service) (
+            shoal_service_failing_nodes > 0
+            and on (job, cluster, datacenter, instance) shoal:trusted_exporters
+            and on (job, cluster, datacenter, service) shoal:service_instances{health=~"passing|warning"} > 0
+          )
+          or max by (job, cluster, datacenter, service) (
+            ALERTS{alertname="ShoalServiceDegraded", alertstate="firing"}
+            and on (job, cluster, datacenter) shoal:datacenter_unobserved
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some instances of {{ $labels.service }} in {{ $labels.datacenter }} are not passing"
+          runbook: "`shoal services NAME` shows the failing checks. Put instances into maintenance during planned work."
+      - alert: ShoalNodeCheckFailing
+        expr: max by (job, cluster, datacenter) (shoal_datacenter_failing_node_checks and shoal:trusted_exporters) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node checks that are not passing in {{ $labels.datacenter }}: {{ $value }}"
+          runbook: "`shoal status` names the checks, their nodes and the affected services."
+      - alert: ShoalServicesNotMonitored
+        expr: >
+          max by (job, cluster) (shoal_exported_datacenters) == 0
+          and on (job, cluster) shoal_view_partial == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "No scraped agent exports service health, so service alerts cannot fire"
+          runbook: "Give Prometheus a token with both `node:read` and `service:read`, and scrape every agent that runs with `--offer-metrics`."
+      # ShoalMemberFailed covers dead hosts. If the target or the failed member has no name, assume that they are the same.
+      - alert: ShoalMemberNotScraped
+        expr: >
+          (up{job="shoal"} == 0 or up == 0 and on (job, cluster) count_over_time(shoal_awareness[1d]))
+          unless on (job, cluster, node) label_replace(shoal_member_failed, "node", "$1", "member", "(.+)")
+          unless (up{node=""} and on (job, cluster) shoal_member_failed)
+          unless on (job, cluster) (shoal_members{status="failed"} > 0 unless on (job, cluster) shoal_member_failed)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}, and no member reports it as failed"
+          runbook: "Prometheus's targets page shows the error. Check the token, the certificate, and the firewall for the HTTP port."
       - alert: ShoalMemberFailed
         expr: >
           max by (job, cluster) (
@@ -114,7 +192,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The HTTPS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          runbook: "With automatic TLS, see `shoal status`: start a signer, or copy ca.key to /etc/shoal on any host and restart its agent. Otherwise replace the files that `http_tls_cert` and `http_tls_key` name, then restart the agent. SIGHUP is enough if its user can read the key file."
+          runbook: "With automatic TLS, see `shoal status`: start a signer, or copy ca.key to any host's configuration or data directory and restart its agent. Otherwise replace the files that `http_tls_cert` and `http_tls_key` name, then restart the agent. SIGHUP is enough if its user can read the key file."
       - alert: ShoalReloadRefused
         expr: shoal_config_reloaded == 0
         for: 1m
@@ -178,3 +256,41 @@ groups:
         annotations:
           summary: "An API token is about to expire"
           runbook: "`shoal status` names the token and its node. Replace it with `shoal token create`, and remove the old one with `shoal token revoke`."
+      - alert: ShoalNotSynced
+        expr: >
+          shoal_view_partial == 1
+          unless on (job, cluster, instance) shoal_isolated == 1
+          unless on (job, cluster, instance) shoal_finding{kind=~"not-joined|catalog-full|address-.+"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has had an incomplete view of its cluster for ten minutes"
+          runbook: "`shoal status` on that node names the members that it awaits. Allow TCP on the gossip port, or `shoal force-leave` those that are gone for good."
+      - alert: ShoalAddressConflict
+        expr: max by (job, cluster) (shoal_finding{kind="address-conflict"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Several nodes advertise the same address"
+          runbook: "`shoal status` names the address. Correct `--advertise` on each node, and restart it."
+      - alert: ShoalNoSigner
+        expr: max by (job, cluster) (shoal_finding{kind="no-signer"} unless on (job, cluster, instance) shoal_view_partial == 1) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No member can issue certificates"
+          runbook: "New hosts get no certificate, and the others cannot renew theirs. `shoal status` says where to put ca.key."
+      - alert: ShoalCertificateInvalid
+        expr: >
+          max by (job, cluster, kind) (
+            shoal_finding{kind=~"ca-not-valid|certificate-lacks-address"}
+            or (
+              shoal_finding{kind="certificate-not-renewed"}
+              unless on (job, cluster, instance) shoal_certificate_expires_seconds < 14 * 86400
+            )
+          ) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients cannot verify a member's HTTPS certificate ({{ $labels.kind }})"
+          runbook: "`shoal status` names the member and the remedy."

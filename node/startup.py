@@ -3,6 +3,7 @@
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing
+from dataclasses import replace
 from typing import TypeVar, cast
 
 import trio
@@ -42,7 +43,7 @@ from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.members.admission import Terms
 from shoal.protocol.swim.own_record import Profile, first_incarnation
 from shoal.protocol.version import PROTOCOL
-from shoal.protocol.wire.statement import CAPABILITIES, COUNTS_FACTS, SIGNS_CERTIFICATES
+from shoal.protocol.wire.statement import CAPABILITIES, COUNTS_FACTS, EXPORTS_CATALOG, SIGNS_CERTIFICATES
 
 N = TypeVar("N", bound=Node)
 
@@ -61,14 +62,18 @@ def open_node(config: Config) -> AbstractAsyncContextManager[Node]:
 
 @asynccontextmanager
 async def run_node(
-    config: Config, node_type: type[N], prepare: Callable[[N, trio.Nursery], Awaitable[None]] | None = None
+    config: Config,
+    node_type: type[N],
+    prepare: Callable[[N, trio.Nursery], Awaitable[None]] | None = None,
+    *,
+    serves_http: bool = False,
 ) -> AsyncIterator[N]:
     """Start a node, call `prepare`, and join in the background. A single exception propagates without its group."""
     reject_green_threads()
     close_event_loop_in_children()
     only: BaseException
     try:
-        async with bring_up(config, node_type) as started, trio.open_nursery() as nursery:
+        async with bring_up(config, node_type, serves_http=serves_http) as started, trio.open_nursery() as nursery:
             node = cast(N, started)
             if prepare is not None:
                 await prepare(node, nursery)
@@ -87,8 +92,10 @@ async def run_node(
 
 
 @asynccontextmanager
-async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterator[Node]:
+async def bring_up(config: Config, node_type: type[Node] = Node, *, serves_http: bool = True) -> AsyncIterator[Node]:
     """Like `open_node`, but without joining the seeds. The agent does that once its listeners are up.
+
+    `serves_http` says whether the caller will open the configured HTTP listeners.
 
     A first start leaves no files behind if it fails, either here or with `StartFailed` in the block.
 
@@ -117,7 +124,7 @@ async def bring_up(config: Config, node_type: type[Node] = Node) -> AsyncIterato
         datagrams, listener = bind_pair(_choose_bind(config, state))
         with listener, closing(datagrams):
             advertised = advertise_address(datagrams.address, config.advertise)
-            node = await _make_node(config, state, datagrams, advertised, node_type, has_redeemed_token)
+            node = await _make_node(config, state, datagrams, advertised, node_type, has_redeemed_token, serves_http)
             stream_listener = trio.SocketListener(current_host().to_trio_socket(listener))
             async with _open_journal_nursery(state) as journal_nursery, trio.open_nursery() as nursery:
                 nursery.start_soon(REPEATS.run)
@@ -165,6 +172,7 @@ async def _make_node(
     advertised: Address,
     node_type: type[Node] = Node,
     has_redeemed_token: bool = False,
+    serves_http: bool = True,
 ) -> Node:
     """Create the components, and start the engine once its incarnation is reserved on disk."""
 
@@ -180,6 +188,8 @@ async def _make_node(
     authority = load_authority(config)
     is_signer = authority is not None and authority.issuer is not None
     profile = _compose_profile(config, state, advertised, license_id, is_signer)
+    if serves_http and (config.http or config.consul_http):
+        profile = replace(profile, capabilities=profile.capabilities | EXPORTS_CATALOG)
     signer = StatementSigner(identity, keyring.cluster_id)
 
     link = CipherLink()

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from shoal.api.facade.agent_service import AgentService
 from shoal.api.facade.catalog import CatalogView
+from shoal.api.facade.catalog_metrics import CatalogMetrics
 from shoal.api.facade.cluster import ClusterOperations
 from shoal.api.facade.external import ExternalNodes
 from shoal.api.facade.keys import Keys
@@ -96,6 +97,7 @@ class Facade:
         self.handler_stats: dict[str, HandlerStats] = {}
         """By handler name. Set by the agent's dispatcher."""
         self.status = ClusterStatus(node, self)
+        self.catalog_metrics = CatalogMetrics(node, self)
 
     @property
     def generation(self) -> int:

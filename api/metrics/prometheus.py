@@ -1,6 +1,7 @@
 """The metrics of the node, the HTTP API and the process, in Prometheus text format or OpenMetrics."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from functools import cache
 from math import inf
 from typing import Final
@@ -15,8 +16,12 @@ from shoal.api.facade import Facade
 from shoal.api.facade.metric_types import Histogram, Metric, Sample, counter_by, gauge
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.responses import Response
+from shoal.node.runtime.scheduler import Steps
 
 VARY: Final = (("Vary", "Accept"),)
+SAMPLES_PER_STEP: Final = 128
+HEADER_LINES: Final = 2
+"""HELP and TYPE, which may appear only once for each metric."""
 
 
 def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
@@ -40,23 +45,36 @@ def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
 
 def exposition_answer(facade: Facade, counter: RequestCounter, is_open: bool = False) -> Response:
     """Return the current metrics; with `is_open`, as OpenMetrics."""
-    registry = _Snapshot((*facade.metrics(), *http_metrics(counter)))
+    registry = _Snapshot((*facade.metrics(), *http_metrics(counter)), _process_collectors())
     if is_open:
         text = openmetrics.generate_latest(registry)  # type: ignore[no-untyped-call]
         return Response(text, 200, openmetrics.CONTENT_TYPE_LATEST, VARY)
     return Response(generate_latest(registry), 200, CONTENT_TYPE_PLAIN_0_0_4, VARY)
 
 
+def write_gauges(metrics: Iterable[Metric]) -> Steps[bytes]:
+    """Write gauges of any size in steps. The text is valid in both formats, if no help text has a double quote."""
+    parts = []
+    for metric in metrics:
+        for start in range(0, len(metric.samples), SAMPLES_PER_STEP):
+            batch = replace(metric, samples=metric.samples[start : start + SAMPLES_PER_STEP])
+            text = generate_latest(_Snapshot((batch,)))
+            parts.append(text.split(b"\n", HEADER_LINES)[-1] if start else text)
+            yield
+    return b"".join(parts)
+
+
 class _Snapshot:
     """Passes one snapshot of metrics to prometheus-client, which writes the text."""
 
-    def __init__(self, metrics: tuple[Metric, ...]) -> None:
+    def __init__(self, metrics: tuple[Metric, ...], collectors: tuple[Collector, ...] = ()) -> None:
+        self._collectors = collectors
         self._metrics = metrics
 
     def collect(self) -> Iterator[Family]:
-        """Yield each family with its samples, followed by those of the process."""
+        """Yield each family with its samples, followed by those of the collectors."""
         yield from map(_family, self._metrics)
-        for collector in _process_collectors():
+        for collector in self._collectors:
             yield from collector.collect()
 
 

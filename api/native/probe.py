@@ -15,10 +15,11 @@ from shoal.api.http.pipeline import GET_HEAD, RequestCounter
 from shoal.api.http.quart_app import make_blueprint
 from shoal.api.http.request import Request
 from shoal.api.http.responses import TEXT_TYPE, Response
-from shoal.api.metrics.prometheus import exposition_answer
+from shoal.api.metrics.prometheus import exposition_answer, write_gauges
 from shoal.api.metrics.telemetry import metrics_version
 from shoal.api.native.answers import HealthAnswer
 from shoal.api.openapi.parameters import PRETTY
+from shoal.node.runtime.scheduler import Steps
 
 
 def probes_blueprint(facade: Facade, access: Access, counter: RequestCounter) -> Blueprint:
@@ -37,10 +38,17 @@ def probes_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
     recent = RecentResponse(partial(metrics_version, facade), partial(exposition_answer, facade, counter))
 
     @operation(Scope.NODE_READ, answer=str, content_type=TEXT_TYPE)
-    def metrics(request: Request) -> Response:
-        """Return all metrics in Prometheus text format, or in OpenMetrics format if the client prefers it."""
+    def metrics(request: Request) -> Steps[Response]:
+        """Return all metrics in Prometheus text format, or in OpenMetrics format if the client prefers it.
+
+        The instance counts of services are included only with the `service:read` scope.
+        """
         wants_openmetrics = "application/openmetrics-text" in request.headers().get("Accept", "")
-        return recent.response(wants_openmetrics)
+        with_services = access.allows(request, Scope.SERVICE_READ)
+        gauges = yield from facade.catalog_metrics.measure(with_services=with_services)
+        text = yield from write_gauges(gauges)
+        own = recent.response(wants_openmetrics)
+        return Response(text + own.body, own.status, own.content_type, own.extra)
 
     routes = (("/livez", GET_HEAD, livez), ("/readyz", GET_HEAD, readyz), ("/metrics", GET_HEAD, metrics))
     return make_blueprint("probes", routes, access)

@@ -98,6 +98,8 @@ COUNTS_FACTS = 32
 """The capability bit for publishing the number of one's facts. The node adds it, because the engine does not count."""
 SIGNS_CERTIFICATES = 64
 """The capability bit of a node that has the key of the cluster's CA."""
+EXPORTS_CATALOG = 256
+"""The capability bit of a node that serves HTTP, and can be chosen to export the metrics of the catalog."""
 STOP_GRACE_MAX_S = 600
 """The longest restart that a record can announce. A larger value is read as this."""
 _RECORD_FIELD_COUNT = 15

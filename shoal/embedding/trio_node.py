@@ -105,7 +105,7 @@ async def open_node(config: Config, *, serve_http: bool = False) -> AsyncIterato
             served = replace(node.inherit(config), consul_http=config.consul_http, dns=config.dns)
             node.http_url = await http.start(nursery, node.facade, served)
 
-    async with run_node(config, Node, prepare) as node:
+    async with run_node(config, Node, prepare, serves_http=serve_http) as node:
         try:
             yield node
         finally:

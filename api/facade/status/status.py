@@ -134,7 +134,8 @@ class ClusterStatus:
         # The catalog lacks the services of a member that failed before this node started, but the journal has them.
         for member in members:
             if member.serf_status is Status.FAILED:
-                services.add_lost(member.name, self._node.history.earlier_services.get(member.name, ()))
+                lost = self._node.history.earlier_services.get(member.name, ())
+                services.add_lost(member.name, lost, member.datacenter)
 
     def _find_faults(
         self, own_name: str, members: Sequence[MemberView], responses: _Responses, services: ServiceHealth

@@ -243,3 +243,16 @@ def test_damaged_report_raises_only_malformed_message():
         damaged[rng.randrange(len(valid))] = rng.randrange(256)
         with suppress(MalformedMessage):
             assert decode_report(bytes(damaged)).time >= 0
+
+
+@pytest.mark.parametrize("kind", ["service-down", "member-failed"])
+async def test_service_that_is_down_in_one_datacenter_is_critical(view, kind):
+    view.change_member(3, datacenter="dc2")
+    offer(view, "n2", "critical")
+    offer(view, "n3", "passing")
+    if kind == "member-failed":
+        view.set_status(2, Status.FAILED)
+    assert await findings(view) == [(kind, "critical", "n2", "web")]
+    status = (await fetch(view, "GET", PATH)).json
+    assert "web in dc1" in status["findings"][0]["summary"]
+    assert status["services"] == {"passing": 0, "degraded": 0, "down": 1, "maintenance": 0}

@@ -1,0 +1,107 @@
+"""The metrics that describe whole datacenters. Only a datacenter's exporters have samples for it."""
+
+from collections import Counter
+from collections.abc import Callable
+from functools import cache
+
+from shoal.api.facade.exporters import choose_exporters, read_candidates
+from shoal.api.facade.members import MemberView
+from shoal.api.facade.metric_types import Metric, Sample, gauge, gauge_by
+from shoal.api.facade.status.self_check import Subjects
+from shoal.api.facade.status.services import ServiceHealth
+from shoal.node.node import Node
+from shoal.node.runtime.scheduler import Steps, gather
+from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.status import Status
+
+
+class CatalogMetrics:
+    """Counts services as `shoal status` does. Datacenters are in lowercase."""
+
+    def __init__(self, node: Node, facade: Subjects) -> None:
+        self._node = node
+        self._facade = facade
+
+    def can_judge(self, datacenter: str) -> bool:
+        """Return whether this node's view of a datacenter is complete enough to alert on."""
+        sync = self._facade.catalog.sync
+        return sync.is_readable and not self._facade.away_reason and not sync.cut_off_reason_in(datacenter)
+
+    def read_health(self, includes: Callable[[str], bool]) -> Steps[ServiceHealth]:
+        """Count the instances in some datacenters."""
+        health = ServiceHealth()
+        yield from health.read(self._facade.catalog, includes)
+        for name, services in list(self._node.history.earlier_services.items()):
+            member = self._facade.members.named(name)
+            if member is not None and member.serf_status is Status.FAILED and includes(member.datacenter.lower()):
+                health.add_lost(name, services, member.datacenter)
+            yield
+        return health
+
+    def measure(self, *, with_services: bool) -> Steps[tuple[Metric, ...]]:
+        """Collect the metrics of the datacenters that this node exports."""
+        candidates = yield from read_candidates(self._node)
+
+        def is_exporter(datacenter: str) -> bool:
+            return self._node.membership.own_id in choose_exporters(candidates, datacenter)
+
+        @cache
+        def exports(datacenter: str) -> bool:
+            return is_exporter(datacenter) and self.can_judge(datacenter)
+
+        members: list[MemberView] = []
+        health = ServiceHealth()
+        if is_exporter(self._facade.catalog.datacenter.lower()):  # a node ranks highest in its own datacenter
+            members = yield from gather(self._facade.members.all(), lambda one: exports(one.datacenter.lower()))
+            if with_services:
+                health = yield from self.read_health(exports)
+
+        # Members that have left keep their datacenter listed, which resolves its alerts.
+        listed = health.datacenters | {member.datacenter.lower() for member in members}
+        trusted = set(filter(self.can_judge, listed))  # the node may have been cut off between two steps
+        counted = trusted if with_services else set()
+        services = yield from _services(health, counted)
+        return (_failed_members(members, trusted), *_datacenters(members, health, counted), *services)
+
+
+def _failed_members(members: list[MemberView], datacenters: set[str]) -> Metric:
+    failed = (member for member in members if member.serf_status is Status.FAILED)
+    names = {member.name: 1 for member in failed if member.datacenter.lower() in datacenters}
+    return gauge_by("shoal_member_failed", "1 for each failure in an exported datacenter, by member.", "member", names)
+
+
+def _datacenters(members: list[MemberView], health: ServiceHealth, datacenters: set[str]) -> tuple[Metric, ...]:
+    live = Counter(member.datacenter.lower() for member in members if member.serf_status is Status.ALIVE)
+    return (
+        gauge("shoal_exported_datacenters", "Datacenters whose services this response counts.", len(datacenters)),
+        gauge_by(
+            "shoal_datacenter_live_members",
+            "Members that this exporter sees as alive or suspect, by datacenter.",
+            "datacenter",
+            {name: live[name] for name in sorted(datacenters)},
+        ),
+        gauge_by(
+            "shoal_datacenter_failing_node_checks",
+            "Node checks that are not passing on live nodes outside maintenance, by datacenter.",
+            "datacenter",
+            {name: health.failing_node_checks[name] for name in sorted(datacenters)},
+        ),
+    )
+
+
+def _services(health: ServiceHealth, datacenters: set[str]) -> Steps[tuple[Metric, ...]]:
+    instances = []
+    failing = []
+    for key, tally in health.tallies.items():
+        if key.datacenter in datacenters:
+            labels = {"service": key.service, "datacenter": key.datacenter}
+            instances += [Sample(tally.statuses[status], labels | {"health": status.value}) for status in CheckStatus]
+            instances.append(Sample(tally.in_maintenance, labels | {"health": "maintenance"}))
+            failing.append(Sample(len(tally.failing_on), labels))
+        yield
+    instances_help = "Instances in the catalog, by service, datacenter and health. Those on failed nodes are critical."
+    failing_help = "Live nodes on which an instance's own checks are not passing, by service and datacenter."
+    return (
+        Metric("shoal_service_instances", instances_help, "gauge", tuple(instances)),
+        Metric("shoal_service_failing_nodes", failing_help, "gauge", tuple(failing)),
+    )

@@ -1,0 +1,53 @@
+"""Chooses the agents that export each datacenter's service metrics.
+
+Every node has the whole catalog, so exporting it everywhere would cost hosts times services. Instead, each node ranks
+the live agents in the same way, and the first few export. No messages are needed: while views differ, there are briefly
+more or fewer exporters. The ranking prefers, in this order:
+
+1. Agents that offer their metrics, because Prometheus discovers only those.
+2. Agents in the datacenter, which may have its own Prometheus. Others fill in for a small or dead datacenter.
+3. Older agents. They change least often, and remember the services of hosts that failed long ago.
+"""
+
+import heapq
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from shoal.node.node import Node
+from shoal.node.runtime.scheduler import Steps
+from shoal.node.services.node_list import datacenter_of
+from shoal.protocol.catalog.dns import METRICS_ID
+from shoal.protocol.status import Status
+from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.statement import EXPORTS_CATALOG
+
+EXPORTERS: Final = 3
+"""Per datacenter. One remains if a second dies while the third cannot be scraped."""
+
+
+class Candidate(NamedTuple):
+    """A live member that can export. Its datacenter is in lowercase."""
+
+    id: MemberId
+    datacenter: str
+    offers_metrics: bool
+
+
+def read_candidates(node: Node) -> Steps[list[Candidate]]:
+    """Return the live members, except for those of older releases and those that serve no HTTP."""
+    candidates = []
+    for member in list(node.membership):
+        if member.serf_status is Status.ALIVE and member.record.capabilities & EXPORTS_CATALOG:
+            offers_metrics = METRICS_ID in node.catalog.of(member.id).services
+            candidates.append(Candidate(member.id, datacenter_of(member).lower(), offers_metrics))
+        yield
+    return candidates
+
+
+def choose_exporters(candidates: Iterable[Candidate], datacenter: str) -> list[MemberId]:
+    """Return the exporters of a datacenter, given in lowercase."""
+
+    def rank(candidate: Candidate) -> tuple[bool, bool, MemberId]:
+        return not candidate.offers_metrics, candidate.datacenter != datacenter, candidate.id
+
+    return [candidate.id for candidate in heapq.nsmallest(EXPORTERS, candidates, key=rank)]
