@@ -202,6 +202,20 @@ class ConsulHealthEntry(TypedDict):
     Checks: list[ConsulCheck]
 
 
+class ConsulQueryResult(TypedDict):
+    """The healthy instances of a service in the first datacenter that has any."""
+
+    Service: str
+    Nodes: list[ConsulHealthEntry]
+    DNS: dict[str, str]
+    Datacenter: str
+    Failovers: int
+    Index: int
+    LastContact: int
+    KnownLeader: bool
+    ConsistencyLevel: str
+
+
 class ConsulPlace(TypedDict):
     """The coordinate of a node."""
 

@@ -18,6 +18,7 @@ from shoal.api.consul.catalog.coordinate import CoordinateRoutes
 from shoal.api.consul.catalog.external import ExternalRoutes
 from shoal.api.consul.catalog.health import HealthRoutes
 from shoal.api.consul.catalog.listing import Lister
+from shoal.api.consul.catalog.query import QueryRoutes
 from shoal.api.consul.catalog.status import StatusRoutes
 from shoal.api.consul.event import EventRoutes
 from shoal.api.consul.request import check_request
@@ -56,7 +57,18 @@ class RestOfIntentions(Rest):
     part_isolating = False  # werkzeug resets it for a regex without a slash
 
 
-CONVERTERS: Final = {"rest": Rest, "rest_of_service": RestOfService, "rest_of_intentions": RestOfIntentions}
+class RestOfQuery(Rest):
+    """A prepared query's ID, unless the path is another route's."""
+
+    regex = r"(?s:(?!.*/execute\Z).*)"
+
+
+CONVERTERS: Final = {
+    "rest": Rest,
+    "rest_of_service": RestOfService,
+    "rest_of_intentions": RestOfIntentions,
+    "rest_of_query": RestOfQuery,
+}
 
 
 def consul_blueprint(facade: Facade, access: Access, counter: RequestCounter) -> Blueprint:
@@ -112,6 +124,7 @@ def consul_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         ("/v1/health/checks/<rest:name>", GET, blocking(health.checks)),
         ("/v1/health/service/<rest:name>", GET, blocking(health.service)),
         ("/v1/health/state/<rest:state>", GET, blocking(health.state)),
+        ("/v1/query/<rest:name>/execute", GET, QueryRoutes(facade, access).execute),
         ("/v1/coordinate/datacenters", GET, coordinates.datacenters),
         ("/v1/coordinate/nodes", GET, blocking(coordinates.nodes)),
         ("/v1/coordinate/node/<rest:name>", GET, blocking(coordinates.node)),

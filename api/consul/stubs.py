@@ -45,8 +45,8 @@ NO_SESSIONS: Final = (
     "to track whether a process is alive, register a TTL check with PUT /v1/agent/check/register"
 )
 NO_QUERIES: Final = (
-    "Shoal has no prepared queries: "
-    "GET /v1/health/service/<name>?passing&near=_agent lists the healthy instances, nearest first"
+    "Shoal has no stored prepared queries: "
+    "GET /v1/query/<service>/execute and <service>.query.consul fail over between datacenters without one"
 )
 NO_CONFIG: Final = (
     "Shoal has no central configuration or service mesh: "
@@ -105,8 +105,8 @@ class Stubs(Handlers):
             ("PUT", "session/renew/<rest:id>", _reject(NO_SESSIONS)),
             ("GET", "query", nothing),
             ("POST", "query", _reject(NO_QUERIES)),
-            ("GET", "query/<rest:id>", self.prepared_query),
-            ("PUT DELETE", "query/<rest:id>", _reject(NO_QUERIES)),
+            ("GET", "query/<rest_of_query:id>", self.prepared_query),
+            ("PUT DELETE", "query/<rest_of_query:id>", _reject(NO_QUERIES)),
             ("PUT", "config", _reject(NO_CONFIG)),
             ("GET", "config/<rest:entry>", no_config_entries),
             ("DELETE", "config/<rest:entry>", _reject(NO_CONFIG_ENTRY)),
@@ -173,7 +173,7 @@ class Stubs(Handlers):
         """Return 404 immediately, as Consul does for an unknown prepared query."""
         read_block_options(self._facade.catalog, request.query())
         name, _, verb = path_parameter(id, request).rpartition("/")
-        if not (name and verb in ("execute", "explain")):
+        if not (name and verb == "explain"):
             _check_uuid(id, "failed prepared query lookup")
         raise Problem(404, "NOT_FOUND", "Query not found", INDEX)
 

@@ -1,9 +1,10 @@
 """What a name in one of the domains means.
 
     [TAG.]SERVICE.service[.DC]      _SERVICE._TAG[.service][.DC]      NODE.node[.DC]      HEX.addr[.DC]
+    SERVICE.query[.DC]              _SERVICE._TAG.query[.DC]
 
 `.DC.dc` means the same as `.DC`. Tags and node names may contain dots, and a datacenter may be called `service`, so a
-name can have several readings.
+name can have several readings. It is a `query` name only if it cannot be read as a `service` or `node` name.
 """
 
 import re
@@ -23,6 +24,12 @@ class ServiceName:
     service: str
     tag: str
     datacenter: str
+    fails_over: bool = False
+    """Whether other datacenters are tried if this one has no such instance."""
+
+    def covers(self, datacenter: str) -> bool:
+        """Return whether the instances of a datacenter are candidates."""
+        return self.fails_over or datacenter.lower() == self.datacenter
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +65,17 @@ def read_name(labels: Labels, own_datacenter: str, datacenters: Collection[str])
         splits.append((labels[:-1], labels[-1]))
     if len(labels) > 1 and labels[-1] == "dc":
         splits.append((labels[:-2], labels[-2]))
+    readings = list(_read_splits(splits, datacenters))
+    yield from readings
+    if labels == ("dc",):
+        yield Branch()
+    if all(isinstance(one, Branch) for one in readings):
+        for rest, datacenter in splits:
+            if rest[-1:] == ("query",) and datacenter in datacenters:
+                yield from _read_query(rest[:-1], datacenter)
+
+
+def _read_splits(splits: list[tuple[Labels, str]], datacenters: Collection[str]) -> Iterator[Reading]:
     for rest, datacenter in splits:
         match rest:
             case ("addr",):
@@ -66,8 +84,15 @@ def read_name(labels: Labels, own_datacenter: str, datacenters: Collection[str])
                 yield AddressName(bytes.fromhex(digits))
             case _ if datacenter in datacenters:
                 yield from _read_in_datacenter(rest, datacenter)
-    if labels == ("dc",):
-        yield Branch()
+
+
+def _read_query(labels: Labels, datacenter: str) -> Iterator[Reading]:
+    match labels:
+        case (service, tag) if service.startswith("_") and tag.startswith("_"):
+            yield ServiceName(service[1:], "" if tag == "_tcp" else tag[1:], datacenter, fails_over=True)
+        case (tag,) if tag.startswith("_"):
+            yield Branch()
+    yield ServiceName(".".join(labels), "", datacenter, fails_over=True) if labels else Branch()
 
 
 def _read_in_datacenter(labels: Labels, datacenter: str) -> Iterator[Reading]:

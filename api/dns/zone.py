@@ -7,7 +7,6 @@ name: one that exists gets NOERROR for every type, with the SOA record if it has
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import chain
 from random import choice
 from typing import Final
 
@@ -21,10 +20,11 @@ from shoal.api.dns.query import HEADER
 from shoal.api.dns.records import Answer, Labels, Record, encode_glue, encode_name, encode_record, pointer
 from shoal.api.dns.reverse import REVERSE_WATCHES, REVERSE_ZONES, find_pointer
 from shoal.api.facade import Facade
-from shoal.api.facade.catalog import CatalogNode, Offer, TopicWatch, own_service
+from shoal.api.facade.catalog import CatalogNode, Offer, TopicWatch
+from shoal.api.facade.failover import FAILOVER_WATCHES
 from shoal.api.facade.service_health import Instance, read_instances
 from shoal.node.runtime.host import wall_time
-from shoal.node.runtime.scheduler import Steps
+from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.dns import AGENT_SERVICE, GOSSIP_TAG, METRICS_ID
@@ -113,7 +113,7 @@ class Zone:
             return self._answer_apex(lookup)
         found = yield from self._find(name, lookup)
         if found is None:
-            if self._catalog.sync.cut_off_reason:
+            if self._may_be_missing(name):
                 return Answer(Rcode.SERVFAIL)
             return Answer(Rcode.NXDOMAIN, authority=(self._soa(lookup.domain),))
         aliases: list[Record] = []
@@ -131,11 +131,24 @@ class Zone:
             visited.add(name)
             lookup = replace(lookup, domain=self.domain_of(name), owner=pointer(end - len(target)))
             found = yield from self._find(name, lookup)
-            if found is None and self._catalog.sync.cut_off_reason:
+            if found is None and self._may_be_missing(name):
                 return Answer(Rcode.SERVFAIL)
             found = found or _Found()
         authority = () if found.records else (self._soa(lookup.domain),)
         return Answer(Rcode.NOERROR, tuple(aliases), found.records, authority, found.limit)
+
+    def _may_be_missing(self, name: Labels) -> bool:
+        """Return whether a name that was not found may belong to a member that this node is missing."""
+        if not self._catalog.sync.cut_off_reason:
+            return False
+        readings = [one for one in self._readings(name) if isinstance(one, ServiceName | NodeName)]
+        # Without a reading, it is an address, or may be in a datacenter whose members are all missing.
+        return not readings or any(map(self._cut_off_reason, readings))
+
+    def _cut_off_reason(self, name: ServiceName | NodeName) -> str:
+        if isinstance(name, ServiceName) and name.fails_over:
+            return self._facade.failover.cut_off_reason(name.datacenter)
+        return self._catalog.sync.cut_off_reason_in(name.datacenter)
 
     def _watch(self, sources: Sources, *watches: TopicWatch) -> None:
         for watch in watches:
@@ -225,7 +238,7 @@ class Zone:
             if any(one.value.id != METRICS_ID for one in services):
                 return None
             yield
-        members = yield from self._find_service(ServiceName(OWN_SERVICE, "", name.datacenter), lookup)
+        members = yield from self._find_service(replace(name, service=OWN_SERVICE, tag=""), lookup)
         return members if name.tag or members is None else _Found()
 
     def _find_service(self, name: ServiceName, lookup: _Lookup) -> Steps[_Found | None]:
@@ -233,19 +246,30 @@ class Zone:
         if name.service == OWN_SERVICE:
             self._watch(lookup.sources, TopicWatch("checks"))
         statuses = (CheckStatus.PASSING,) if self._options.only_passing else (CheckStatus.PASSING, CheckStatus.WARNING)
-        located: list[tuple[Instance, Host | None]] = []
+        instances: list[Instance] = []
         is_branch = False
         checks_of = partial(self._catalog.checks_of, service=name.service)
         for instance in (yield from read_instances(self._offers(name), checks_of)):
             if instance.status in statuses:
                 if _matches(instance, name):
-                    located.append((instance, self._own_host(instance)))
+                    instances.append(instance)
                 else:
                     is_branch |= any(tag.lower().endswith(f".{name.tag}") for tag in instance.service.value.tags)
             yield
-        if not located:
+        cut_off_reason = self._cut_off_reason(name)
+        if name.fails_over:
+            selection = yield from self._facade.failover.select(instances, name.datacenter)
+            instances = selection.instances
+            cut_off_reason = selection.cut_off_reason
+            if selection.failovers:
+                self._watch(lookup.sources, *FAILOVER_WATCHES)
+        if not instances:
             return _Found() if is_branch else None
-        ttl = 0 if self._catalog.sync.cut_off_reason else self._options.service_ttl(name.service)
+        ttl = 0 if cut_off_reason else self._options.service_ttl(name.service)
+        return (yield from self._service_records(instances, ttl, lookup))
+
+    def _service_records(self, instances: list[Instance], ttl: int, lookup: _Lookup) -> Steps[_Found]:
+        located = yield from gather((one, self._own_host(one)) for one in instances)
         if lookup.type == SRV:
             return _Found((yield from self._srv_records(located, ttl, lookup)))
         addresses: list[bytes] = []
@@ -262,11 +286,8 @@ class Zone:
 
     def _offers(self, name: ServiceName) -> Iterator[Offer]:
         """Yield the nodes of a service. Those of other datacenters have no instances, but still end a step."""
-        offers = self._catalog.instances(name.service)
-        if name.service == OWN_SERVICE:
-            offers = chain(((node, [own_service(node)]) for node in self._catalog.members()), offers)
-        for node, services in offers:
-            yield node, services if node.datacenter.lower() == name.datacenter else ()
+        for node, services in self._catalog.offers(name.service):
+            yield node, services if name.covers(node.datacenter) else ()
 
     def _own_host(self, instance: Instance) -> Host | None:
         """Return an instance's own location, or None if it has no address or names itself, and so uses its node's."""
@@ -336,7 +357,7 @@ class Zone:
 
 def _matches(instance: Instance, name: ServiceName) -> bool:
     service = instance.service.value
-    if (service.name.lower(), instance.node.datacenter.lower()) != (name.service, name.datacenter):
+    if service.name.lower() != name.service or not name.covers(instance.node.datacenter):
         return False
     return not name.tag or name.tag in map(str.lower, service.tags)
 

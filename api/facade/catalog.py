@@ -9,6 +9,7 @@ Iterators are lazy and survive concurrent changes: they skip nodes that were rem
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
+from heapq import nsmallest
 from math import inf
 from typing import Literal
 from uuid import UUID
@@ -130,6 +131,21 @@ class CatalogView:
 
         return measure
 
+    def sample_coordinates(self, count: int) -> dict[str, list[Coordinate]]:
+        """Return up to `count` published coordinates for each datacenter, by lowercase name.
+
+        They are those of the oldest members, which have had time to settle. Failed ones count only if none is alive.
+        """
+        alive: dict[str, list[MemberId]] = {}
+        failed: dict[str, list[MemberId]] = {}
+        for id, member in self._catalog.nodes.members.items():
+            group = failed if member.is_failed else alive
+            group.setdefault(member.datacenter.lower(), []).append(id)
+        return {
+            name: [self._catalog.of(id).coordinate or ORIGIN for id in nsmallest(count, ids)]
+            for name, ids in (failed | alive).items()
+        }
+
     def _view(self, member: Member) -> CatalogNode:
         facts = self._catalog.of(member.id)
         is_local = member.id == self._node.membership.own_id
@@ -182,6 +198,12 @@ class CatalogView:
         for id in self._catalog.shown_ids(service):
             if (offer := self.offer(service, id)) is not None:
                 yield offer
+
+    def offers(self, service: str) -> Iterator[Offer]:
+        """Like `instances`, but including the `consul` service, which every member offers without registering it."""
+        if service.lower() == OWN_SERVICE:
+            yield from ((node, [own_service(node)]) for node in self.members())
+        yield from self.instances(service)
 
     def offer(self, service: str, id: MemberId) -> Offer | None:
         """Return a node with its instances of a service, or None if the node is gone."""

@@ -9,6 +9,7 @@ from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.catalog_metrics import CatalogMetrics
 from shoal.api.facade.cluster import ClusterOperations
 from shoal.api.facade.external import ExternalNodes
+from shoal.api.facade.failover import Failover
 from shoal.api.facade.keys import Keys
 from shoal.api.facade.license import Licensing
 from shoal.api.facade.log import LogHistory
@@ -70,6 +71,7 @@ class Facade:
         self.services = node.services
         """The services and checks that are registered on this node."""
         self.catalog = CatalogView(node)
+        self.failover = Failover(self.catalog, node.config.failover_datacenters)
         self.external = ExternalNodes(node)
         self.tokens = Tokens(node.tokens, node.history, node.cluster_tokens)
         self.join_tokens = node.join_tokens

@@ -68,6 +68,11 @@ def require_contact(request: Request, catalog: CatalogView, datacenter: str | No
         Problem: the node is cut off from its cluster: 503 on the native routes, 500 in the dialects.
     """
     reason = catalog.sync.cut_off_reason if datacenter is None else catalog.sync.cut_off_reason_in(datacenter)
+    require_certainty(request, reason)
+
+
+def require_certainty(request: Request, reason: str) -> None:
+    """Like `require_contact`, given the cut-off reason of a result that covers several datacenters."""
     if reason:
         raise _unavailable(request, f"{reason}, and nothing in its partial view matches")
 

@@ -140,6 +140,7 @@ class Given(TypedDict, total=False):
     tags: Mapping[str, str]
     region: str
     datacenter: str
+    failover_datacenters: list[str] | tuple[str, ...]
     display_name: str
     acl: bool
     loopback_reads: bool
@@ -281,6 +282,10 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         "Region that the Nomad API reports for this node.")] = "global"
     datacenter: Annotated[str, Setting(Kind.PLACE,
         "Datacenter that this node belongs to.")] = "dc1"
+    failover_datacenters: Annotated[tuple[str, ...], Setting(Kind.PLACES,
+        "Datacenters that SERVICE.query.consul and other failover lookups try after this node's, in order. "
+        "Separate them with commas.",
+        default="all, nearest first")] = ()
     display_name: Annotated[str, Setting(Kind.TEXT,
         "Human-readable name, up to 128 characters.")] = ""
     acl: Annotated[bool, Setting(Kind.FLAG,

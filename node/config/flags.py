@@ -98,5 +98,6 @@ _METAVARS = {
     Kind.SERVERS: "ADDR",
     Kind.NETWORKS: "CIDR",
     Kind.PLACE: "NAME",
+    Kind.PLACES: "NAMES",
     Kind.HANDLERS: "SPEC",
 }

@@ -56,6 +56,7 @@ DOMAIN_LENGTH_MAX = 128
 TTLS_MAX = 256
 SERVERS_MAX = 8
 NETWORKS_MAX = 64
+PLACES_MAX = 64
 OWN_TAGS = {"region": "--region", "dc": "--datacenter"}
 """The reserved tags, and the flags that set them."""
 USER_TAGS_MAX = TAG_COUNT_MAX - len(OWN_TAGS)
@@ -233,6 +234,12 @@ def _quote_double(text: str) -> str:
 def _read_matching(setting: Setting, text: str) -> str:
     if not _PATTERNS[setting.kind].match(text):
         raise ValueError(f"{quote_value(text)} is not {setting.kind.value}")
+    return text
+
+
+def _read_place(text: str) -> str:
+    if not _PATTERNS[Kind.PLACE].match(text):
+        raise ValueError(f"{quote_value(text)} is not a datacenter name: use {Kind.PLACE.value}")
     return text
 
 
@@ -432,6 +439,7 @@ def _read_handlers(_setting: Setting, texts: list[str]) -> tuple[str, ...]:
 _READERS: dict[Kind, tuple[tuple[type, ...], Callable[[Setting, Any], Any]]] = {
     Kind.NAME: ((str,), _read_name),
     Kind.PLACE: ((str,), _read_matching),
+    Kind.PLACES: ((list,), lambda _, texts: _read_many(texts, _read_place, "datacenters", PLACES_MAX)),
     Kind.TEXT: ((str,), lambda setting, text: check_display_name(text, setting.key.replace("_", " "))),
     Kind.SECRET: ((str,), lambda _, text: text),  # parsed when it is needed, so that a restart can ignore it
     Kind.FLAG: ((bool,), lambda _, value: value),

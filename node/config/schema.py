@@ -30,6 +30,7 @@ class Kind(Enum):
 
     NAME = "1 to 64 letters, digits, '.', '_' or '-', beginning with a letter or digit"
     PLACE = "1 to 64 letters, digits, '_' or '-'"
+    PLACES = "one or more datacenter names, such as dc2,dc3"
     TEXT = "text"
     SECRET = "a token"
     FLAG = "true or false"
@@ -58,9 +59,10 @@ class Kind(Enum):
     HANDLERS = "[FILTER=]SCRIPT (repeatable)"
 
 
-MANY = frozenset(
-    {Kind.SEEDS, Kind.HOSTS, Kind.KEYS, Kind.TAGS, Kind.HANDLERS, Kind.DOMAINS, Kind.TTLS, Kind.SERVERS, Kind.NETWORKS}
-)
+MANY = frozenset({
+    Kind.SEEDS, Kind.HOSTS, Kind.KEYS, Kind.TAGS, Kind.HANDLERS, Kind.DOMAINS, Kind.TTLS, Kind.SERVERS, Kind.NETWORKS,
+    Kind.PLACES,
+})  # fmt: skip
 """Kinds whose flag is repeatable, and whose environment variable is a list: of lines for handlers, else with commas."""
 
 GROUPS = {
@@ -68,7 +70,7 @@ GROUPS = {
     "Join a cluster": ("bind", "advertise", "join", "discover", "protocol"),
     "Secure the cluster": ("key", "license", "revocation", "acl", "loopback", "cluster_tokens", "enable_script_checks"),
     "Serve HTTP": ("http", "consul_http"),
-    "Serve DNS": ("dns",),
+    "Serve DNS": ("dns", "failover"),
     "Serve Serf's RPC": ("rpc",),
     "Monitor and handle events": ("log", "journal", "offer_metrics", "metrics", "event_handlers"),
     "Stop and restart": ("leave", "rejoin", "stay_out", "reap", "stop_grace"),

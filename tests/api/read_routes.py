@@ -55,7 +55,7 @@ SLOW: dict[str, dict[str, str]] = {
         "/v1/connect/ca/roots": REFUSAL,
         "/v1/discovery-chain/<rest:name>": REFUSAL,
         "/v1/connect/intentions/<rest_of_intentions:id>": REFUSAL,
-        "/v1/query/<rest:id>": REFUSAL,
+        "/v1/query/<rest_of_query:id>": REFUSAL,
         "/v1/acl/<rest:rest>": REFUSAL,
     },
 }

@@ -26,6 +26,7 @@ FILTERED = {
     rule
     for rule, methods in CONSUL_ROUTES.items()
     if rule in ("/v1/agent/members", "/v1/agent/services", "/v1/agent/checks", "/v1/event/list")
+    or rule.endswith("/execute")
     or (rule.startswith(("/v1/catalog/", "/v1/health/", "/v1/coordinate/")) and "GET" in methods)
 }
 """Consul lists that are empty if the token lacks the scope."""
@@ -134,7 +135,8 @@ def _check_refusal(name: str, rule: str, method: str, case: str, answer: HttpRes
             assert (answer.status, answer.body) == (404, b"")
             return
         assert answer.status == 200
-        assert not answer.json or answer.json == {"Node": None, "Services": None}
+        listed = answer.json["Nodes"] if rule.endswith("/execute") else answer.json
+        assert not listed or listed == {"Node": None, "Services": None}
         return
     if rule not in NATIVE_ROUTES and not rule.startswith("/v1/peers"):
         unknown = "ACL not found" if name == "consul" else "ACL token not found"

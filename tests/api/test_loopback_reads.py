@@ -24,6 +24,7 @@ CONSUL = [
     *(f"/v1/health/{rest}" for rest in ("node/n1", "checks/web", "state/any", "service/web")),
     *(f"/v1/agent/{rest}" for rest in ("self", "members", "services", "service/web", "checks")),
     *(f"/v1/agent/health/service/{by}/web" for by in ("id", "name")),
+    "/v1/query/WEB/execute",  # even an empty result repeats the name
 ]
 LISTENERS = pytest.mark.parametrize(
     ("build", "paths"), [(build_http_app, NATIVE + NOMAD), (build_consul_app, NATIVE + CONSUL)], ids=["http", "consul"]

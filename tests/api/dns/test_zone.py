@@ -45,7 +45,7 @@ CASES = [
         "web.service.consul", "n2.node.consul", "0a000009.addr.consul", "4.0.0.10.in-addr.arpa", "10.in-addr.arpa",
     )],
     *[(f"{name}.consul", "SRV", "NXDOMAIN") for name in (
-        "db.service", "down.web.service", "a.web.service", "web.service.dc9", "dc9", "web.query", "web.connect",
+        "db.service", "down.web.service", "a.web.service", "web.service.dc9", "dc9", "db.query", "web.connect",
         "n9.node", "far.away.node", "n2.global.node", "0a00.addr", "ns",
     )],
     ("9.9.9.10.in-addr.arpa", "PTR", "NXDOMAIN"),

@@ -49,7 +49,7 @@ PATHS = GIVEN | {
     "/v1/cluster/nodes/<path:node>": "n1",
     "/v1/cluster/queries/<query_id>/response": "1/response",
     "/v1/cluster/queries/<query_id>/decline": "1/decline",
-    "/v1/query/<rest:id>": "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0",
+    "/v1/query/<rest_of_query:id>": "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0",
     "/v1/connect/intentions/<rest_of_intentions:id>": "c60b0e06-0bf7-4a87-a5d3-3bb9e3f4f9b0",
 }
 """Parameters of paths with which a handler finds something."""

@@ -48,7 +48,7 @@ def test_every_setting_can_come_from_each_source(tmp_path: Path) -> None:
     text = {
         Kind.NAME: "n1", Kind.PLACE: "eu", Kind.TEXT: "Node one", Kind.FLAG: "true", Kind.BIND: "10.0.0.1:1",
         Kind.LISTENER: "127.0.0.1:2", Kind.SEEDS: "a:1", Kind.HOSTS: "h.example", Kind.PATH: "/p",
-        Kind.SIZE: "64MiB",
+        Kind.SIZE: "64MiB", Kind.PLACES: "dc2",
         Kind.DOMAINS: "d.example", Kind.TTL: "5s", Kind.TTLS: "web=5s", Kind.COUNT: "3", Kind.GRACE: "500ms",
         Kind.PROFILE: "wan", Kind.LEVEL: "debug", Kind.TAGS: "k=v", Kind.DURATION: "2h", Kind.PROTOCOL: "1",
         Kind.KEY: KEY, Kind.KEYS: KEY, Kind.TLS_VERSION: "1.3", Kind.HTTP_SERVER: "hypercorn",
@@ -56,7 +56,7 @@ def test_every_setting_can_come_from_each_source(tmp_path: Path) -> None:
         Kind.SECRET: "shoal-join-a",
     }  # fmt: skip
     toml = {
-        Kind.DOMAINS: '["d.example"]', Kind.TTLS: '["web=5s"]',
+        Kind.DOMAINS: '["d.example"]', Kind.TTLS: '["web=5s"]', Kind.PLACES: '["dc2"]',
         Kind.SERVERS: '["127.0.0.1:3"]', Kind.NETWORKS: '["10.0.0.0/8"]',
         Kind.FLAG: "true", Kind.SEEDS: '["a:1"]', Kind.HOSTS: '["h.example"]', Kind.TAGS: '{k = "v"}',
         Kind.KEYS: f'["{KEY}"]', Kind.HANDLERS: '["user,query=cat"]',

@@ -18,7 +18,7 @@ CLEAN = {
     Kind.NAME: "n1", Kind.PLACE: "eu", Kind.TEXT: "Node one", Kind.FLAG: "true", Kind.BIND: "10.0.0.1:1",
     Kind.LISTENER: "127.0.0.1:2", Kind.SEEDS: "a:1,[::1]:2", Kind.HOSTS: "a.example,b.example", Kind.PATH: "/my p",
     Kind.DOMAINS: "a.example,b", Kind.TTL: "5s", Kind.TTLS: "web=5s,db*=1m", Kind.COUNT: "3", Kind.GRACE: "500ms",
-    Kind.SERVERS: "10.0.0.2,[::1]:54", Kind.NETWORKS: "10.0.0.0/8,fd00::/8",
+    Kind.SERVERS: "10.0.0.2,[::1]:54", Kind.NETWORKS: "10.0.0.0/8,fd00::/8", Kind.PLACES: "dc3,dc2",
     Kind.PROFILE: "wan", Kind.LEVEL: "debug", Kind.TAGS: "k=v", Kind.DURATION: "2h", Kind.PROTOCOL: "1",
     Kind.KEY: KEY, Kind.KEYS: KEY, Kind.TLS_VERSION: "1.3", Kind.HTTP_SERVER: "hypercorn", Kind.SECRET: "shoal-join-a",
 }  # fmt: skip

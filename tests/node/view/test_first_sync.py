@@ -23,7 +23,7 @@ CONSUL_READS = (
     *("catalog/services", "catalog/nodes", "catalog/service/web", "catalog/node/b", "catalog/node-services/b"),
     *("catalog/datacenters", "health/service/web", "health/checks/web", "health/node/b", "health/state/any"),
     *("coordinate/nodes", "coordinate/datacenters", "status/leader", "status/peers", "health/service/web?stale"),
-    *("health/service/web?cached", "health/service/web?index=7", "health/service/web?dc=dc2"),
+    *("health/service/web?cached", "health/service/web?index=7", "health/service/web?dc=dc2", "query/web/execute"),
 )
 NOMAD_READS = (
     *("services", "service/web", "service/web?stale", "services?index=7", "services?region=eu"),

@@ -247,6 +247,8 @@ def find_targets(apps, rng):
 
 def content(target, response):
     """Return what must be equal. Of the metrics, that is those that describe members and services."""
+    if target.endswith("/execute") and response.status == 200:  # shuffled for each request
+        return {**response.json, "Nodes": sorted(response.json["Nodes"], key=str)}
     if "metrics" not in target:
         return response.status, {**response.headers, "content-length": ""}, MEASUREMENTS.sub(b"", response.body)
     if response.headers["content-type"].startswith("text/"):
@@ -287,7 +289,8 @@ async def test_every_cached_response_equals_a_fresh_one(rig, mock_clock, seed, s
             assert content(target, cached) == content(target, fresh), (step, name, target)
             before = previous.get((name, target), fresh)
             is_indexed = index_of(before) and index_of(fresh) and "near=" not in target  # distances wake nobody
-            if is_indexed and indexed_body(before) != indexed_body(fresh):
+            may_block = not target.endswith("/execute")  # its index is always 1, as in Consul
+            if is_indexed and may_block and indexed_body(before) != indexed_body(fresh):
                 assert index_of(fresh) > index_of(before), (step, name, target)
             previous[name, target] = fresh
 

@@ -1,0 +1,204 @@
+"""Failover between datacenters, through every front end. Member `n<k>` is in `dc<k>`, except that n4 is in dc1."""
+
+import json
+
+import pytest
+
+from shoal.api.facade.datacenter_ranking import rerank
+from shoal.protocol.status import Status
+from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY
+from tests.api.dns.client import Client
+from tests.api.http_client import fetch_consul
+from tests.api.memory_node import WEAK_TOKEN, place
+from tests.node.cut_off import lose, regain
+
+pytestmark = pytest.mark.slow
+
+HOME = 4
+
+
+class Sites(Client):
+    def __init__(self, **settings):
+        super().__init__(member_count=1, dns_service_ttls=["*=7s"], **settings)
+        for number, datacenter in {2: "dc2", 3: "dc3", HOME: "dc1"}.items():
+            self.node.add_member(number, datacenter=datacenter)
+            self.set(number, "passing")
+
+    def set(self, number, status, **fields):
+        self.add("db", f"127.0.1.{number}", name="db", node=f"n{number}", status=status, **fields)
+
+    async def execute(self, query="", name="db", **options):
+        response = await fetch_consul(self.node, "GET", f"/v1/query/{name}/execute?{query}", **options)
+        if response.status != 200:
+            return response.status
+        result = json.loads(response.body)
+        return [one["Service"]["Address"] for one in result["Nodes"]], result["Datacenter"], result["Failovers"]
+
+    async def expect(self, number, datacenter, failovers):
+        addresses = [f"127.0.1.{number}"] if number else []
+        assert await self.execute() == (addresses, datacenter, failovers)
+        assert await self.lookup("db.query.consul") == (addresses or "NXDOMAIN")
+
+    async def ttl(self, name):
+        return (await self.ask(name)).answer[0].ttl
+
+    def lose_uplink(self):
+        """Leave this node alone in dc1, and cut it off."""
+        self.node.set_status(HOME, Status.LEFT)
+        lose(self.node, 2, 3)
+        assert self.node.catalog.sync.cut_off_reason
+
+
+async def test_fails_over_and_returns_home():
+    sites = Sites()
+    sites.set(HOME, "warning")
+    await sites.expect(HOME, "dc1", 0)
+    sites.set(HOME, "critical")
+    await sites.expect(2, "dc2", 1)
+    assert await sites.lookup("db.service.consul") == "NXDOMAIN"
+    lose(sites.node, 2, has_exited=True)
+    await sites.expect(3, "dc3", 2)
+    sites.set(3, "critical")
+    await sites.expect(None, "dc3", 2)
+    sites.set(HOME, "passing")
+    await sites.expect(HOME, "dc1", 0)
+
+
+async def test_follows_the_nearest_datacenter_but_not_noise():
+    sites = Sites()
+    sites.set(HOME, "critical")
+    sites.node.set_coordinate(2, place(0.100))
+    for distance_s, nearest in [(0.05, 3), (0.11, 3), (0.09, 3), (0.15, 2), (0.09, 2), (0.11, 2), (0.07, 3)]:
+        sites.node.set_coordinate(3, place(-distance_s))
+        await sites.expect(nearest, f"dc{nearest}", 1)
+
+
+async def test_follows_this_nodes_own_published_coordinate():
+    sites = Sites()
+    sites.node.set_status(HOME, Status.LEFT)
+    sites.node.set_coordinate(2, place(0.05))
+    sites.node.set_coordinate(3, place(-0.1))
+    await sites.expect(2, "dc2", 1)
+    node = sites.node.node
+    node.engine.facts.put(node.driver.now, 0, COORDINATE_KEY, place(-0.09).encode())
+    node.driver.perform(node.engine.context.drain())
+    await sites.expect(3, "dc3", 1)
+
+
+def test_ranking_is_stable_and_small_steps_do_not_hide_a_large_one():
+    distances = {"a": 0.100, "b": 0.085, "c": 0.072}
+    ranked = rerank(("gone", "a", "b", "c"), distances)
+    assert ranked == rerank(ranked, distances) == ("b", "c", "a")
+    assert rerank(("b",), {"a": 0.0, "b": 0.0}) == ("a", "b")
+
+
+@pytest.mark.parametrize(
+    ("setting", "first", "second"),
+    [
+        ("unknown,DC3,dc1,dc2", (3, "dc3", 1), (2, "dc2", 2)),
+        ("dc3", (3, "dc3", 1), (None, "dc3", 1)),
+        ("dc1", (None, "dc1", 0), (None, "dc1", 0)),
+    ],
+)
+async def test_the_setting_orders_and_limits(setting, first, second):
+    sites = Sites(failover_datacenters=[setting])
+    await sites.expect(HOME, "dc1", 0)
+    sites.set(HOME, "critical")
+    await sites.expect(*first)
+    sites.set(3, "critical")
+    await sites.expect(*second)
+
+
+async def test_dns_spellings():
+    sites = Sites()
+    sites.set(HOME, "critical")
+    sites.set(3, "passing", tags=("primary",))
+    sites.add("v6", "::1", name="a.b", node="n3")
+    for name in ("DB.Query.consul", "db.query.dc1.shoal", "db.query.dc2.dc.consul", "_db._tcp.query.consul"):
+        assert await sites.lookup(name) == ["127.0.1.2"]
+    for name in ("db.query.dc3.consul", "_db._tcp.query.dc3.consul", "_db._primary.query.consul"):
+        assert await sites.lookup(name, "SRV") == ["1 1 80 7f000103.addr.dc3.consul."]
+    assert await sites.lookup("a.b.query.consul", "AAAA") == ["::1"]
+    for name in ("query.consul", "query.dc2.consul", "_tcp.query.consul", "a.b.query.consul"):
+        assert await sites.lookup(name) == "NODATA"
+    for name in ("db.query.nowhere.consul", "primary.db.query.consul", "other.query.consul"):
+        assert await sites.lookup(name) == "NXDOMAIN"
+    assert await sites.ttl("db.query.consul") == 7
+
+
+async def test_dns_only_passing_fails_over_from_warnings():
+    sites = Sites(dns_only_passing=True)
+    sites.set(HOME, "warning")
+    assert await sites.lookup("db.query.consul") == ["127.0.1.2"]
+
+
+async def test_things_called_query_keep_their_names():
+    sites = Sites()
+    sites.node.change_member(2, datacenter="query")
+    sites.node.change_member(HOME, name="query")
+    sites.set(HOME, "passing", tags=("query",))
+    assert await sites.lookup("query.node.consul") == await sites.lookup("n2.node.query.consul") == ["127.0.0.1"]
+    assert await sites.lookup("query.db.service.consul") == await sites.lookup("db.query.consul") == ["127.0.1.4"]
+    for name in ("db.service.query.consul", "_db._tcp.query.consul", "db.query.query.consul"):
+        assert await sites.lookup(name) == ["127.0.1.2"]
+    sites.set(2, "critical")
+    assert await sites.lookup("_db._tcp.query.consul") == "NXDOMAIN"
+
+
+async def test_consuls_parameters():
+    sites = Sites()
+    assert await sites.execute("dc=dc3&index=1&wait=1h&tag=x&filter=((", "DB") == (["127.0.1.3"], "dc3", 0)
+    assert await sites.execute("connect=true") == ([], "dc3", 2)
+    assert await sites.execute(name="consul") == (["", ""], "dc1", 0)
+    for query in ("dc=nowhere", "limit=x", "connect=x"):
+        assert await sites.execute(query) == 500
+    sites.node.change_member(2, datacenter="dc1")
+    sites.node.set_coordinate(2, place(0.1))
+    assert await sites.execute("near=_agent&limit=-1") == (["127.0.1.4", "127.0.1.2"], "dc1", 0)
+    assert await sites.execute("near=n2&limit=1") == (["127.0.1.2"], "dc1", 0)
+    assert await sites.execute("near=_ip&limit=1") == (["127.0.1.4"], "dc1", 0)
+    assert len({(await sites.execute("limit=1"))[0][0] for _ in range(40)}) == 2
+
+
+async def test_a_token_without_the_scope_learns_nothing_about_the_service():
+    sites = Sites()
+    assert await sites.execute(headers={"X-Consul-Token": WEAK_TOKEN}, acl=True) == ([], "dc3", 2)
+
+
+async def test_dns_doubts_only_the_datacenters_that_are_cut_off():
+    sites = Sites()
+    doubted = ("no.service.dc2.consul", "no.node.dc2.consul", "no.query.consul", "9.9.0.127.in-addr.arpa")
+    assert {await sites.lookup(name) for name in doubted} == {"NXDOMAIN"}
+    sites.lose_uplink()
+    for is_reaped in (False, True):
+        if is_reaped:
+            sites.node.reap(2)
+        assert {await sites.lookup(name) for name in doubted} == {"SERVFAIL"}
+        for name in ("db.service.consul", "_db._tcp.service.consul", "no.node.dc1.consul"):
+            assert await sites.lookup(name) == "NXDOMAIN"
+        assert await sites.ttl("consul.service.consul") == await sites.ttl("consul.query.consul") == 7
+
+
+async def test_cached_answers_follow_the_doubt_of_each_datacenter():
+    sites = Sites()
+    lose(sites.node, 2, 3, HOME)
+    assert await sites.lookup("no.service.consul") == "SERVFAIL"
+    assert await sites.ttl("consul.query.consul") == 0
+    regain(sites.node, HOME)
+    assert await sites.lookup("no.service.dc2.consul") == "SERVFAIL"
+    assert await sites.lookup("no.service.consul") == "NXDOMAIN"
+    assert await sites.ttl("consul.query.consul") == 7
+
+
+@pytest.mark.parametrize("setting", [[], ["dc2"]])
+async def test_an_empty_result_is_an_error_if_a_candidate_is_in_doubt(setting):
+    sites = Sites(failover_datacenters=setting)
+    sites.lose_uplink()
+    assert await sites.lookup("db.query.consul") == "SERVFAIL"
+    assert await sites.execute() == 500
+
+
+async def test_doubt_about_an_excluded_datacenter_is_no_error():
+    sites = Sites(failover_datacenters=["dc1"])
+    sites.lose_uplink()
+    await sites.expect(None, "dc1", 0)
