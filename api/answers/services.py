@@ -161,6 +161,8 @@ class InstancesAnswer(TypedDict):
     index: int
     service: str
     instances: Sequence[InstanceAnswer]
+    failovers: NotRequired[int]
+    """With `?failover`, how many datacenters were tried after this node's."""
     datacenters: NotRequired[Sequence[str]]
     """All datacenters in lowercase, beginning with this node's. Older agents omit it."""
     partial: NotRequired[bool]

@@ -14,6 +14,8 @@ from math import inf
 from typing import Literal
 from uuid import UUID
 
+import trio
+
 from shoal.node.cluster.tags import RESERVED_TAGS
 from shoal.node.node import Node
 from shoal.node.services.address_index import Holder
@@ -284,6 +286,22 @@ class CatalogView:
     async def wait(self, watch: TopicWatch, index: int) -> None:
         """Wait until a topic's index exceeds `index`."""
         await self._catalog.topics.wait(_topic(watch), index)
+
+    async def wait_any(self, watches: Sequence[TopicWatch], index: int) -> None:
+        """Return once the index of any of the watches is above `index`."""
+        if not watches:
+            await trio.sleep_forever()
+        if len(watches) == 1:
+            await self.wait(watches[0], index)
+            return
+        async with trio.open_nursery() as nursery:
+
+            async def wait_for(watch: TopicWatch) -> None:
+                await self.wait(watch, index)
+                nursery.cancel_scope.cancel()
+
+            for watch in watches:
+                nursery.start_soon(wait_for, watch)
 
     # --- status ---------------------------------------------------------------------------------
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from shoal.api.facade.catalog import CatalogView
+from shoal.api.facade.catalog import CatalogView, TopicWatch
 from shoal.api.facade.datacenter_ranking import RANKING_WATCHES, DatacenterRanking
 from shoal.api.facade.service_health import Instance
 from shoal.node.runtime.scheduler import Steps
@@ -16,6 +16,11 @@ from shoal.protocol.catalog.check import CheckStatus
 
 FAILOVER_WATCHES: Final = RANKING_WATCHES
 """What a selection depends on besides the service, unless the origin has healthy instances."""
+
+
+def instance_watches(service: str, fails_over: bool) -> tuple[TopicWatch, ...]:
+    """Return what a list of a service's instances depends on."""
+    return (TopicWatch("service", service), *(FAILOVER_WATCHES if fails_over else ()))
 
 
 @dataclass(frozen=True, slots=True)

@@ -115,7 +115,7 @@ def require_change(
     left_s = (wait_s if index == own else min(wait_s, FOREIGN_WAIT_MAX_S)) - request.waited_s
     if left_s > 0:
         jitter_s = random.uniform(0, left_s / JITTER_SHARE)
-        raise MustWait(partial(wait_for_any, catalog, watches, index), left_s + jitter_s)
+        raise MustWait(partial(catalog.wait_any, watches, index), left_s + jitter_s)
 
 
 def require_delay(request: Request, delay_s: float) -> None:
@@ -136,20 +136,3 @@ def build_with_backoff(
         request.has_backed_off = True
         require_delay(request, min(delay_s, wait_s - request.waited_s))
     return backoff.measure(key, version, steps)
-
-
-async def wait_for_any(catalog: CatalogView, watches: Sequence[TopicWatch], index: int) -> None:
-    """Return once the index of any of the watches is above `index`."""
-    if not watches:
-        await trio.sleep_forever()
-    if len(watches) == 1:
-        await catalog.wait(watches[0], index)
-        return
-    async with trio.open_nursery() as nursery:
-
-        async def wait_for(watch: TopicWatch) -> None:
-            await catalog.wait(watch, index)
-            nursery.cancel_scope.cancel()
-
-        for watch in watches:
-            nursery.start_soon(wait_for, watch)

@@ -11,6 +11,7 @@ from typing import Final
 
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch, redact_checks
+from shoal.api.facade.failover import Failover, instance_watches
 from shoal.api.facade.service_health import (
     Instance,
     NodeChecks,
@@ -25,6 +26,7 @@ from shoal.api.http.blocking import (
     bound_wait_s,
     build_with_backoff,
     index_of,
+    require_certainty,
     require_change,
     require_contact,
     require_sync,
@@ -56,6 +58,9 @@ NODE_WATCHES: Final = (TopicWatch("nodes"), *LIST_WATCHES)
 DETAIL: Final = Parameter("detail", "Also list each node's instances and failing checks.", bool)
 REASONS_MAX: Final = 8
 """Maintenance reasons in the summary of one service."""
+FAILOVER: Final = Parameter(
+    "failover", "Return only the healthy instances of this datacenter, or else of the nearest that has any.", bool
+)
 NOTHING: Final = JsonList(())
 """The list of a response in which nothing matches."""
 
@@ -82,7 +87,17 @@ class ServiceListRoutes(Handlers):
             self._lists[is_pretty] = (index, response)
         return self._lists[is_pretty][1]
 
-    @operation(Scope.SERVICE_READ, PASSING, SERVICE_TAG, INDEX, WAIT, PRETTY, answer=InstancesAnswer, is_discovery=True)
+    @operation(
+        Scope.SERVICE_READ,
+        PASSING,
+        SERVICE_TAG,
+        FAILOVER,
+        INDEX,
+        WAIT,
+        PRETTY,
+        answer=InstancesAnswer,
+        is_discovery=True,
+    )
     def instances(self, request: Request, name: str) -> Steps[Response]:
         """List a service's instances, sorted by node and ID. The list is empty for an unknown service.
 
@@ -91,10 +106,11 @@ class ServiceListRoutes(Handlers):
         query = request.query()
         is_passing = query.switch("passing")
         wanted = frozenset(query.every("tag"))
-        watches = (TopicWatch("service", name),)
+        failover = self._facade.failover if query.switch("failover") else None
+        watches = instance_watches(name, failover is not None)
         index = self._index_when_due(request, watches)
-        build = list_instances(self._facade.catalog, name, wanted, is_passing, request.is_redacted)
-        return self._build(request, watches, index, build)
+        build = list_instances(self._facade.catalog, name, wanted, is_passing, request.is_redacted, failover)
+        return self._build(request, watches, index, build, failover)
 
     @operation(Scope.SERVICE_READ, DETAIL, INDEX, WAIT, PRETTY, answer=NodesAnswer, is_discovery=True)
     def nodes(self, request: Request) -> Steps[Response]:
@@ -129,7 +145,12 @@ class ServiceListRoutes(Handlers):
         return index_of(self._facade.catalog, watches)
 
     def _build(
-        self, request: Request, watches: tuple[TopicWatch, ...], index: int, build: Steps[Fields]
+        self,
+        request: Request,
+        watches: tuple[TopicWatch, ...],
+        index: int,
+        build: Steps[Fields],
+        failover: Failover | None = None,
     ) -> Steps[Response]:
         """Build an answer.
 
@@ -137,16 +158,18 @@ class ServiceListRoutes(Handlers):
             MustWait: it was slow to build a short while ago.
         """
         known, wait_s = _read_wait(request.query())
-        steps = _write(request, self._facade.catalog, index, build)
+        steps = _write(request, self._facade.catalog, index, build, failover)
         return build_with_backoff(request, self._backoff, watches, index, wait_s if known else 0.0, steps)
 
 
-def _write(request: Request, catalog: CatalogView, index: int, build: Steps[Fields]) -> Steps[Response]:
+def _write(
+    request: Request, catalog: CatalogView, index: int, build: Steps[Fields], failover: Failover | None
+) -> Steps[Response]:
     was_partial = catalog.sync.is_partial
     is_pretty = request.query().is_pretty
     fields = {"index": index, **(yield from build)}
     if NOTHING in fields.values():
-        require_contact(request, catalog)
+        require_certainty(request, catalog.sync.cut_off_reason if failover is None else failover.cut_off_reason())
     if was_partial or catalog.sync.is_partial:
         fields["partial"] = True
     return (yield from write_response(JsonObject(fields.items()), is_pretty))
@@ -188,7 +211,12 @@ def _service_answer(name: str, tags: Sequence[str], count: Counter[CheckStatus],
 
 
 def list_instances(
-    catalog: CatalogView, name: str, tags: frozenset[str], is_passing: bool, is_redacted: bool = False
+    catalog: CatalogView,
+    name: str,
+    tags: frozenset[str],
+    is_passing: bool,
+    is_redacted: bool = False,
+    failover: Failover | None = None,
 ) -> Steps[Fields]:
     """Return the instances of a service that have all the tags and, with `is_passing`, pass."""
     instances = yield from read_instances(catalog.instances(name), partial(catalog.checks_of, service=name))
@@ -197,10 +225,15 @@ def list_instances(
     yield from limit_repeats([one.node_checks for one in instances])
     if is_passing:
         instances = yield from gather(instances, lambda one: one.status is CheckStatus.PASSING)
-    if not instances:
-        return {"service": name, "instances": NOTHING}
-    answers = (instance_answer(one, redact_checks(one.checks, is_redacted)) for one in instances)
-    return {"service": name, "instances": JsonList(answers)}
+    fields: Fields = {"service": name, "instances": NOTHING}
+    if failover is not None:
+        selection = yield from failover.select(instances)
+        instances = selection.instances
+        fields["failovers"] = selection.failovers
+    if instances:
+        answers = (instance_answer(one, redact_checks(one.checks, is_redacted)) for one in instances)
+        fields["instances"] = JsonList(answers)
+    return fields
 
 
 def list_nodes(catalog: CatalogView, is_detailed: bool) -> Steps[Fields]:

@@ -18,7 +18,7 @@ import trio
 
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
-from shoal.api.http.blocking import index_of, wait_for_any
+from shoal.api.http.blocking import index_of
 from shoal.api.nomad.answers import NomadEvent, NomadNode, NomadRegistration
 from shoal.api.nomad.service import NAMESPACE, available, registration
 from shoal.node.runtime.scheduler import yield_if_busy
@@ -91,7 +91,7 @@ class EventBuffer:
     async def wait(self, number: int) -> None:
         """Return once a batch exists, or a refresh may add it."""
         if number >= self._next_number:
-            await wait_for_any(self._facade.catalog, WATCHES, self._index)
+            await self._facade.catalog.wait_any(WATCHES, self._index)
 
     async def refresh(self) -> None:
         """Add a batch with the changes since the last refresh, if there are any. Cancellation changes nothing."""

@@ -27,7 +27,7 @@ from shoal.client.exchange import DEFAULT_URL, HttpClient, Params, segment
 from shoal.client.inbox import MESSAGES_PATH, InboxReader
 from shoal.client.local_agent import client_from_environ
 from shoal.client.response import Response
-from shoal.client.service_watch import watch_instances
+from shoal.client.service_watch import check_failover, watch_instances
 from shoal.client.stream import QUERIES_PATH, Stream, SyncQuery, open_stream, payload_fields
 from shoal.client.typed import (
     ClusterEvent,
@@ -316,25 +316,30 @@ class Client(HttpClient):
         *,
         tags: Iterable[str] = (),
         passing: bool = False,
+        failover: bool = False,
         index: int | None = None,
         timeout: float | None = None,
         wait_s: float = WAIT_S,
     ) -> answers.InstancesAnswer:
         """Return the instances of a service that have all of `tags`, and with `passing` only the healthy ones.
 
+        With `failover`, keep those that are not critical and are in the agent's datacenter, or else in the nearest one
+        that has any.
+
         `index` and `timeout` work as in `services`.
         """
-        path, params = _instances_query(service, tags, passing)
-        return self._wait(path, params, index, choose_timeout(timeout, wait_s), answers.InstancesAnswer)
+        path, params = _instances_query(service, tags, passing, failover)
+        answer = self._wait(path, params, index, choose_timeout(timeout, wait_s), answers.InstancesAnswer)
+        return check_failover(params, answer)
 
     def watch_service(
-        self, name: str, *, tags: Iterable[str] = (), passing: bool = False
+        self, name: str, *, tags: Iterable[str] = (), passing: bool = False, failover: bool = False
     ) -> Stream[list[answers.InstanceAnswer]]:
         """Iterate over the list of a service's instances: as it is now, and again whenever it changes.
 
         The filters work as in `instances`. After the first list, the stream retries while the agent is unavailable.
         """
-        path, params = _instances_query(name, tags, passing)
+        path, params = _instances_query(name, tags, passing, failover)
         return watch_instances(self, path, params, self.request("GET", path, params, answer=answers.InstancesAnswer))
 
     def nodes(
@@ -606,8 +611,12 @@ def _addressed(
     return {"name": name, "nodes": names, "tags": as_tags(tags)} | payload_fields(payload)
 
 
-def _instances_query(service: str, tags: Iterable[str], passing: bool) -> tuple[str, list[tuple[str, str]]]:
+def _instances_query(
+    service: str, tags: Iterable[str], passing: bool, failover: bool
+) -> tuple[str, list[tuple[str, str]]]:
     params = [("tag", tag) for tag in as_query_values("tags", tags)] + ([("passing", "true")] if passing else [])
+    if failover:
+        params.append(("failover", "true"))
     return f"/v1/cluster/services/{segment(service)}", params
 
 

@@ -5,7 +5,7 @@ from threading import Event
 
 from shoal.api.native.answers import InstanceAnswer, InstancesAnswer
 from shoal.client.deadline import Deadline
-from shoal.client.error import UnreachableError
+from shoal.client.error import ClientError, UnreachableError
 from shoal.client.event_feed import RETRY_PAUSE_S
 from shoal.client.exchange import HttpClient
 from shoal.client.stream import Stream
@@ -14,10 +14,18 @@ from shoal.client.typed import decode_json
 WAIT_S = 60
 
 
+def check_failover(params: list[tuple[str, str]], answer: InstancesAnswer) -> InstancesAnswer:
+    """Return a response, unless an older agent has ignored `failover` and listed every instance."""
+    if "failover" in dict(params) and "failovers" not in answer:
+        raise ClientError("this agent does not support failover lookups: upgrade it")
+    return answer
+
+
 def watch_instances(
     client: HttpClient, path: str, params: list[tuple[str, str]], first: InstancesAnswer
 ) -> Stream[list[InstanceAnswer]]:
     """Yield the instances of `first`, and then every list that differs in more than the details of its checks."""
+    check_failover(params, first)
     closed = Event()
     deadline = Deadline(client.timeout_s)
 
@@ -35,7 +43,7 @@ def watch_instances(
             return None
         if response.status != 200:
             client.refuse(response)
-        return decode_json(response.body, InstancesAnswer)
+        return check_failover(params, decode_json(response.body, InstancesAnswer))
 
     def lists() -> Generator[list[InstanceAnswer]]:
         latest: InstancesAnswer | None = first

@@ -177,7 +177,9 @@ class Cluster(BaseCluster):
         """
         await self.ask(lambda node: node.set_service_maintenance(service_id, enabled, reason))
 
-    async def instances(self, service: str, *, tags: Iterable[str] = (), passing: bool = False) -> list[Instance]:
+    async def instances(
+        self, service: str, *, tags: Iterable[str] = (), passing: bool = False, failover: bool = False
+    ) -> list[Instance]:
         """Return the instances of a service on live members.
 
         Right after a start this waits for the first catalog sync. If no member responds, then after 30 seconds at most
@@ -187,11 +189,13 @@ class Cluster(BaseCluster):
             service: The service's name.
             tags: Keep only the instances that have all of these service tags.
             passing: Keep only those whose checks all pass. Use this to choose where to send requests.
+            failover: Keep only the instances that are not critical and are in this node's datacenter, or else in the
+                nearest one that has any. The setting `failover_datacenters` overrides the order.
 
         Raises:
             TimeoutError: this node is cut off, and knows no such instance.
         """
-        return await self.ask(lambda node: node.instances(service, tags=tags, passing=passing))
+        return await self.ask(lambda node: node.instances(service, tags=tags, passing=passing, failover=failover))
 
     async def status(self) -> "StatusAnswer":
         """Ask all members for their health. Return a verdict, and each problem with what to do about it.
@@ -228,9 +232,11 @@ class Cluster(BaseCluster):
             lambda node: node.search_journal(name, since=since, until=until, kinds=kinds, limit=limit, cursor=cursor)
         )
 
-    def watch_service(self, name: str, *, tags: Iterable[str] = (), passing: bool = False) -> "Stream[list[Instance]]":
+    def watch_service(
+        self, name: str, *, tags: Iterable[str] = (), passing: bool = False, failover: bool = False
+    ) -> "Stream[list[Instance]]":
         """Return an iterator that yields what `instances` returns: at once, and again whenever it changes."""
-        return Stream(self._open_instances(name, passing, tags))
+        return Stream(self._open_instances(name, passing, tags, failover))
 
     @overload
     def watch(self) -> "Changes[MemberChange]": ...

@@ -179,7 +179,9 @@ class Cluster(BaseCluster):
         """
         self.ask(lambda node: node.set_service_maintenance(service_id, enabled, reason))
 
-    def instances(self, service: str, *, tags: Iterable[str] = (), passing: bool = False) -> list[Instance]:
+    def instances(
+        self, service: str, *, tags: Iterable[str] = (), passing: bool = False, failover: bool = False
+    ) -> list[Instance]:
         """Return the instances of a service on live members.
 
         Right after a start this waits for the first catalog sync. If no member responds, then after 30 seconds at most
@@ -189,11 +191,13 @@ class Cluster(BaseCluster):
             service: The service's name.
             tags: Keep only the instances that have all of these service tags.
             passing: Keep only those whose checks all pass. Use this to choose where to send requests.
+            failover: Keep only the instances that are not critical and are in this node's datacenter, or else in the
+                nearest one that has any. The setting `failover_datacenters` overrides the order.
 
         Raises:
             TimeoutError: this node is cut off, and knows no such instance.
         """
-        return self.ask(lambda node: node.instances(service, tags=tags, passing=passing))
+        return self.ask(lambda node: node.instances(service, tags=tags, passing=passing, failover=failover))
 
     def status(self) -> "StatusAnswer":
         """Ask all members for their health. Return a verdict, and each problem with what to do about it.
@@ -232,20 +236,32 @@ class Cluster(BaseCluster):
 
     @overload
     def watch_service(
-        self, name: str, *, tags: Iterable[str] = (), passing: bool = False, timeout: None = None
+        self,
+        name: str,
+        *,
+        tags: Iterable[str] = (),
+        passing: bool = False,
+        failover: bool = False,
+        timeout: None = None,
     ) -> "Stream[list[Instance]]": ...
     @overload
     def watch_service(
-        self, name: str, *, tags: Iterable[str] = (), passing: bool = False, timeout: float
+        self, name: str, *, tags: Iterable[str] = (), passing: bool = False, failover: bool = False, timeout: float
     ) -> "Stream[list[Instance] | None]": ...
     def watch_service(
-        self, name: str, *, tags: Iterable[str] = (), passing: bool = False, timeout: float | None = None
+        self,
+        name: str,
+        *,
+        tags: Iterable[str] = (),
+        passing: bool = False,
+        failover: bool = False,
+        timeout: float | None = None,
     ) -> "Stream[list[Instance] | None]":
         """Return an iterator that yields what `instances` returns: at once, and again whenever it changes.
 
         `timeout` works as in `watch`.
         """
-        return Stream(self._open_instances(name, passing, tags), timeout)
+        return Stream(self._open_instances(name, passing, tags, failover), timeout)
 
     @overload
     def watch(self, timeout: None = None) -> "UntimedChanges[MemberChange]": ...

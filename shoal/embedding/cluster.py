@@ -101,9 +101,9 @@ class BaseCluster:
         """
         return self._engine.submit_sync(function).result()
 
-    def _open_instances(self, name: str, passing: bool, tags: Iterable[str]) -> Feed[list[Instance]]:
+    def _open_instances(self, name: str, passing: bool, tags: Iterable[str], failover: bool) -> Feed[list[Instance]]:
         engine, name, tags = self._engine, as_text("the service's name", name), as_texts("tags", tags)
-        return Feed(engine, lambda: one_by_one(InstanceWatch(engine.facade, name, passing, tags), list))
+        return Feed(engine, lambda: one_by_one(InstanceWatch(engine.facade, name, passing, tags, failover), list))
 
     def _share_inbox(self) -> Feed[Message]:
         """Return the feed that all readers of messages share, so that a new reader can use an earlier one's pull."""

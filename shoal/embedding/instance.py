@@ -4,13 +4,15 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from shoal.api.facade import Facade
-from shoal.api.facade.catalog import TopicWatch
+from shoal.api.facade.failover import Selection, instance_watches
+from shoal.api.facade.service_health import Instance as CatalogInstance
 from shoal.api.facade.service_health import NodeChecks
 from shoal.embedding.member import Member, convert_member
 from shoal.node.arguments import (
     as_text,
     as_texts,
 )
+from shoal.node.runtime.scheduler import run_job
 from shoal.node.view.completeness import CatalogUnavailable
 from shoal.protocol.address import format_host_port, split_host_port
 from shoal.protocol.catalog.check import SERF_HEALTH_ID, CheckStatus
@@ -42,7 +44,9 @@ class Instance:
         return format_host_port(self.host, self.port) if self.port else self.host
 
 
-async def list_instances(facade: Facade, name: str, passing: bool = False, tags: Iterable[str] = ()) -> list[Instance]:
+async def list_instances(
+    facade: Facade, name: str, passing: bool = False, tags: Iterable[str] = (), failover: bool = False
+) -> list[Instance]:
     """Return the instances of a service on live members, ordered by member name.
 
     Raises:
@@ -50,18 +54,25 @@ async def list_instances(facade: Facade, name: str, passing: bool = False, tags:
     """
     name, wanted = as_text("the service's name", name), set(as_texts("tags", tags))
     await facade.catalog.sync.require_readable()
+    members: dict[str, Member] = {}
     found = []
-    for instance in _live_instances(facade, name):
+    for member, instance in _live_instances(facade, name):
         if passing and instance.status is not CheckStatus.PASSING:
             continue
-        if wanted.issubset(instance.service.tags):
+        if wanted.issubset(instance.service.value.tags):
+            members[instance.node.member_id] = member
             found.append(instance)
-    if not found and (reason := facade.catalog.sync.cut_off_reason):
+    reason = facade.catalog.sync.cut_off_reason
+    if failover:
+        selection: Selection = await run_job(facade.failover.select, found)
+        found = selection.instances
+        reason = selection.cut_off_reason
+    if not found and reason:
         raise CatalogUnavailable(f"{reason}, so it cannot tell whether {name!r} has instances")
-    return found
+    return [Instance(members[one.node.member_id], one.service.value, one.status) for one in found]
 
 
-def _live_instances(facade: Facade, name: str) -> Iterator[Instance]:
+def _live_instances(facade: Facade, name: str) -> Iterator[tuple[Member, CatalogInstance]]:
     for node, services in facade.catalog.instances(name):
         if node.is_external or node.is_failed:
             continue
@@ -74,9 +85,8 @@ def _live_instances(facade: Facade, name: str) -> Iterator[Instance]:
         # The member's own status already tells whether it is alive.
         checks = NodeChecks(one for one in facade.catalog.checks_of(node, name) if one.check.id != SERF_HEALTH_ID)
         for stored in services:
-            service = stored.value
-            if service.name == name:
-                yield Instance(member, service, checks.status(service))
+            if stored.value.name == name:
+                yield member, CatalogInstance(node, stored, checks)
 
 
 class InstanceWatch(AsyncIterator[list[Instance]]):
@@ -86,9 +96,13 @@ class InstanceWatch(AsyncIterator[list[Instance]]):
     While the node is cut off, an empty list is withheld.
     """
 
-    def __init__(self, facade: Facade, name: str, passing: bool, tags: Iterable[str] = ()) -> None:
+    def __init__(
+        self, facade: Facade, name: str, passing: bool, tags: Iterable[str] = (), failover: bool = False
+    ) -> None:
         self._facade = facade
-        self._topic = TopicWatch("service", as_text("the service's name", name))
+        self._name = as_text("the service's name", name)
+        self._watches = instance_watches(self._name, failover)
+        self._failover = failover
         self._tags = as_texts("tags", tags)
         self._passing = passing
         self._index = 0
@@ -97,15 +111,16 @@ class InstanceWatch(AsyncIterator[list[Instance]]):
     async def __anext__(self) -> list[Instance]:
         catalog = self._facade.catalog
         while True:
-            await catalog.wait(self._topic, self._index)
+            await catalog.wait_any(self._watches, self._index)
+            index = max(map(catalog.index, self._watches))  # the catalog may change during the lookup
             try:
-                instances = await list_instances(self._facade, self._topic.name, self._passing, self._tags)
+                instances = await list_instances(self._facade, self._name, self._passing, self._tags, self._failover)
             except CatalogUnavailable:
                 if not catalog.sync.is_readable:
                     raise StopAsyncIteration from None
-                self._index = catalog.index(self._topic)
+                self._index = index
                 continue
-            self._index = catalog.index(self._topic)
+            self._index = index
             # A suspicion or a refutation changes the member's snapshot, but not where requests should go.
             seen = [(one.member.id, one.host, one.service, one.status) for one in instances]
             if seen != self._seen:

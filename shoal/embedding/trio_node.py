@@ -271,7 +271,9 @@ class Node(BaseNode):
         """
         await registration.set_maintenance(self.facade, as_text("service_id", service_id), enabled, reason)
 
-    async def instances(self, service: str, *, tags: Iterable[str] = (), passing: bool = False) -> list[Instance]:
+    async def instances(
+        self, service: str, *, tags: Iterable[str] = (), passing: bool = False, failover: bool = False
+    ) -> list[Instance]:
         """Return the instances of a service on live members.
 
         Right after a start this waits for the first catalog sync. If no member responds, then after 30 seconds at most
@@ -281,11 +283,13 @@ class Node(BaseNode):
             service: The service's name.
             tags: Keep only the instances that have all of these service tags.
             passing: Keep only those whose checks all pass. Use this to choose where to send requests.
+            failover: Keep only the instances that are not critical and are in this node's datacenter, or else in the
+                nearest one that has any. The setting `failover_datacenters` overrides the order.
 
         Raises:
             TimeoutError: this node is cut off, and knows no such instance.
         """
-        return await list_instances(self.facade, service, passing, tags)
+        return await list_instances(self.facade, service, passing, tags, failover)
 
     async def status(self) -> "StatusAnswer":
         """Ask all members for their health. Return a verdict, and each problem with what to do about it.
@@ -375,10 +379,10 @@ class Node(BaseNode):
         return await self.deregister(service_id or "")
 
     def watch_service(
-        self, name: str, *, tags: Iterable[str] = (), passing: bool = False
+        self, name: str, *, tags: Iterable[str] = (), passing: bool = False, failover: bool = False
     ) -> AsyncIterator[list[Instance]]:
         """Return an iterator that yields what `instances` returns: at once, and again whenever it changes."""
-        return InstanceWatch(self.facade, name, passing, tags)
+        return InstanceWatch(self.facade, name, passing, tags, failover)
 
     @overload
     def watch(self) -> "Changes[MemberChange]": ...

@@ -3,8 +3,14 @@
 import json
 
 import pytest
+import trio
+import trio.testing
 
 from shoal.api.facade.datacenter_ranking import rerank
+from shoal.client import ClientError
+from shoal.client.service_watch import check_failover
+from shoal.embedding.instance import InstanceWatch, list_instances
+from shoal.node.view.completeness import CatalogUnavailable
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY
 from tests.api.dns.client import Client
@@ -38,6 +44,12 @@ class Sites(Client):
         addresses = [f"127.0.1.{number}"] if number else []
         assert await self.execute() == (addresses, datacenter, failovers)
         assert await self.lookup("db.query.consul") == (addresses or "NXDOMAIN")
+        native = (await self.native()).json
+        assert ([one["address"] for one in native["instances"]], native["failovers"]) == (addresses, failovers)
+        assert [one.host for one in await list_instances(self.node, "db", failover=True)] == addresses
+
+    async def native(self, query=""):
+        return await fetch_consul(self.node, "GET", f"/v1/cluster/services/db?failover&{query}")
 
     async def ttl(self, name):
         return (await self.ask(name)).answer[0].ttl
@@ -196,9 +208,49 @@ async def test_an_empty_result_is_an_error_if_a_candidate_is_in_doubt(setting):
     sites.lose_uplink()
     assert await sites.lookup("db.query.consul") == "SERVFAIL"
     assert await sites.execute() == 500
+    assert (await sites.native()).status == 503
+    with pytest.raises(CatalogUnavailable):
+        await list_instances(sites.node, "db", failover=True)
 
 
 async def test_doubt_about_an_excluded_datacenter_is_no_error():
     sites = Sites(failover_datacenters=["dc1"])
     sites.lose_uplink()
     await sites.expect(None, "dc1", 0)
+
+
+async def test_filters_apply_before_the_choice():
+    sites = Sites()
+    sites.set(HOME, "warning")
+    sites.set(3, "passing", tags=("primary",))
+    for query, filters, node in [("passing", {"passing": True}, "n2"), ("tag=primary", {"tags": "primary"}, "n3")]:
+        assert [one["node"] for one in (await sites.native(query)).json["instances"]] == [node]
+        assert [one.member.name for one in await list_instances(sites.node, "db", failover=True, **filters)] == [node]
+
+
+async def test_watchers_wake_when_another_datacenter_becomes_the_nearest():
+    sites = Sites()
+    sites.set(HOME, "critical")
+    watch = InstanceWatch(sites.node, "db", passing=False, failover=True)
+    index = (await sites.native()).json["index"]
+    seen = []
+
+    async def watch_embedded():
+        seen.extend(one.member.name for one in await anext(watch))
+
+    async def watch_http():
+        seen.extend(one["node"] for one in (await sites.native(f"index={index}")).json["instances"])
+
+    with trio.fail_after(30):
+        await watch_embedded()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(watch_embedded)
+            nursery.start_soon(watch_http)
+            await trio.testing.wait_all_tasks_blocked()
+            sites.node.set_coordinate(2, place(0.1))
+    assert seen == ["n2", "n3", "n3"]
+
+
+def test_client_rejects_the_response_of_an_agent_without_failover():
+    with pytest.raises(ClientError, match="upgrade"):
+        check_failover([("failover", "true")], {"index": 1, "service": "db", "instances": []})

@@ -220,3 +220,15 @@ def test_loose_arguments_that_released_versions_accepted_still_work(interfaces):
 
 def test_trio_node_accepts_the_ids_of_its_own_entries(interfaces):
     assert interfaces["blocking"].read(lambda node: node.member(node.local.id).name) == "n1"
+
+
+@pytest.mark.slow
+def test_failover_lookups_skip_critical_instances(call, interfaces):
+    cluster = interfaces["blocking"]
+    for status in ("warning", "critical"):
+        cluster.register(shoal.Service(status, "queue"), checks=shoal.CheckDefinition(ttl_s=600, status=status))
+    assert len(call("instances", "queue")) == 2
+    assert len(call("instances", "queue", failover=True)) == 1
+    for name in ("blocking", "client"):
+        with interfaces[name].watch_service("queue", failover=True) as lists:
+            assert len(next(lists)) == 1
