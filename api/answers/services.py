@@ -164,7 +164,7 @@ class InstancesAnswer(TypedDict):
     failovers: NotRequired[int]
     """With `?failover`, how many datacenters were tried after this node's."""
     datacenters: NotRequired[Sequence[str]]
-    """All datacenters in lowercase, beginning with this node's. Older agents omit it."""
+    """This node's datacenter and those with an instance, whatever the filters, in lowercase. Older agents omit it."""
     partial: NotRequired[bool]
     """Present and true while the node serves its local view, because it has not synced or is cut off."""
 

@@ -4,7 +4,7 @@ An instance's status is the worst of its own checks and its node's, or passing i
 make a blocking query, as in Consul.
 """
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Final
@@ -15,7 +15,6 @@ from shoal.api.facade.failover import Failover, instance_watches
 from shoal.api.facade.service_health import (
     Instance,
     NodeChecks,
-    TagsByService,
     limit_repeats,
     read_instances,
     worst_status,
@@ -46,6 +45,7 @@ from shoal.api.native.answers import (
     NodesAnswer,
     ServicesAnswer,
 )
+from shoal.api.native.service_summary import datacenter_names, summarize_services
 from shoal.api.openapi.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
 from shoal.node.runtime.scheduler import Backoff, Steps, gather
 from shoal.protocol.catalog.check import Check, CheckStatus, maintenance_reason
@@ -56,8 +56,6 @@ LIST_WATCHES: Final = (TopicWatch("services"), TopicWatch("checks"))
 """What the list shows: the instances, and the status of all checks."""
 NODE_WATCHES: Final = (TopicWatch("nodes"), *LIST_WATCHES)
 DETAIL: Final = Parameter("detail", "Also list each node's instances and failing checks.", bool)
-REASONS_MAX: Final = 8
-"""Maintenance reasons in the summary of one service."""
 FAILOVER: Final = Parameter(
     "failover", "Return only the healthy instances of this datacenter, or else of the nearest that has any.", bool
 )
@@ -177,37 +175,9 @@ def _write(
 
 def list_services(catalog: CatalogView) -> Steps[Fields]:
     """Return all services by name, each a `ServiceAnswer`; each instance is counted once, by its status."""
-    tags = TagsByService()
-    counts: defaultdict[str, Counter[CheckStatus]] = defaultdict(Counter)
-    reasons: defaultdict[str, list[str]] = defaultdict(list)
-    for node in catalog.nodes():
-        services = catalog.services_of(node)
-        checks = NodeChecks(catalog.checks_of(node) if services else ())
-        yield
-        for service in (held.value for held in services):
-            tags.add(service)
-            counts[service.name][checks.status(service)] += 1
-            if maintenance := checks.maintenance(service):
-                reasons[service.name].append(maintenance_reason(maintenance.notes))
-            yield
-    if not counts:
-        return {"services": NOTHING}
-    named = yield from tags.in_order()
-    return {"services": JsonList(_service_answer(name, held, counts[name], reasons[name]) for name, held in named)}
-
-
-def _service_answer(name: str, tags: Sequence[str], count: Counter[CheckStatus], reasons: Sequence[str]) -> JsonObject:
-    fields = {
-        "name": name,
-        "tags": JsonList(tags),
-        "instances": count.total(),
-        "passing": count[CheckStatus.PASSING],
-        "warning": count[CheckStatus.WARNING],
-        "critical": count[CheckStatus.CRITICAL],
-        "maintenance": len(reasons),
-        "maintenance_reasons": sorted(set(reasons) - {""})[:REASONS_MAX],
-    }
-    return JsonObject(fields.items())
+    datacenters = datacenter_names(catalog, catalog.datacenters())
+    services = yield from summarize_services(catalog, by_datacenter=len(datacenters) > 1)
+    return {"services": JsonList(services) if services else NOTHING, "datacenters": datacenters}
 
 
 def list_instances(
@@ -221,11 +191,12 @@ def list_instances(
     """Return the instances of a service that have all the tags and, with `is_passing`, pass."""
     instances = yield from read_instances(catalog.instances(name), partial(catalog.checks_of, service=name))
     instances = (yield from gather(instances, lambda one: one.service.value.name == name)) or instances
+    datacenters = datacenter_names(catalog, {one.node.datacenter for one in instances})
     instances = yield from gather(instances, lambda one: tags.issubset(one.service.value.tags))
     yield from limit_repeats([one.node_checks for one in instances])
     if is_passing:
         instances = yield from gather(instances, lambda one: one.status is CheckStatus.PASSING)
-    fields: Fields = {"service": name, "instances": NOTHING}
+    fields: Fields = {"service": name, "instances": NOTHING, "datacenters": datacenters}
     if failover is not None:
         selection = yield from failover.select(instances)
         instances = selection.instances

@@ -233,7 +233,6 @@ def _fetch_instances(session: Session, name: str, filters: Filters, index: int |
         rows = [row.in_datacenter(item.get("datacenter", "")) for row, item in zip(rows, found, strict=True)]
 
     empty = f"no instances of {escape(name)} {'match' if any(filters) else 'are registered'}"
-    empty = describe_unknown(filters.datacenter, datacenters) or empty
     return Listing(listed["index"], "instances", found, headings, rows, empty, listed.get("partial", False))
 
 

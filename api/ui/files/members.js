@@ -1,7 +1,8 @@
 // The member table. Only visible rows are in the DOM, so ten thousand members scroll as smoothly as ten.
 
 import { HEALTH } from "./checks.js";
-import { badge, byName, counted, make, roundTrip, statusMark } from "./dom.js";
+import { DatacenterFilter, datacenterOf, inSelectedDatacenter } from "./datacenter.js";
+import { badge, byName, counted, make, redraw, roundTrip, statusMark } from "./dom.js";
 import { param, setParams } from "./location.js";
 import { ago } from "./time.js";
 
@@ -12,8 +13,10 @@ const SPARE = 8;
 const RANK = { failed: 0, suspect: 1, alive: 2, left: 3 };
 const DEFAULT_SORT = "status";
 
+const DATACENTER_COLUMN = ["DC", datacenterOf, datacenterOf, "wide datacenter"];
 const COLUMNS = [
   ["Name", (member) => (member.is_local ? `${member.name} (this node)` : member.name), (member) => member.name],
+  DATACENTER_COLUMN,
   ["Status", statusCell, (member) => RANK[member.status] * HEALTH.length + HEALTH.indexOf(member.health)],
   ["Since", (member) => ago(member.since), (member) => -member.since, "wide"],
   ["RTT", (member) => roundTrip(member.rtt_s), (member) => member.rtt_s ?? Infinity, "wide"],
@@ -37,8 +40,9 @@ function statusCell({ status, checks, health, restarting_until: until }) {
   return make("div", { class: "chips", "data-health": health }, statusMark(status), badge(health, text));
 }
 
-function tagText(member) {
-  return Object.entries({ dc: member.datacenter, ...member.tags }).map(([key, value]) => `${key}=${value}`).join(" ");
+function tagText(member, hasDatacenterColumn = false) {
+  const tags = hasDatacenterColumn ? member.tags : { dc: member.datacenter, ...member.tags };
+  return Object.entries(tags).map(([key, value]) => `${key}=${value}`).join(" ");
 }
 
 /** Return whether a member matches every term of the filter: `text`, `key=text` or `key!=text`. */
@@ -57,6 +61,8 @@ export class MembersView {
   #choose;
   #rows = [];
   #chosen = "";
+  #columns = [];
+  #datacenters = new DatacenterFilter("member-dc");
   #body = make("tbody");
   #count = make("span", { class: "soft count", role: "status" });
   #filter = make("input", {
@@ -68,13 +74,12 @@ export class MembersView {
     this.#catalog = catalog;
     this.#cluster = cluster;
     this.#choose = choose;
-    this.head = make("tr", {}, COLUMNS.map(([title, , , kind], column) => make(
-      "th", { scope: "col", class: kind }, make("button", { onclick: () => this.#sortBy(column) }, title),
-    )));
+    this.head = make("tr");
+    this.#drawHead();
     this.scroll = make("div", { class: "scroll", onscroll: () => this.#draw() });
     this.table = make("table", {}, make("thead", {}, this.head), this.#body);
     this.scroll.append(this.table);
-    place.append(make("div", { class: "tools" }, this.#filter, this.#count), this.scroll);
+    place.append(make("div", { class: "tools" }, this.#filter, this.#datacenters.element, this.#count), this.scroll);
     this.#body.addEventListener("keydown", (event) => this.#steer(event));
     new ResizeObserver(() => this.#draw()).observe(this.scroll);
   }
@@ -91,18 +96,28 @@ export class MembersView {
       member.checks = this.#catalog.unhealthy.get(member.id);
       member.health = worstCheck(member.checks);
     }
-    this.#rows = all.filter((member) => fits(member, words)).sort((one, other) => {
-      const [a, b] = [key(one), key(other)];
+    this.#datacenters.render(all.map(datacenterOf));
+    this.#drawHead();
+    this.#rows = all.filter((member) => inSelectedDatacenter(member) && fits(member, words)).sort((one, other) => {
+      const [a, b] = [one, other].map((member) => key(member, this.#datacenters.hasSeveral));
       const order = typeof a === "number" ? Math.sign(a - b) || 0 : byName(a, b);
       return (down ? -order : order) || byName(one.name, other.name) || byName(one.id, other.id);
     });
-    this.#count.textContent = `${words.length ? `${this.#rows.length.toLocaleString()} of ` : ""}${counted(all.length, "member")}`;
+    this.#count.textContent = `${words.length || param("dc") ? `${this.#rows.length.toLocaleString()} of ` : ""}${counted(all.length, "member")}`;
     [...this.head.children].forEach((cell, place) => {
-      if (place === column) cell.setAttribute("aria-sort", down ? "descending" : "ascending");
+      if (this.#columns[place] === COLUMNS[column]) cell.setAttribute("aria-sort", down ? "descending" : "ascending");
       else cell.removeAttribute("aria-sort");
     });
     this.table.setAttribute("aria-rowcount", this.#rows.length + 1);
     this.#draw();
+  }
+
+  #drawHead() {
+    this.#columns = COLUMNS.filter((column) => column !== DATACENTER_COLUMN || this.#datacenters.hasSeveral);
+    redraw(this.head, this.#columns.length, () => this.#columns.map((column) => {
+      const [title, , , kind] = column;
+      return make("th", { scope: "col", class: kind }, make("button", { onclick: () => this.#sortBy(COLUMNS.indexOf(column)) }, title));
+    }));
   }
 
   #sortBy(column) {
@@ -116,8 +131,8 @@ export class MembersView {
     const last = Math.min(this.#rows.length, first + Math.ceil(this.scroll.clientHeight / ROW_HEIGHT) + 2 * SPARE);
     const focused = document.activeElement?.closest?.("tr[data-id]")?.dataset.id;
     this.#body.replaceChildren(
-      gap(first), ...this.#rows.slice(first, last).map((member, place) => this.#row(member, first + place)),
-      gap(this.#rows.length - last),
+      gap(first, this.#columns.length), ...this.#rows.slice(first, last).map((member, place) => this.#row(member, first + place)),
+      gap(this.#rows.length - last, this.#columns.length),
     );
     if (focused) this.#body.querySelector(`[data-id="${focused}"]`)?.focus({ preventScroll: true });
   }
@@ -129,7 +144,7 @@ export class MembersView {
         "data-id": member.id, "aria-rowindex": place + 2, tabindex: "0",
         class: member.id === this.#chosen && "is-chosen", onclick: () => this.#choose(member.id),
       },
-      COLUMNS.map(([, show, , kind]) => make("td", { class: kind }, show(member))),
+      this.#columns.map(([, show, , kind]) => make("td", { class: kind }, show(member, this.#datacenters.hasSeveral))),
     );
   }
 
@@ -150,8 +165,8 @@ function sortOrder() {
   return column < 0 ? { column: find(DEFAULT_SORT), down: false } : { column, down: param("sort").startsWith("-") };
 }
 
-function gap(rows) {
-  const row = make("tr", { class: "gap", "aria-hidden": "true" }, make("td", { colspan: COLUMNS.length }));
+function gap(rows, colspan) {
+  const row = make("tr", { class: "gap", "aria-hidden": "true" }, make("td", { colspan }));
   row.firstChild.style.height = `${rows * ROW_HEIGHT}px`;
   return row;
 }

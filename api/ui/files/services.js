@@ -2,6 +2,7 @@
 
 import { HEALTH, SERVICE_HEALTH, byHealth, checkCards, describeCounts, endpoint, failureOf, healthOf, maintenanceNotices, serviceHealth } from "./checks.js";
 import { EXPLANATIONS_MAX } from "./cluster.js";
+import { DatacenterFilter, datacenterOf, inSelectedDatacenter } from "./datacenter.js";
 import { badge, byName, chips, counted, make, redraw, statusMark, table } from "./dom.js";
 import { current, go, link, param, setParams } from "./location.js";
 
@@ -28,6 +29,7 @@ export class ServicesView {
   });
   #health = filter("health", "Filter by service health", "Any health", SERVICE_HEALTH);
   #status = filter("status", "Filter by instance status", "Any instance", HEALTH);
+  #datacenters = new DatacenterFilter("service-dc");
   #summary = make("span", { class: "chips summary" });
 
   /** `memberLink` returns the href that opens a member's panel, or null for a node that is not a member. */
@@ -35,7 +37,7 @@ export class ServicesView {
     this.#cluster = cluster;
     this.#catalog = catalog;
     this.#memberLink = memberLink;
-    place.append(this.#title, make("div", { class: "tools" }, this.#search, this.#health, this.#status, this.#count), this.#body);
+    place.append(this.#title, make("div", { class: "tools" }, this.#search, this.#datacenters.element, this.#health, this.#status, this.#count), this.#body);
   }
 
   async render() {
@@ -48,6 +50,7 @@ export class ServicesView {
     const failures = await this.#failures(response.instances ?? []);
     if (href !== location.hash) return;
 
+    this.#datacenters.render([...(response.datacenters ?? []), ...[...this.#cluster.members.values()].map(datacenterOf)]);
     const isNewPage = name !== this.#name;
     if (isNewPage && !this.#name) this.#list.top = this.#body.scrollTop;
     if (!name) this.#list.href = href;
@@ -57,12 +60,12 @@ export class ServicesView {
     this.#health.hidden = !!name;
     this.#body.classList.toggle("cards", !!name);
     redraw(this.#title, name, () => [make("a", { href: this.#list.href }, "Services"), make("span", { class: "soft" }, "/"), make("h2", { tabindex: "-1" }, name), this.#summary]);
-    redraw(this.#body, [href, { ...response, index: 0 }, failures], () => {
+    redraw(this.#body, [href, { ...response, index: 0 }, failures, this.#datacenters.hasSeveral], () => {
       this.#count.textContent = this.#summary.textContent = "";
       if (response.error) return [empty(response.error)];
       return [
         response.partial ? make("p", { class: "notice" }, "This node is not in sync with its cluster, so this list may be incomplete.") : null,
-        name ? this.#instances(response.instances, failures) : this.#services(response.services),
+        name ? this.#instances(response.instances, failures) : this.#services(response),
       ].flat();
     });
     if (isNewPage) this.#body.scrollTop = name ? 0 : this.#list.top;
@@ -78,36 +81,54 @@ export class ServicesView {
     return Object.fromEntries(failed.map((member, index) => [member.id, failureOf(member, explanations[index])]));
   }
 
-  #services(services) {
+  /** A service has a row for each of its datacenters, because healthy instances elsewhere must not hide an outage. */
+  #services({ services, datacenters }) {
     if (!services.length) {
       return empty("No services are registered. To add one, run ", make("code", {}, "shoal services register web --port 8080"), ".");
     }
-    const rows = services.map((service) => {
+    const parts = services.flatMap((service) => service.by_datacenter ?? { ...service, datacenter: datacenters[0] });
+    const rows = parts.map((service) => {
       const counts = { ...service, critical: service.critical - service.maintenance };
       return { ...counts, health: serviceHealth(counts) };
     });
     const status = this.#status.value;
     const found = rows
+      .filter(inSelectedDatacenter)
       .filter((row) => !status || (status === "passing" ? row.passing === row.instances : row[status]))
       .filter((row) => [row.health, ""].includes(this.#health.value) && matches([row.name, ...row.tags]))
       .sort((one, other) => rank(one) - rank(other) || !one.critical - !other.critical || byName(one.name, other.name));
-    return this.#results(found, rows.length, "service", SERVICES_MAX, (shown) => table(["Service", "Health", "Instances", "Tags"], shown.map(serviceRow)));
+    const { hasSeveral } = this.#datacenters;
+    this.#showCount(new Set(found.map((row) => row.name)).size, services.length, "service");
+    return this.#results(found, "service", SERVICES_MAX, (shown) => table(["Service", "Health", "Instances", "Tags"], shown.map((row) => serviceRow(row, hasSeveral))));
   }
 
   #instances(instances, failures) {
     if (!instances.length) return empty(`No instances of ${this.#name} are registered.`);
-    const counts = Object.fromEntries(HEALTH.map((status) => [status, instances.filter((one) => healthOf(one) === status).length]));
-    this.#summary.append(badge(serviceHealth(counts)), make("span", { class: "soft" }, describeCounts(counts)));
+    for (const datacenter of [...new Set(instances.map(datacenterOf))].sort(byName)) {
+      const local = instances.filter((one) => datacenterOf(one) === datacenter);
+      const counts = Object.fromEntries(HEALTH.map((status) => [status, local.filter((one) => healthOf(one) === status).length]));
+      const health = serviceHealth(counts);
+      this.#summary.append(badge(health, health + this.#where(datacenter)), make("span", { class: "soft" }, describeCounts(counts)));
+    }
     const status = this.#status.value;
     const found = instances
+      .filter(inSelectedDatacenter)
       .filter((one) => (!status || healthOf(one) === status) && matches([one.id, one.node, endpoint(one), ...one.tags, ...pairs(one.meta)]))
       .sort((one, other) => byHealth(healthOf(one), healthOf(other)) || byName(one.node, other.node) || byName(one.id, other.id));
-    return this.#results(found, instances.length, "instance", INSTANCES_MAX, (shown) => shown.map((one) => this.#instanceCard(one, failures[one.node_id])));
+    this.#showCount(found.length, instances.length, "instance");
+    return this.#results(found, "instance", INSTANCES_MAX, (shown) => shown.map((one) => this.#instanceCard(one, failures[one.node_id])));
   }
 
-  /** Show the number of matches, and return the elements for the first `limit` of them. */
-  #results(found, total, noun, limit, show) {
-    this.#count.textContent = `${found.length < total ? `${found.length.toLocaleString()} of ` : ""}${counted(total, noun)}`;
+  #where(datacenter) {
+    return this.#datacenters.hasSeveral ? ` in ${datacenter}` : "";
+  }
+
+  #showCount(matching, total, noun) {
+    this.#count.textContent = `${matching < total ? `${matching.toLocaleString()} of ` : ""}${counted(total, noun)}`;
+  }
+
+  /** Return the elements for the first `limit` matches. */
+  #results(found, noun, limit, show) {
     if (!found.length) return empty(`No ${noun}s match. `, make("a", { href: link("services", this.#name) }, "Clear the filters"));
     const more = found.length - limit;
     return [show(found.slice(0, limit)), more > 0 ? empty(`${more.toLocaleString()} more are not shown. Narrow the search to find them.`) : null].flat();
@@ -120,7 +141,7 @@ export class ServicesView {
       make(
         "div", {},
         make("div", { class: "heading" }, make("h3", {}, instance.id), badge(healthOf(instance))),
-        make("div", { class: "where" }, endpoint(instance), " on ", href ? make("a", { href }, instance.node) : instance.node),
+        make("div", { class: "where" }, endpoint(instance), " on ", href ? make("a", { href }, instance.node) : instance.node, this.#where(datacenterOf(instance))),
       ),
       make(
         "div", {}, chips([...instance.tags, ...pairs(instance.meta)]),
@@ -137,13 +158,14 @@ function filter(name, label, any, values) {
   );
 }
 
-function serviceRow(service) {
-  const href = link("services", service.name);
+function serviceRow(service, showsDatacenter) {
+  const href = link("services", service.name, { dc: showsDatacenter ? service.datacenter : null });
+  const where = showsDatacenter ? make("span", { class: "soft datacenter" }, ` in ${service.datacenter}`) : null;
   const reasons = service.maintenance_reasons.filter(Boolean).join("; ");
   const more = service.tags.length - TAGS_MAX;
   return make(
     "tr", { "data-service": service.name, onclick: (event) => event.target.closest("a") || go(href) },
-    make("th", { scope: "row" }, make("a", { href }, service.name)),
+    make("th", { scope: "row" }, make("a", { href }, service.name), where),
     make("td", {}, (service.health === "passing" ? statusMark : badge)(service.health)),
     make("td", {}, describeCounts(service), reasons ? make("div", { class: "hint reason" }, reasons) : null),
     make("td", {}, chips([...service.tags.slice(0, TAGS_MAX), ...(more > 0 ? [`+${more}`] : [])])),

@@ -89,7 +89,7 @@ async def test_cached_list_is_rebuilt_after_a_change(view: MemoryNode) -> None:
 async def test_instances_come_with_their_checks(view: MemoryNode) -> None:
     """Instances are sorted by node and ID; an empty address is the node's; other services' checks are not shown."""
     answer = await fetch(view, "GET", WEB)
-    assert set(answer.json) == {"index", "service", "instances"}
+    assert set(answer.json) == {"index", "service", "instances", "datacenters"}
     assert answer.json["service"] == "web"
     first, second, third = answer.json["instances"]
     assert first == {

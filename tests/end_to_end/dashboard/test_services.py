@@ -207,3 +207,26 @@ def test_maintenance_does_not_make_a_member_critical(page: Page, tmp_path: Path)
         page.wait("!!document.querySelector('tr[data-id] .maintenance')")
         report(cluster.seed, "", "Disk", "warning", "87% full")
         page.wait("!!document.querySelector('tr[data-id] .warning')")
+
+
+def test_a_service_is_down_in_one_datacenter_and_passing_in_another(page: Page, tmp_path: Path) -> None:
+    """The datacenter and its filter appear once there are two."""
+    with running_cluster(tmp_path, 1, "--consul-http", "127.0.0.1:0") as cluster:
+        page.open(f"{cluster.seed.url}/ui/#members")
+        expect(page, MEMBERS, ["n1 (this node)"])
+        expect(page, "#member-dc, #members .datacenter", [])
+        cluster.make("n2", "--datacenter", "dc2").start(join=[cluster.seed.gossip])
+        for agent, status in zip(cluster.agents, ("passing", "critical"), strict=True):
+            register(agent, "db", 5432)
+            report(agent, "db", "Ready", status, "")
+        expect(page, "#members td.datacenter", ["dc2", "dc1"])
+        page.evaluate("menu = document.getElementById('member-dc'); menu.value = 'dc2'")
+        page.evaluate("menu.dispatchEvent(new Event('change'))")
+        expect(page, MEMBERS, ["n2"])
+
+        click(page, "#tab-services")
+        expect(page, SERVICES, ["db in dc2", "db in dc1"])
+        expect(page, "[data-service] .status", ["down", "passing"])
+        click(page, "[data-service=db]")
+        expect(page, INSTANCES, ["db-n2"])
+        expect(page, ".summary .badge", ["passing in dc1", "down in dc2"])

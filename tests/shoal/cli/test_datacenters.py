@@ -61,7 +61,7 @@ def test_instances_show_their_datacenter(run):
     assert columns(run("services", "db", "--datacenter", "dc2"), 2) == ["Node DC", "n2 DC2"]
 
 
-@pytest.mark.parametrize("command", ["members", "services", "services db"])
+@pytest.mark.parametrize("command", ["members", "services"])
 def test_a_misspelled_datacenter_is_pointed_out(run, command):
     assert "dc1, dc2" in run(*command.split(), "--datacenter", "dc3").stderr
 

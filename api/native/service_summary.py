@@ -1,0 +1,82 @@
+"""Counts the instances of each service by status, for the whole cluster and for each datacenter."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from shoal.api.facade.catalog import CatalogView
+from shoal.api.facade.service_health import NodeChecks, TagsByService
+from shoal.api.http.encoding import JsonList, JsonObject
+from shoal.node.runtime.scheduler import Steps
+from shoal.protocol.catalog.check import CheckStatus, maintenance_reason
+from shoal.protocol.catalog.service import Service
+
+REASONS_MAX: Final = 8
+"""Maintenance reasons in the summary of one service."""
+
+
+class _Tally:
+    """The tags, statuses and maintenance reasons of some instances, by service name."""
+
+    def __init__(self) -> None:
+        self.tags = TagsByService()
+        self._counts: defaultdict[str, Counter[CheckStatus]] = defaultdict(Counter)
+        self._reasons: defaultdict[str, list[str]] = defaultdict(list)
+
+    def add(self, service: Service, checks: NodeChecks) -> None:
+        self.tags.add(service)
+        self._counts[service.name][checks.status(service)] += 1
+        if maintenance := checks.maintenance(service):
+            self._reasons[service.name].append(maintenance_reason(maintenance.notes))
+
+    def fields(self, name: str, sorted_tags: Sequence[str]) -> dict[str, object]:
+        count = self._counts[name]
+        reasons = self._reasons[name]
+        return {
+            "name": name,
+            "tags": JsonList(sorted_tags),
+            "instances": count.total(),
+            "passing": count[CheckStatus.PASSING],
+            "warning": count[CheckStatus.WARNING],
+            "critical": count[CheckStatus.CRITICAL],
+            "maintenance": len(reasons),
+            "maintenance_reasons": sorted(set(reasons) - {""})[:REASONS_MAX],
+        }
+
+
+def datacenter_names(catalog: CatalogView, names: Iterable[str]) -> list[str]:
+    """Return this node's datacenter, followed by the others among `names`, in lowercase."""
+    own = catalog.datacenter.lower()
+    others = set(map(str.lower, names)) - {own}
+    return [own, *sorted(others)]
+
+
+def summarize_services(catalog: CatalogView, *, by_datacenter: bool) -> Steps[list[JsonObject]]:
+    """Return a `ServiceAnswer` for each service, sorted by name."""
+    total = _Tally()
+    tallies: defaultdict[str, _Tally] = defaultdict(_Tally)
+    for node in catalog.nodes():
+        services = catalog.services_of(node)
+        checks = NodeChecks(catalog.checks_of(node) if services else ())
+        yield
+        for service in services:
+            total.add(service.value, checks)
+            if by_datacenter:
+                tallies[node.datacenter.lower()].add(service.value, checks)
+            yield
+
+    parts: defaultdict[str, list[JsonObject]] = defaultdict(list)
+    for datacenter, tally in sorted(tallies.items()):
+        for name, tags in (yield from tally.tags.in_order()):
+            fields = tally.fields(name, tags) | {"datacenter": datacenter}
+            parts[name].append(JsonObject(fields.items()))
+            yield
+
+    summaries = []
+    for name, tags in (yield from total.tags.in_order()):
+        fields = total.fields(name, tags)
+        if by_datacenter:
+            fields["by_datacenter"] = JsonList(parts[name])
+        summaries.append(JsonObject(fields.items()))
+        yield
+    return summaries
