@@ -152,16 +152,22 @@ class Components:
         self._signer = self._create_signer()
 
     def _create_signer(self) -> "Signer | None":
-        if self.authority is None or self.authority.issuer is None:
+        if self.authority is None:
             return None
         from shoal.node.tls.signer import Signer
 
         domains = self.config.dns_domains
         return Signer(self.authority.issuer, domains, self.driver, self.caller, self.messaging.responders)
 
+    def replace_authority(self, authority: Authority) -> None:
+        """Switch to the same CA with or without its key."""
+        if self._signer is not None:
+            self.authority = authority
+            self._signer.replace_issuer(authority.issuer)
+
     def open_renewal(self) -> "Renewal":
         """Create the component that renews this host's certificate. Only a TLS listener needs it."""
-        if self.authority is None:
+        if self.authority is None or self._signer is None:
             raise InvalidRequest("this cluster has no CA: set http_tls_ca")
         from shoal.node.tls.renewal import Renewal
 

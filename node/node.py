@@ -110,7 +110,6 @@ class Node:
         self.cluster_tokens = components.cluster_tokens
         self.revoker = components.revoker
         self.licensing = licensing
-        self.authority = authority
 
     # --- configuration and startup --------------------------------------------------------------
 
@@ -122,6 +121,15 @@ class Node:
     @config.setter
     def config(self, config: Config) -> None:
         self._components.config = config
+
+    @property
+    def authority(self) -> Authority | None:
+        """The cluster's CA, if it has one. A reload adds or removes its key."""
+        return self._components.authority
+
+    @authority.setter
+    def authority(self, authority: Authority) -> None:
+        self._components.replace_authority(authority)
 
     def inherit(self, config: Config) -> Config:
         """Return a configuration with the settings added that this node received for its join token."""

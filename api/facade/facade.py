@@ -61,6 +61,7 @@ class Facade:
     def __init__(self, node: Node, reload: Callable[[], Awaitable[ReloadReport]] | None = None) -> None:
         self._node = node
         self._reload = reload
+        self.can_reload = reload is not None
         self._config: tuple[object, Config] | None = None
         self.members = Members(node)
         self.cluster = ClusterOperations(node)

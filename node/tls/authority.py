@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from shoal.node.config.config import Config
 from shoal.node.config.parse import reported_at
 from shoal.node.storage.credential import locate_secret
+from shoal.node.storage.file_access import CREDENTIALS_VARIABLE
 from shoal.node.storage.pem_file import BadPem, first_certificate, read_certificates, read_private_key
 from shoal.protocol.error import InvalidRequest
 
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
     from shoal.node.tls.x509 import Issuer
 
 KEY_FILE_NAME = "ca.key"
+NO_SIGNER = "no live member has the CA's key"
 
 _log = logging.getLogger("shoal.tls")
 
@@ -60,25 +62,46 @@ def load_authority(config: Config) -> Authority | None:
     certificate = read_ca_certificate(config)
     if certificate is None:
         return None
-    key_file = _find_key_file(config)
+    key_file = find_key_file(config)
     if key_file is None:
         return Authority(certificate)
-    from shoal.node.tls.x509 import Issuer
-
     try:
-        issuer = Issuer(certificate, read_private_key(locate_secret(key_file)))
-    except (InvalidRequest, BadPem) as error:
-        _log.error("this host cannot sign certificates with %s: %s", key_file, error)
+        issuer = load_issuer(certificate, key_file)
+    except InvalidRequest as error:
+        _log.error("%s", error)
         return Authority(certificate)
     _log.info("this host signs the cluster's certificates with %s", key_file)
     return Authority(certificate, issuer)
 
 
-def _find_key_file(config: Config) -> Path | None:
-    """Look beside the CA's certificate, beside the configuration files, and in the data directory."""
+def load_issuer(certificate: str, key_file: Path) -> "Issuer":
+    """Read the CA's key. Raises `InvalidRequest` if it is unreadable or belongs to another CA."""
+    from shoal.node.tls.x509 import Issuer
+
+    try:
+        return Issuer(certificate, read_private_key(locate_secret(key_file)))
+    except (InvalidRequest, BadPem) as error:
+        raise InvalidRequest(f"this host cannot sign certificates with {key_file}: {error}") from None
+
+
+def find_key_file(config: Config) -> Path | None:
+    """Return the first of `key_locations` that exists."""
+    return next((path for path in key_locations(config) if os.access(path, os.F_OK)), None)
+
+
+def key_locations(config: Config) -> list[Path]:
+    """Return where the key may be: beside the CA's certificate or a configuration file, or in the data directory."""
     directories = [file.parent for file in (config.http_tls_ca, *config.files) if file is not None]
-    # A host that joined with a token may have no file at all. systemd names /etc/shoal in this variable.
-    directories += [Path(one) for one in os.environ.get("CONFIGURATION_DIRECTORY", "").split(":") if one]
+    directories += _systemd_directories()  # a host that joined with a token may have no file at all
     directories.append(config.data_dir)
-    candidates = (directory / KEY_FILE_NAME for directory in directories)
-    return next((path for path in candidates if os.access(path, os.F_OK)), None)
+    return [directory / KEY_FILE_NAME for directory in directories]
+
+
+def systemd_key_file() -> Path | None:
+    """Return the root-only key file that systemd passes to this service when it starts. None without such a unit."""
+    directories = _systemd_directories()
+    return directories[0] / KEY_FILE_NAME if directories and os.environ.get(CREDENTIALS_VARIABLE) else None
+
+
+def _systemd_directories() -> list[Path]:
+    return [Path(one) for one in os.environ.get("CONFIGURATION_DIRECTORY", "").split(":") if one]

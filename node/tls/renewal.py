@@ -3,18 +3,23 @@
 A certificate is renewed at half its life, and when the host's address, name or datacenter changes. It is stored with
 its key, so that a restart needs no signer.
 
+A signer leaves out the further addresses and the names that it cannot confirm. Such a certificate is used, and the host
+asks again for a complete one. A new host always needs that second request to get a further address, because its first
+certificate is the proof that `listener_check` looks for.
+
 While the host has no valid certificate from the CA, it has a self-signed one. The listeners serve that to loopback
 clients only, so local commands keep working and nothing falls back to cleartext.
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 import trio
 
+from shoal.node.config.config import DEFAULT_DOMAINS
 from shoal.node.events.bus import EventBus
 from shoal.node.messaging.messaging import Messaging
 from shoal.node.messaging.values import QueryResponse, TooManyQueries
@@ -24,28 +29,35 @@ from shoal.node.runtime.host import new_rng, run_in_thread, wall_time
 from shoal.node.storage.error import describe_os_error
 from shoal.node.storage.file import replace_file
 from shoal.node.storage.new_files import HOST_CERTIFICATE_FILE_NAME
-from shoal.node.tls.request import QUERY_NAME, decode_response, encode_request
-from shoal.node.tls.signer import Signer, subject_of
-from shoal.node.tls.x509 import HostCertificate, HostKey, read_authority
+from shoal.node.tls.authority import NO_SIGNER
+from shoal.node.tls.request import LISTENERS_MAX, QUERY_NAME, decode_response, encode_request, is_certifiable
+from shoal.node.tls.signer import Signer, is_signer, subject_of
+from shoal.node.tls.x509 import LOOPBACK_HOSTS, HostCertificate, HostKey, may_sign, read_authority, signable_names
 from shoal.node.transport.driver import Driver
+from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.license.utc_time import format_utc
 from shoal.protocol.security.identity import Identity
+from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import format_ulid
-from shoal.protocol.wire.statement import SIGNS_CERTIFICATES
 
 CHECK_INTERVAL_S: Final = 10.0
 """Expiry is on the wall clock, which can jump, so it is polled instead of waited for."""
-QUERY_TIMEOUT_S: Final = 10.0
+QUERY_TIMEOUT_S: Final = 13.0
+"""Longer than a signer's checks of the advertised address and the listeners together."""
 RETRY_S_MIN: Final = 0.25
 RETRY_S_MAX: Final = 60.0
+NO_SIGNER_RETRY_S_MAX: Final = 2.0
+"""Looking for a signer sends nothing, and no event reports that a running member has become one."""
+INCOMPLETE_RETRY_S: Final = 6 * 3600.0
+"""For addresses and names that may never be confirmed, such as a container bridge's."""
+GRACE_S: Final = 15.0
+"""How long a new or moved host may wait for its certificate before that is a problem."""
 SIGNERS_TRIED_MAX: Final = 4
 """Signers that are asked, one after another, in one attempt."""
 FILE_SIZE_MAX: Final = 64 << 10
-
-NO_SIGNER: Final = "no live member has the CA's key"
 
 _log = logging.getLogger("shoal.tls")
 
@@ -58,12 +70,13 @@ class Renewal:
         on_change: Called when that file has changed.
         failure: Why the last renewal failed. Empty if it succeeded.
         failing_since: When renewals began to fail, on Trio's clock.
+        offered_host: The IP address that this host tells Prometheus to scrape. Empty for the advertised one, or none.
     """
 
     def __init__(
         self,
         ca_certificate: str,
-        signer: Signer | None,
+        signer: Signer,
         data_dir: Path,
         identity: Identity,
         driver: Driver,
@@ -79,6 +92,10 @@ class Renewal:
         self.on_change: Callable[[], None] = lambda: None
         self.failure = ""
         self.failing_since = 0.0
+        self.offered_host = ""
+        self._listeners: list[Address] = []
+        self._complete_at = trio.current_time()
+        self._logged_failure = ""
         self._authority = read_authority(ca_certificate)
         self._signer = signer
         self._identity = identity
@@ -88,6 +105,13 @@ class Renewal:
         self._rng = new_rng()
         self._has_new_signer = trio.Event()
         self._use(self._load() or self._store(self._first_certificate()))
+
+    def cover(self, listeners: Iterable[Address], offered_host: str) -> None:
+        """Ask for the listeners' IP addresses too. It is a failure only if `offered_host` is not granted."""
+        by_host = {one.host: one for one in listeners if is_certifiable(one) and one.host not in LOOPBACK_HOSTS}
+        offered_first = sorted(by_host.values(), key=lambda one: one.host != offered_host)
+        self._listeners = offered_first[:LISTENERS_MAX]
+        self.offered_host = offered_host
 
     # --- state ----------------------------------------------------------------------------------
 
@@ -104,7 +128,43 @@ class Renewal:
     @property
     def is_due(self) -> bool:
         """Whether the certificate should be replaced."""
+        if self._is_outdated or self.lacks_offered_host:
+            return True
+        return trio.current_time() >= self._complete_at and bool(self._missing_from(self.current))
+
+    @property
+    def _is_outdated(self) -> bool:
         return not self.is_for_this_host or wall_time() >= self.current.renews_at
+
+    @property
+    def lacks_offered_host(self) -> bool:
+        """Whether Prometheus cannot verify this host at the address that it was given."""
+        return bool(self.offered_host) and not self.current.has_address(self.offered_host)
+
+    @property
+    def is_late(self) -> bool:
+        """Whether renewals have been failing for longer than a join explains."""
+        return bool(self.failure) and trio.current_time() - self.failing_since >= GRACE_S
+
+    @property
+    def knows_signer(self) -> bool:
+        """Whether the cluster has a signer, counting one that has failed and may return."""
+        return any(is_signer(member) and member.status is not Status.LEFT for member in self._engine.membership)
+
+    @property
+    def authority_period(self) -> tuple[float, float]:
+        """When the CA's own validity begins and ends."""
+        return self._authority.not_valid_before_utc.timestamp(), self._authority.not_valid_after_utc.timestamp()
+
+    def unsignable(self, domains: Iterable[str]) -> list[str]:
+        """Return the DNS domains that are outside the CA's constraints."""
+        return [domain for domain in domains if not may_sign(self._authority, f"node.{domain}")]
+
+    def _missing_from(self, certificate: HostCertificate) -> set[str]:
+        """Return this host's addresses and DNS names that a certificate lacks."""
+        names = signable_names(self._authority, subject_of(self._engine.own_member), DEFAULT_DOMAINS)
+        hosts = {one.host for one in self._listeners if not certificate.has_address(one.host)}
+        return hosts | {name for name in names if not certificate.has_name(name)}
 
     @property
     def expires_at(self) -> float:
@@ -127,7 +187,7 @@ class Renewal:
 
     def _first_certificate(self) -> HostCertificate:
         key = HostKey()
-        if self._signer is not None:
+        if self._signer.has_key:
             with suppress(InvalidRequest):  # `run` reports it
                 return key.combine(self._signer.issue_own(key.public))
         return key.sign_itself()
@@ -155,7 +215,7 @@ class Renewal:
 
     def _on_member_event(self, change: Change) -> None:
         member = self._engine.membership.get(change.id)
-        if member is not None and _is_signer(member):
+        if member is not None and is_signer(member):
             self._has_new_signer.set()
 
     async def _renew_until_done(self) -> None:
@@ -169,17 +229,17 @@ class Renewal:
                 await self._replace_if_expired()
                 with trio.move_on_after(retry_s * self._rng.uniform(0.5, 1.0)):
                     await self._has_new_signer.wait()
-                retry_s = min(2 * retry_s, RETRY_S_MAX)
+                retry_s = min(2 * retry_s, NO_SIGNER_RETRY_S_MAX if self.failure == NO_SIGNER else RETRY_S_MAX)
         self.failure = ""
+        self._logged_failure = ""
 
     def _record_failure(self, reason: str) -> None:
         if not self.failure:
             self.failing_since = trio.current_time()
-        # A host that has yet to join knows no signer, which is normal.
-        is_expected = reason == NO_SIGNER and len(self._engine.membership) == 1
-        if reason != self.failure:
-            _log.log(logging.INFO if is_expected else logging.WARNING, "waiting for a TLS certificate: %s", reason)
         self.failure = reason
+        if self.is_late and reason != self._logged_failure:
+            _log.warning("waiting for a TLS certificate: %s", reason)
+            self._logged_failure = reason
 
     async def _replace_if_expired(self) -> None:
         """Replace an expired certificate with a self-signed one, because local commands check the dates too."""
@@ -189,28 +249,53 @@ class Renewal:
 
     async def _renew(self) -> None:
         """Install a new certificate. Raises `InvalidRequest` with the reason if no signer provides one."""
-        key = HostKey()
-        if self._signer is not None:
-            certificate = self._check(key, self._signer.issue_own(key.public))
+        had_proof = self.is_for_this_host
+        if self._signer.has_key:
+            key = HostKey()
+            hosts = [one.host for one in self._listeners]
+            await self._install_if_better(self._check(key, self._signer.issue_own(key.public, hosts)))
         else:
-            certificate = await self._ask_signers(key)
-        await self._install(certificate)
-        valid_until = format_utc(int(certificate.expires_at) * 1000)
-        _log.info("installed a TLS certificate that is valid until %s", valid_until)
+            await self._ask_signers()
+        self._complete_at = trio.current_time() + (INCOMPLETE_RETRY_S if had_proof else 0)
+        if had_proof and self.lacks_offered_host:
+            raise InvalidRequest(f"no signer has confirmed that this host serves HTTPS at {self.offered_host}")
+        if had_proof and (missing := self._missing_from(self.current)):
+            _log.info("the TLS certificate lacks %s, which no signer has confirmed", ", ".join(sorted(missing)))
 
-    async def _ask_signers(self, key: HostKey) -> HostCertificate:
-        membership = self._engine.membership
-        signers = [member for member in membership if member.is_live and _is_signer(member)]
+    async def _install_if_better(self, certificate: HostCertificate) -> None:
+        if self._is_outdated or self._shortfall(certificate) < self._shortfall(self.current):
+            await self._install(certificate)
+            valid_until = format_utc(int(certificate.expires_at) * 1000)
+            _log.info("installed a TLS certificate that is valid until %s", valid_until)
+
+    def _shortfall(self, certificate: HostCertificate) -> tuple[bool, int]:
+        """Rank a certificate by what it lacks. The offered address outweighs everything else."""
+        missing = self._missing_from(certificate)
+        return self.offered_host in missing, len(missing)
+
+    async def _ask_signers(self) -> None:
+        """Ask until the certificate is complete, because signers differ in their versions and in what they reach."""
+        signers = [member for member in self._engine.membership if member.is_live and is_signer(member)]
         reason = NO_SIGNER
+        was_granted = False
         for signer in self._rng.sample(signers, min(len(signers), SIGNERS_TRIED_MAX)):
+            key = HostKey()
             try:
-                return self._check(key, await self._ask(signer, key))
+                certificate = self._check(key, await self._ask(signer, key))
             except (InvalidRequest, MalformedMessage, TooManyQueries) as error:
                 reason = f"signer {signer.record.name} failed: {error}"
-        raise InvalidRequest(reason)
+                continue
+            was_granted = True
+            await self._install_if_better(certificate)
+            if not self._missing_from(self.current):
+                return
+        if not was_granted:
+            raise InvalidRequest(reason)
 
     async def _ask(self, signer: Member, key: HostKey) -> str:
-        request = encode_request(key.public, self._identity)
+        advertised = self._engine.own_member.address.host
+        further = [one for one in self._listeners if one.host != advertised]
+        request = encode_request(key.public, self._identity, further if self.is_for_this_host else ())
         nodes = [format_ulid(signer.id)]
         with self._messaging.query(QUERY_NAME, request, nodes=nodes, timeout=QUERY_TIMEOUT_S) as results:
             async for result in results:
@@ -229,7 +314,3 @@ class Renewal:
         if not certificate.is_valid_at(now) or now >= certificate.renews_at:
             raise InvalidRequest("its clock and this host's differ too much")
         return certificate
-
-
-def _is_signer(member: Member) -> bool:
-    return bool(member.record.capabilities & SIGNS_CERTIFICATES)

@@ -1,9 +1,9 @@
 """Issues certificates to members, on a host that has the CA's key.
 
-The signer chooses a certificate's names, and takes only the public key from the request. A member's record can claim
-any address and any name, so the signer checks both:
+The signer chooses a certificate's names. A member can claim any address and any name, so the signer checks both:
 
 * It dials the address, and requires that member to complete a handshake there.
+* It leaves out any further address at which it does not find that member's HTTPS listener.
 * It leaves out the DNS names if they resolve to another member.
 
 No certificate has a shared name such as consul.service.consul, with which any host could collect another's tokens.
@@ -11,19 +11,23 @@ No certificate has a shared name such as consul.service.consul, with which any h
 
 import logging
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import trio
 
 from shoal.node.cluster.dialer import Caller
+from shoal.node.config.config import DEFAULT_DOMAINS
 from shoal.node.messaging.responding import Responders
 from shoal.node.runtime.host import wall_time
 from shoal.node.tls.request import QUERY_NAME, decode_request, encode_response
-from shoal.node.tls.x509 import Issuer, Subject
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.values.delivery import QueryReceived
+from shoal.protocol.wire.statement import SIGNS_CERTIFICATES
+
+if TYPE_CHECKING:
+    from shoal.node.tls.x509 import Issuer, Subject
 
 QUEUE_LENGTH_MAX: Final = 256
 """Requests that wait for a worker. Further ones are rejected, and their hosts try again."""
@@ -34,30 +38,62 @@ HANDSHAKE_S: Final = 8.0
 _log = logging.getLogger("shoal.tls")
 
 
-def subject_of(member: Member) -> Subject:
+def is_signer(member: Member) -> bool:
+    """Return whether a member has announced that it has the CA's key."""
+    return bool(member.record.capabilities & SIGNS_CERTIFICATES)
+
+
+def subject_of(member: Member) -> "Subject":
     """Return what a member's certificate must be for."""
+    from shoal.node.tls.x509 import Subject
+
     record = member.record
     return Subject(record.name, dict(record.tags).get("dc", ""), record.address.host)
 
 
 class Signer:
-    """Responds to the members' requests for certificates."""
+    """Responds to the members' requests for certificates, while this host has the CA's key."""
 
     def __init__(
-        self, issuer: Issuer, domains: Sequence[str], driver: Driver, caller: Caller, responders: Responders
+        self, issuer: "Issuer | None", domains: Sequence[str], driver: Driver, caller: Caller, responders: Responders
     ) -> None:
-        self._issuer = issuer
-        self._domains = domains
+        # Other hosts serve the default domains, whichever ones this host serves.
+        self._domains = (*DEFAULT_DOMAINS, *domains)
         self._driver = driver
         self._membership = driver.engine.membership
         self._caller = caller
         self._responders = responders
         self._enqueue, self._requests = trio.open_memory_channel[QueryReceived](QUEUE_LENGTH_MAX)
-        responders.built_in[QUERY_NAME] = self._on_request
+        self._use(issuer)
 
-    def issue_own(self, public_key: bytes) -> str:
-        """Return a certificate for this host. Raises `InvalidRequest` if the CA has expired."""
-        return self._issuer.issue(public_key, subject_of(self._driver.engine.own_member), self._domains, wall_time())
+    @property
+    def has_key(self) -> bool:
+        """Whether this host can sign."""
+        return self._issuer is not None
+
+    def replace_issuer(self, issuer: "Issuer | None") -> None:
+        """Start or stop signing, and tell the other members."""
+        self._use(issuer)
+        engine = self._driver.engine
+        capabilities = engine.local.profile.capabilities & ~SIGNS_CERTIFICATES
+        if issuer is not None:
+            capabilities |= SIGNS_CERTIFICATES
+        self._driver.perform(engine.set_capabilities(self._driver.now, capabilities))
+
+    def _use(self, issuer: "Issuer | None") -> None:
+        self._issuer = issuer
+        if issuer is not None:
+            self._responders.built_in[QUERY_NAME] = self._on_request
+
+    def _require_issuer(self) -> "Issuer":
+        if self._issuer is None:
+            raise InvalidRequest("it no longer has the CA's key")
+        return self._issuer
+
+    def issue_own(self, public_key: bytes, hosts: Sequence[str] = ()) -> str:
+        """Return a certificate for this host and its further addresses. Raises `InvalidRequest` if it cannot sign."""
+        subject = subject_of(self._driver.engine.own_member)
+        return self._require_issuer().issue(public_key, subject, self._domains, wall_time(), hosts)
 
     async def run(self) -> None:
         """Serve requests until canceled."""
@@ -82,14 +118,18 @@ class Signer:
             self._responders.finish(query, response)
 
     async def _issue(self, query: QueryReceived) -> str:
+        from shoal.node.tls.listener_check import confirm_listeners
+
         member = self._find_asker(query)
-        public_key = decode_request(query.payload, member.record.public_key)
+        public_key, listeners = decode_request(query.payload, member.record.public_key)
         subject = subject_of(member)
         await self._check_address(member)
+        hosts = await confirm_listeners(listeners, subject, self._require_issuer())
         self._find_asker(query)  # it may have been revoked during the handshake
         owner = self._membership.names.find_in_any_case(subject.name, self._membership.get)
         owns_name = owner is not None and owner.id == member.id
-        certificate = self._issuer.issue(public_key, subject, self._domains if owns_name else (), wall_time())
+        domains = self._domains if owns_name else ()
+        certificate = self._require_issuer().issue(public_key, subject, domains, wall_time(), hosts)
         _log.info("issued a certificate to %s at %s", self._membership.shown_name(member), subject.host)
         return certificate
 

@@ -22,8 +22,10 @@ from shoal.protocol.license.utc_time import DAY_S
 
 AUTHORITY_LIFE_S: Final = 20 * 365.25 * DAY_S
 HOST_LIFE_S: Final = 30 * DAY_S
-BACKDATE_S: Final = 3600.0
-"""A certificate is valid from this long before it is issued, for clients whose clocks are behind."""
+BACKDATE_S: Final = DAY_S
+"""A host's certificate is valid from this long before it is issued, which covers a clock set to the wrong time zone."""
+AUTHORITY_VALID_FROM: Final = 946_684_800.0
+"""The start of the year 2000. A CA is never renewed, so its validity must not depend on the clock of a new machine."""
 LOCALHOST: Final = "localhost"
 LOOPBACK_HOSTS: Final = ("127.0.0.1", "::1")
 SUBJECT_LENGTH_MAX: Final = 64
@@ -77,7 +79,7 @@ class HostKey:
     def sign_itself(self) -> "HostCertificate":
         """Return a self-signed certificate for loopback, which local commands can pin. It is valid at any time."""
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Shoal host without a certificate")])
-        builder = _begin(name, self._key.public_key(), BACKDATE_S, _NEVER).issuer_name(name)
+        builder = _begin(name, self._key.public_key(), 0, _NEVER).issuer_name(name)
         certificate = _for_server(builder, LOOPBACK_HOSTS, [LOCALHOST]).sign(self._key, hashes.SHA256())
         return self.combine(_encode_certificate(certificate))
 
@@ -101,7 +103,8 @@ class HostCertificate:
         self.pem = _encode_certificate(self._certificate)
         self._valid_from = self._certificate.not_valid_before_utc.timestamp()
         self.expires_at = self._certificate.not_valid_after_utc.timestamp()
-        issued_at = self._valid_from + BACKDATE_S
+        # Signers of different versions backdate by different times, so count back from the expiry.
+        issued_at = max(self._valid_from, self.expires_at - HOST_LIFE_S)
         self.renews_at = (issued_at + self.expires_at) / 2
 
     def is_valid_at(self, now: float) -> bool:
@@ -110,18 +113,19 @@ class HostCertificate:
 
     def is_issued_by(self, authority: x509.Certificate) -> bool:
         """Return whether a CA signed the certificate."""
-        try:
-            self._certificate.verify_directly_issued_by(authority)
-        except (InvalidSignature, *_PARSE_ERRORS):
-            return False
-        return True
+        return _is_issued_by(self._certificate, authority)
 
     def is_for(self, subject: Subject) -> bool:
         """Return whether the certificate was issued for this name, datacenter and address."""
-        if self._certificate.subject != subject.distinguished_name():
-            return False
-        names = _find_extension(self._certificate, x509.SubjectAlternativeName)
-        return names is not None and _alternative_address(subject.host) in names
+        return _is_for(self._certificate, subject)
+
+    def has_address(self, host: str) -> bool:
+        """Return whether a client can verify the certificate at an IP address."""
+        return _lists(self._certificate, _alternative_address(host))
+
+    def has_name(self, name: str) -> bool:
+        """Return whether a client can verify the certificate under a DNS name."""
+        return _lists(self._certificate, x509.DNSName(name))
 
 
 class Issuer:
@@ -134,8 +138,19 @@ class Issuer:
         if self._key.public_key() != self._certificate.public_key():
             raise InvalidRequest("it is not the key of this cluster's CA")
 
-    def issue(self, public_key: bytes, subject: Subject, domains: Iterable[str], now: float) -> str:
-        """Return a host's certificate as PEM, for its address, loopback, and its node names in `domains`.
+    def has_issued(self, der: bytes, subject: Subject, now: float) -> bool:
+        """Return whether these bytes are an unexpired certificate from this CA for a subject."""
+        try:
+            certificate = x509.load_der_x509_certificate(der)
+            is_current = now < certificate.not_valid_after_utc.timestamp()
+            return is_current and _is_issued_by(certificate, self._certificate) and _is_for(certificate, subject)
+        except _PARSE_ERRORS:
+            return False
+
+    def issue(
+        self, public_key: bytes, subject: Subject, domains: Iterable[str], now: float, hosts: Iterable[str] = ()
+    ) -> str:
+        """Return a host's certificate as PEM, for its address, `hosts`, loopback, and its node names in `domains`.
 
         Domains that the CA may not sign for are skipped, because clients would reject the whole certificate.
 
@@ -145,9 +160,9 @@ class Issuer:
         expires_at = min(now + HOST_LIFE_S, self._certificate.not_valid_after_utc.timestamp())
         if expires_at <= now:
             raise InvalidRequest("the cluster's CA has expired")
-        names = filter(self._may_sign, [LOCALHOST, *_node_names(subject, domains)])
-        builder = _begin(subject.distinguished_name(), _read_host_key(public_key), now, expires_at)
-        builder = _for_server(builder, [subject.host, *LOOPBACK_HOSTS], names)
+        names = signable_names(self._certificate, subject, domains)
+        builder = _begin(subject.distinguished_name(), _read_host_key(public_key), now - BACKDATE_S, expires_at)
+        builder = _for_server(builder, [subject.host, *hosts, *LOOPBACK_HOSTS], names)
         builder = builder.issuer_name(self._certificate.subject).add_extension(self._key_identifier(), critical=False)
         return _encode_certificate(builder.sign(self._key, hashes.SHA256()))
 
@@ -157,12 +172,19 @@ class Issuer:
             return x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
         return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(declared)
 
-    def _may_sign(self, name: str) -> bool:
-        constraints = _find_extension(self._certificate, x509.NameConstraints)
-        if constraints is None:
-            return True
-        permitted = [one.value for one in constraints.permitted_subtrees or () if isinstance(one, x509.DNSName)]
-        return not permitted or any(f".{name}".endswith(f".{domain.lstrip('.')}") for domain in permitted)
+
+def may_sign(authority: x509.Certificate, name: str) -> bool:
+    """Return whether a CA's constraints permit a DNS name."""
+    constraints = _find_extension(authority, x509.NameConstraints)
+    if constraints is None:
+        return True
+    permitted = [one.value for one in constraints.permitted_subtrees or () if isinstance(one, x509.DNSName)]
+    return not permitted or any(f".{name}".endswith(f".{domain.lstrip('.')}") for domain in permitted)
+
+
+def signable_names(authority: x509.Certificate, subject: Subject, domains: Iterable[str]) -> list[str]:
+    """Return localhost and a subject's node names in `domains`, as far as the CA may sign them."""
+    return [name for name in (LOCALHOST, *_node_names(subject, domains)) if may_sign(authority, name)]
 
 
 def create_authority(domains: Iterable[str], now: float) -> tuple[str, str]:
@@ -177,7 +199,7 @@ def create_authority(domains: Iterable[str], now: float) -> tuple[str, str]:
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"Shoal CA {fingerprint}")])
     permitted = [x509.DNSName(domain) for domain in (*domains, LOCALHOST)]
     builder = (
-        _begin(name, key.public_key(), now, now + AUTHORITY_LIFE_S)
+        _begin(name, key.public_key(), min(now, AUTHORITY_VALID_FROM), now + AUTHORITY_LIFE_S)
         .issuer_name(name)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_key_usage(signs_certificates=True), critical=True)
@@ -195,18 +217,39 @@ def read_authority(pem: str) -> x509.Certificate:
     return certificate
 
 
+# --- checking -----------------------------------------------------------------------------------
+
+
+def _is_issued_by(certificate: x509.Certificate, authority: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(authority)
+    except (InvalidSignature, *_PARSE_ERRORS):
+        return False
+    return True
+
+
+def _is_for(certificate: x509.Certificate, subject: Subject) -> bool:
+    has_name = certificate.subject == subject.distinguished_name()
+    return has_name and _lists(certificate, _alternative_address(subject.host))
+
+
+def _lists(certificate: x509.Certificate, name: x509.GeneralName) -> bool:
+    names = _find_extension(certificate, x509.SubjectAlternativeName)
+    return names is not None and name in names
+
+
 # --- building -----------------------------------------------------------------------------------
 
 
 def _begin(
-    subject: x509.Name, key: ec.EllipticCurvePublicKey, now: float, expires_at: float
+    subject: x509.Name, key: ec.EllipticCurvePublicKey, valid_from: float, expires_at: float
 ) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(datetime.fromtimestamp(now - BACKDATE_S, UTC))
+        .not_valid_before(datetime.fromtimestamp(valid_from, UTC))
         .not_valid_after(datetime.fromtimestamp(expires_at, UTC))
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
     )

@@ -319,6 +319,12 @@ class Engine(Components):
         self._update(now, self.local.renamed(display_name))
         return self.context.drain()
 
+    def set_capabilities(self, now: float, capabilities: int) -> list[Effect]:
+        """Change the capabilities that this node announces, and broadcast its new record."""
+        self.check_stall(now)
+        self._update(now, replace(self.local.profile, capabilities=capabilities))
+        return self.context.drain()
+
     def set_address(self, now: float, address: Address) -> list[Effect]:
         """Advertise a new address for the running process.
 

@@ -26,7 +26,7 @@ from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem
 from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, check_exposure, serve
-from shoal.node.config.config import Config
+from shoal.node.config.config import DEFAULT_DOMAINS, Config
 from shoal.node.runtime.scheduler import Trigger, cancel_when, yield_if_busy
 from shoal.protocol.address import Address, each_address, is_loopback, join_addresses
 from shoal.protocol.error import InvalidRequest
@@ -107,12 +107,13 @@ async def _load_apps(facade: Facade, config: Config, http: _PendingApp, consul: 
         raise InvalidRequest(f"cannot load the HTTP API: {error}") from None
     from shoal.api.app import HttpSettings, build_consul_app, build_http_app
 
+    certified_domains = DEFAULT_DOMAINS if config.uses_automatic_tls else ()
     settings = HttpSettings(
         allowed_hosts=frozenset(config.http_allowed_hosts),
         acl=config.acl,
         join_requires_token=config.join_requires_token,
         loopback_reads=config.loopback_reads,
-        dns_domains=() if config.dns is None else config.dns_domains,
+        dns_domains=() if config.dns is None else (*config.dns_domains, *certified_domains),
     )
     counter = RequestCounter()
     for address, pending, build in (
@@ -191,10 +192,10 @@ async def open_listeners(
     facade.http = await listen(config.http, http_app)
     consul_http = await listen(config.consul_http, consul_app)
 
-    await offer_metrics(facade, config, facade.http, consul_http)
+    offered_host = await offer_metrics(facade, config, facade.http, consul_http)
 
     if isinstance(tls, AutomaticTls):
-        nursery.start_soon(tls.run, shutdown)
+        nursery.start_soon(tls.run, (*each_address(facade.http), *each_address(consul_http)), offered_host, shutdown)
 
     load_apps = partial(_load_apps, facade, config, http_app, consul_app)
     url = _describe_url(config, facade.http or consul_http)

@@ -20,11 +20,14 @@ _OWN_META: Final = ((_PATH,), (_PATH, ("scheme", "http")), (_PATH, ("scheme", "h
 _log = logging.getLogger("shoal.service")
 
 
-async def offer_metrics(facade: Facade, config: Config, http: Address | None, consul_http: Address | None) -> None:
+async def offer_metrics(facade: Facade, config: Config, http: Address | None, consul_http: Address | None) -> str:
     """Register the service `shoal` with a listener's port, dialect and scheme, or remove it if `offer_metrics` is off.
 
     A loopback listener is offered only in a cluster that gossips on loopback.
     A failure is logged and does not stop the agent.
+
+    Returns:
+        The IP address that was offered. Empty if there is none, or the listener is a wildcard.
     """
     held = facade.services.service(METRICS_ID)
     wanted = None
@@ -39,6 +42,7 @@ async def offer_metrics(facade: Facade, config: Config, http: Address | None, co
             await facade.services.register_service(wanted)
     except (InvalidRequest, StoreError) as error:
         _log.warning("cannot register the metrics service: %s", error)
+    return "" if wanted is None else wanted.address
 
 
 def _offer(member_host: str, scheme: str, listeners: dict[str, Address | None]) -> Service | None:

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import trio
 
+from shoal.agent.ca_key import KeyChange, find_key_change
 from shoal.api.facade.facade import ReloadReport
 from shoal.node.config.config import SETTINGS, Config
 from shoal.node.config.schema import Kind, Setting, show_value
@@ -48,8 +49,10 @@ class Reloader:
             try:
                 fresh = await trio.to_thread.run_sync(self._load)
                 has_new_ca = await trio.to_thread.run_sync(self._has_new_ca, fresh)
+                authority = None if has_new_ca else self._node.authority  # a new CA's key waits for the restart too
+                key = await trio.to_thread.run_sync(find_key_change, authority, fresh)
                 with trio.CancelScope(shield=True):
-                    changes = await self._apply(fresh)
+                    changes = await self._apply(fresh, key)
             except (InvalidRequest, StoreError) as error:
                 self._node.is_reloaded = False
                 self._record("reload-failed", "rejected a new configuration: its log has the reason")
@@ -61,7 +64,7 @@ class Reloader:
                 self._notifier.ready()
             self._node.is_reloaded = True
             self._record("reload", f"reloaded its configuration (changes: {len(changes)})")
-            restart = self._started.settings_for_restart(fresh)
+            restart = [*self._started.settings_for_restart(fresh), *key.restart]
             if has_new_ca and "http_tls_ca" not in restart:
                 restart.append("http_tls_ca")
             if not _log.isEnabledFor(logging.INFO):
@@ -84,7 +87,7 @@ class Reloader:
         """Record a reload in the journal, without its changes or its error, which may quote a secret."""
         self._node.history.record_action(event, self._node.config.name, text)
 
-    async def _apply(self, fresh: Config) -> tuple[str, ...]:
+    async def _apply(self, fresh: Config, key: KeyChange) -> tuple[str, ...]:
         """Check everything, store the services, and then apply what cannot fail; return a line for each change."""
         node = self._node
         fresh.definitions.check_replaces(self._applied.definitions)
@@ -101,7 +104,9 @@ class Reloader:
             applied = {setting.key: getattr(fresh, setting.key) for setting in self._settings_applied(fresh)}
             node.config = replace(node.config, files=fresh.files, handlers=fresh.handlers, **applied)
             handlers = switch_handlers()
-        changes = (*self._describe_settings(fresh), *services, *handlers)
+            if key.authority is not None:
+                node.authority = key.authority
+        changes = (*self._describe_settings(fresh), *services, *handlers, *key.lines)
         self._applied = fresh
         return changes
 

@@ -2,7 +2,7 @@
 
 import logging
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -16,6 +16,7 @@ from shoal.node.runtime.scheduler import cancel_when
 from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, first_certificate, read_certificates, read_private_key
 from shoal.node.tls.authority import read_ca_certificate
+from shoal.protocol.address import Address
 
 if TYPE_CHECKING:
     from shoal.node.tls.renewal import Renewal
@@ -66,8 +67,9 @@ class AutomaticTls:
         renewal.on_change = self._on_renewed
         on_certificate(renewal.current.pem)
 
-    async def run(self, shutdown: trio.Event) -> None:
+    async def run(self, listeners: Sequence[Address], offered_host: str, shutdown: trio.Event) -> None:
         """Renew the certificate until the listeners shut down."""
+        self._renewal.cover(listeners, offered_host)
         async with cancel_when(shutdown.wait):
             await self._renewal.run()
 

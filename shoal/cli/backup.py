@@ -5,6 +5,7 @@ from pathlib import Path
 
 import click
 
+from shoal.cli.init import CA_KEY
 from shoal.cli.output import print_table, print_text
 from shoal.cli.parameter import PathParam
 from shoal.cli.root import Failure
@@ -12,6 +13,7 @@ from shoal.client.token_file import find_in_data_dir
 from shoal.node.storage.backup import restore_backup, write_backup
 from shoal.node.storage.database import DATABASE_NAME
 from shoal.node.storage.error import StoreError
+from shoal.node.storage.new_files import HOST_CERTIFICATE_FILE_NAME
 from shoal.node.storage.token_inventory import ListedToken
 from shoal.protocol.escape import escape
 from shoal.protocol.license.utc_time import format_utc
@@ -40,12 +42,19 @@ def backup(file: Path, data_dir: Path | None) -> None:
       shoal backup /backup/n1.shoal
     """
     try:
-        identity = write_backup(find_in_data_dir(DATABASE_NAME, data_dir).parent, file)
+        directory = find_in_data_dir(DATABASE_NAME, data_dir).parent
+        identity = write_backup(directory, file)
     except StoreError as error:
         raise Failure(str(error)) from None
     print_text(
         escape(f"wrote {file}, a backup of node {format_ulid(identity.id)}; it contains keys, so keep it secret")
     )
+    if (directory / CA_KEY).exists():
+        print_text(escape(f"{directory / CA_KEY} is not in the backup: keep a copy, or a restored node cannot sign"))
+    elif (directory / HOST_CERTIFICATE_FILE_NAME).exists():  # only the agent's configuration says where else it may be
+        print_text(
+            f"{CA_KEY} is not in the backup: if this host is a signer, keep a copy, or a restored node cannot sign"
+        )
 
 
 @click.command()

@@ -2,12 +2,13 @@
 
 import click
 
-from shoal.api.native.answers import MemberAnswer
+from shoal.api.native.answers import MemberAnswer, MembersAnswer
 from shoal.cli.completion import complete_members
 from shoal.cli.output import print_json, print_pairs, print_text
 from shoal.cli.parameter import AddressParam, TagParam
 from shoal.cli.root import Failure
 from shoal.cli.session import JsonObject, Session, agent_command
+from shoal.cli.signers import members_if_readable, warn_if_signer_left
 from shoal.client.error import ClientError, RefusedError
 from shoal.client.http import JOIN_TIMEOUT_S
 from shoal.client.typed import convert
@@ -63,8 +64,10 @@ def leave(session: Session, stay: bool) -> None:
       shoal leave
       shoal leave --stay && shoal join 10.0.0.1:7946
     """
+    members = members_if_readable(session)
     response = session.client.leave(stay=stay)
     session.report(response, f"the agent has left and {'is still running' if stay else 'is exiting'}")
+    warn_if_signer_left(members)
 
 
 @click.command("force-leave")
@@ -82,7 +85,8 @@ def force_leave(session: Session, node: str, prune: bool) -> None:
       shoal force-leave n3
       shoal force-leave --prune n3
     """
-    status, shown = _look_up(session, node)
+    listing = _list_members(session)
+    status, shown, id = ("", node, "") if listing is None else _look_up(listing, node)
     params = {"node": node} | ({"prune": "true"} if prune else {})
     session.client.request("PUT", "/v1/agent/force-leave", params, answer=bytes)  # the route that every release has
     if session.as_json:
@@ -93,24 +97,31 @@ def force_leave(session: Session, node: str, prune: bool) -> None:
         print_text(f"{escape(shown)} is {status}; if it is still running, it will refute this and stay in the cluster")
     else:
         print_text(f"{escape(shown)} is {'removed from the member list' if prune else 'listed as left'}")
+    if listing is not None and status not in ("alive", "suspect"):
+        warn_if_signer_left(listing["members"], id)
 
 
-def _look_up(session: Session, node: str) -> tuple[str, str]:
-    """Return a member's status and an unambiguous label. Raises Failure if it is unknown, which the route accepts."""
+def _list_members(session: Session) -> MembersAnswer | None:
+    """Return the member list, or None if the token may not read it."""
     try:
-        response = session.client.members()
+        return session.client.members()
     except RefusedError as error:
         if error.status in (401, 403):
-            return "", node
+            return None
         raise
+
+
+def _look_up(response: MembersAnswer, node: str) -> tuple[str, str, str]:
+    """Return a member's status, unambiguous label and ID. Raises Failure if it is unknown, which the route accepts."""
     rows = response["members"]
     for row in rows:
         if node in (row["name"], f"{row['name']}.{row['region']}") or node.upper() == row["id"]:
             is_shared = sum(one["name"].partition("~")[0] == row["name"].partition("~")[0] for one in rows) > 1
-            return row["status"], f"{row['name']} ({row['id']} at {row['address']})" if is_shared else node
+            label = f"{row['name']} ({row['id']} at {row['address']})" if is_shared else node
+            return row["status"], label, row["id"]
     missing = response.get("missing", {})
     if node.upper() in missing or node in missing.values():
-        return "missing", node
+        return "missing", node, ""
     raise Failure(f"no member is named {node!r}: `shoal members` lists them")
 
 

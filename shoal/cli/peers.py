@@ -14,6 +14,7 @@ from shoal.cli.parameter import AddressParam, operator_option
 from shoal.cli.peer_lookup import PEERS_PATH, check_joined_since, confirm_id, fetch_peers, find_id, is_id
 from shoal.cli.root import Failure
 from shoal.cli.session import JsonObject, Session, agent_command
+from shoal.cli.signers import members_if_readable, warn_if_signer_left
 from shoal.client.error import ClientError, RefusedError
 from shoal.client.exchange import segment
 from shoal.node.clock import unix_ms
@@ -173,7 +174,7 @@ def delete(
         members = session.client.members()["members"]
         check_joined_since(members, id, without, may_prompt=answer is None)
     else:
-        members = _members_if_readable(session)
+        members = members_if_readable(session)
     ids = (id, *without)
     _warn_about_signers(members, ids)
     _revoke_all(session, id, without, operator_key, will_rotate=rotate)
@@ -211,14 +212,6 @@ def _revoke_all(
                 raise
     if unsaved:
         raise Failure(f"{'; '.join(unsaved)}; the cluster key was not replaced: run this command on another member")
-
-
-def _members_if_readable(session: Session) -> Sequence[MemberAnswer]:
-    """Return the member list, or nothing: a revocation must not depend on it."""
-    try:
-        return session.client.members()["members"]
-    except ClientError:
-        return ()
 
 
 def _warn_about_signers(members: Sequence[MemberAnswer], ids: Sequence[str]) -> None:
@@ -266,7 +259,7 @@ def revoke(session: Session, id: str, operator_key: Path | None) -> None:
     Example:
       shoal peers revoke 01M7YK369WX3QVW8RXX885F0H2
     """
-    _warn_about_signers(_members_if_readable(session), (id,))
+    _warn_about_signers(members_if_readable(session), (id,))
     session.report(_set_revoked(session, id, operator_key, revoked=True), f"{id} is revoked")
 
 
@@ -312,8 +305,10 @@ def remove_self(session: Session) -> None:
     Example:
       shoal peers remove-self
     """
+    members = members_if_readable(session)
     response = _request(session, "DELETE", "self")
     session.report(response, "the agent has left and is still running; to rejoin, run `shoal join ADDRESS`")
+    warn_if_signer_left(members)
 
 
 def _set_revoked(session: Session, id: str, operator_key: Path | None, *, revoked: bool) -> RevocationAnswer:

@@ -7,12 +7,14 @@ from ipaddress import ip_address
 import pytest
 import trio
 from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.verification import PolicyBuilder, Store, VerificationError
 
 from shoal.node.messaging.values import QueryResponse
 from shoal.node.runtime.host import running_on, wall_time
 from shoal.node.tls.request import QUERY_NAME, decode_response
 from shoal.node.tls.x509 import HostKey, create_authority
+from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.wire.field import pack
 from shoal.simulations.operations.cluster import simulate
@@ -32,8 +34,8 @@ class Site:
         self.scopes = {}
         self.new_ca()
 
-    def new_ca(self):
-        self.ca, self.key = create_authority(("consul", "shoal"), wall_time())
+    def new_ca(self, ahead_s=0):
+        self.ca, self.key = create_authority(("consul", "shoal"), wall_time() + ahead_s)
         (self.directory / "ca.pem").write_text(self.ca)
 
     async def add(self, *, is_signer=False, **settings):
@@ -90,8 +92,8 @@ class Site:
     async def until_all_verify(self, timeout_s=5):
         await self.cluster.until(lambda: all(map(self.verifies, self.cluster.running)), timeout_s)
 
-    async def findings(self, machine):
-        return [one for one in (await machine.status())["findings"] if one["kind"] == NOT_RENEWED]
+    async def findings(self, machine, kind=NOT_RENEWED):
+        return [one for one in (await machine.status())["findings"] if one["kind"] == kind]
 
 
 def run(script, directory, signers=1, others=2):
@@ -264,3 +266,96 @@ def test_a_signer_with_a_wrong_clock_does_not_replace_a_valid_certificate(tmp_pa
         assert "clock" in finding["summary"]
 
     run(script, tmp_path, others=1)
+
+
+@pytest.mark.parametrize("prune", [False, True])
+def test_the_last_signer_is_missed_once_it_is_forced_to_leave(tmp_path, monkeypatch, prune):
+    async def script(site, n1, n2, n3):
+        await site.stop(n1, "lose")
+        await trio.sleep(120)
+        assert await site.findings(n2, "no-signer") == []
+        with running_on(n2.host):
+            await n2.node.force_leave("n1", prune=prune)
+        await trio.sleep(30)
+        [finding] = await site.findings(n2, "no-signer")
+        assert finding["members"] == ["n2", "n3"]
+        assert str(tmp_path / "ca.key") in finding["advice"]
+
+        monkeypatch.setenv("CONFIGURATION_DIRECTORY", "/etc/{shoal}")
+        monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(tmp_path))
+        n2.node.facade.can_reload = True
+        [finding] = await site.findings(n2, "no-signer")
+        assert "/etc/{shoal}/ca.key" in finding["advice"]
+        assert "systemctl restart" in finding["advice"]
+
+    run(script, tmp_path)
+
+
+def test_a_ca_and_a_signer_whose_clock_is_hours_ahead(tmp_path):
+    async def script(site):
+        site.new_ca(ahead_s=5 * 3600)
+        site.offset_s = 5 * 3600
+        await site.add(is_signer=True)
+        site.offset_s = 0
+        await site.add()
+        await site.until_all_verify()
+
+    run(script, tmp_path, signers=0, others=0)
+
+
+def test_a_ca_outside_its_validity_is_reported(tmp_path, monkeypatch):
+    monkeypatch.setattr("shoal.node.tls.x509.AUTHORITY_VALID_FROM", float("inf"))  # valid from its creation
+
+    async def script(site):
+        site.new_ca(ahead_s=5 * 3600)
+        n1 = await site.add(is_signer=True)
+        for days, is_valid in ((0, False), (1, True), (21 * 365, False)):
+            await site.pass_days(days)
+            assert site.verifies(n1) is is_valid
+            assert bool(await site.findings(n1, "ca-not-valid")) is not is_valid
+
+    run(script, tmp_path, signers=0, others=0)
+
+
+def test_a_signers_own_domain_does_not_cost_hosts_their_names(tmp_path, monkeypatch):
+    async def script(site):
+        with monkeypatch.context() as patch:
+            patch.setattr("shoal.node.tls.signer.DEFAULT_DOMAINS", ())  # as version 0.4.0 signs
+            n1 = await site.add(is_signer=True, dns_domains=["corp.internal"])
+        n2 = await site.add()
+        await site.until_all_verify()
+        assert not site.verifies(n2, "n2.node.consul")
+
+        await site.restart(n1)
+        await site.restart(n2)
+        await trio.sleep(10)
+        assert site.verifies(n1, "n1.node.consul")
+        assert site.verifies(n2, "n2.node.consul")
+        assert any("corp.internal" in note for note in (await n1.status())["notes"])
+
+    run(script, tmp_path, signers=0, others=0)
+
+
+def test_an_unconfirmed_address_is_a_problem_only_if_it_is_scraped(tmp_path, monkeypatch):
+    async def script(site, n1, n2, n3):
+        serving = n3
+
+        async def fetch(listener):
+            return site.leaf(serving).public_bytes(Encoding.DER)
+
+        monkeypatch.setattr("shoal.node.tls.listener_check._fetch_certificate", fetch)
+        renewal = n2.node.facade.renewal
+        serial = site.leaf(n2).serial_number
+        for offered, kinds in (("", []), ("192.0.2.9", ["certificate-lacks-address"])):
+            renewal.cover([Address("192.0.2.9", 4646)], offered)
+            await trio.sleep(60)
+            assert [one["kind"] for one in (await n1.status())["findings"]] == kinds
+            assert site.leaf(n2).serial_number == serial
+
+        serving = n2
+        for days in (0, 16):
+            await site.pass_days(days)
+            assert renewal.current.has_address("192.0.2.9")
+            assert (await n1.status())["findings"] == []
+
+    run(script, tmp_path)

@@ -5,8 +5,6 @@ from collections.abc import Iterator
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Final, Protocol
 
-import trio
-
 from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.license import Licensing
 from shoal.api.facade.members import Members
@@ -21,7 +19,7 @@ from shoal.node.runtime.host import wall_time
 from shoal.node.transport.driver import VERY_LATE_S
 from shoal.node.transport.path_check import PathCheck
 from shoal.protocol.license.signing_key import format_public_key
-from shoal.protocol.license.utc_time import DAY_S
+from shoal.protocol.license.utc_time import DAY_S, format_utc
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.suspicion import host_timeout_s, restart_grace_s
@@ -36,8 +34,6 @@ TOKEN_NOTICE_SHARE: Final = 1 / 3
 """A token is reported only in this last part of its life, so that a new one is never a problem."""
 TEMPORARY_TOKEN_S: Final = DAY_S
 """Tokens that last this long or less, such as the dashboard's, are meant to expire."""
-RENEWAL_GRACE_S: Final = 15.0
-"""How long a new or moved host may wait for its certificate before that is a problem."""
 BACKLOG_MIN: Final = 1_000
 """Queued events that make a backlog even though deliveries succeed."""
 CATALOG_NOTICE_SHARE: Final = 0.8
@@ -61,6 +57,7 @@ class Subjects(Protocol):
     handler_stats: dict[str, HandlerStats]
     certificate_expires_at: float | None
     renewal: "Renewal | None"
+    can_reload: bool
 
     @property
     def away_reason(self) -> str:
@@ -72,7 +69,13 @@ def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
     now = wall_time()
     settings = node.engine.context.settings
     key = operator_key(node.config)
-    problems = chain(_membership(node, facade), _operation(node, facade), _renewal(facade, now), _expiries(facade, now))
+    problems = chain(
+        _membership(node, facade),
+        _operation(node, facade),
+        _authority(node, facade, now),
+        _renewal(facade, now),
+        _expiries(facade, now),
+    )
     return Report(
         time=now,
         profile=settings.profile,
@@ -127,11 +130,29 @@ def _operation(node: Node, facade: Subjects) -> Iterator[Problem]:
             yield _problem(Kind.WEBHOOK_BACKLOG, f"handler {name} has a backlog of undelivered events")
 
 
+def _authority(node: Node, facade: Subjects, now: float) -> Iterator[Problem]:
+    renewal = facade.renewal
+    if renewal is None:
+        return
+    valid_from, expires_at = renewal.authority_period
+    if now < valid_from:
+        text = f"the cluster's CA is not valid until {format_utc(int(valid_from) * 1000)}, so HTTPS clients reject it"
+        yield _problem(Kind.CA_NOT_VALID, text, is_critical=True)
+    elif now >= expires_at:
+        yield _problem(Kind.CA_NOT_VALID, f"the cluster's CA expired on {_format_day(expires_at)}", is_critical=True)
+    may_miss_members = node.is_partial or node.is_waiting or node.unjoined_reason or facade.away_reason
+    if not may_miss_members and not renewal.knows_signer:
+        yield _problem(Kind.NO_SIGNER, "no member has the CA's key, so certificates are neither issued nor renewed")
+
+
 def _renewal(facade: Subjects, now: float) -> Iterator[Problem]:
     """Report a late renewal. One that is less than a day late is not, so that a signer can be down for maintenance."""
     renewal = facade.renewal
-    if renewal is None or not renewal.failure or trio.current_time() - renewal.failing_since < RENEWAL_GRACE_S:
+    if renewal is None or not renewal.is_late:
         return
+    if renewal.is_for_this_host and renewal.lacks_offered_host:
+        text = f"the HTTPS certificate lacks the address that Prometheus scrapes ({renewal.failure})"
+        yield _problem(Kind.CERTIFICATE_LACKS_ADDRESS, text)
     if not renewal.is_trusted:
         text = "there is no valid HTTPS certificate, so only local clients are served"
     elif not renewal.is_for_this_host:

@@ -10,6 +10,7 @@ from shoal.api.answers.status import FindingAnswer, StatusAnswer
 from shoal.api.facade.members import MemberView
 from shoal.api.facade.metric_types import Metric, Sample
 from shoal.api.facade.moments import format_moment
+from shoal.api.facade.status.certificates import domain_notes, fit_advice
 from shoal.api.facade.status.differences import (
     compare,
     compare_clocks,
@@ -103,7 +104,7 @@ class ClusterStatus:
         findings += compare_settings(by_name)
         findings += compare_names(live, self._disputed_names())
         findings = yield from gather(map(services.add_consequences, findings))
-        findings = condense(findings)
+        findings = [fit_advice(self._node, one, can_reload=self._facade.can_reload) for one in condense(findings)]
 
         notes = list(self._notes(live, by_name, services))
         if not with_services:
@@ -177,6 +178,8 @@ class ClusterStatus:
             yield f"In maintenance: {list_names(services.in_maintenance)}."
         if restarting := [member.name for member in live if member.restarting_until is not None]:
             yield f"Restarting: {list_names(restarting)}."
+        if (renewal := self._facade.renewal) is not None:
+            yield from domain_notes(renewal.unsignable(self._node.config.dns_domains))
         # Each member announces its own stop grace period, so a difference does no harm.
         periods = {name: f"{report.stop_grace_s:g} s" for name, report in reports.items()}
         yield from (one.summary for one in compare(Kind.GRACE_PERIODS_DIFFER, "Stop grace periods", periods))

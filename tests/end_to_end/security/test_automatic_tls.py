@@ -2,6 +2,7 @@
 
 import json
 import ssl
+import sys
 import tomllib
 from urllib.request import urlopen
 
@@ -23,8 +24,10 @@ def start(tmp_path):
     """Start an agent on free ports, because those from `shoal init` may be in use."""
     agents = []
 
-    def start(name, *flags):
-        agent = AgentProcess(name, tmp_path, ("--consul-http", free_address(), "--dns", free_address(), *flags))
+    def start(name, *flags, **fields):
+        agent = AgentProcess(
+            name, tmp_path, ("--consul-http", free_address(), "--dns", free_address(), *flags), **fields
+        )
         agents.append(agent)
         agent.start()
         return agent
@@ -52,7 +55,7 @@ def _verifies(agent, ca_file):
     context = ssl.create_default_context(cafile=ca_file)
     context.verify_flags |= ssl.VERIFY_X509_STRICT
     try:
-        with urlopen(f"https://{agent.http_bind}/livez", context=context) as response:
+        with urlopen(f"https://{agent.http_bind}/livez", context=context, timeout=15) as response:
             return response.status == 200
     except OSError:
         return False
@@ -138,3 +141,39 @@ def test_reload_says_that_a_new_ca_needs_a_restart(start, etc, tmp_path):
     CliRunner().invoke(shoal, ["init", "--tls", str(tmp_path / "new")])
     (tmp_path / "new" / "ca.pem").replace(etc / "ca.pem")
     assert "http_tls_ca" in _run(n1, "reload").output
+
+
+def _findings(agent):
+    return {one["kind"]: one for one in json.loads(_run(agent, "status", "--json").stdout)["findings"]}
+
+
+def test_the_only_signer_leaves_and_a_reload_makes_another(start, etc, tmp_path):
+    n1 = start("n1", "--config", str(etc / "shoal.toml"))
+    n2 = start("n2", "--join-token", _token(n1))
+    wait_until("n2 has a certificate", lambda: _verifies(n2, etc / "ca.pem"))
+    assert "CA's key" not in n2.log_path.read_text()
+    assert "ca.key" in _run(n1, "backup", str(tmp_path / "backup")).stdout
+    assert "no live member has ca.key" in _run(n1, "leave").stderr
+    wait_until("n2 misses the signer", lambda: "no-signer" in _findings(n2))
+    key = n2.data_dir / "ca.key"
+    assert str(key) in _findings(n2)["no-signer"]["advice"]
+
+    n3 = start("n3", "--join-token", _token(n2))
+    key.touch(0o600)
+    assert "cannot sign" in _run(n2, "reload").stdout
+    (etc / "ca.key").replace(key)
+    assert "now signs" in _run(n2, "reload").stdout
+    wait_until("n3 has a certificate", lambda: _verifies(n3, etc / "ca.pem"))
+    wait_until("the finding is gone", lambda: "no-signer" not in _findings(n3), 60)
+
+    key.unlink()
+    assert "no longer signs" in _run(n2, "reload").stdout
+    wait_until("n3 misses the signer", lambda: "no-signer" in _findings(n3))
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs several loopback addresses")
+def test_http_on_a_second_address_verifies(start, etc):
+    first, second = (free_address().replace("127.0.0.1", host) for host in ("127.0.0.2", "127.0.0.3"))
+    n1 = start("n1", "--config", str(etc / "shoal.toml"), http_bind=first)
+    n2 = start("n2", "--join-token", _token(n1), http_bind=second)
+    wait_until("both verify", lambda: all(_verifies(one, etc / "ca.pem") for one in (n1, n2)), 60)
