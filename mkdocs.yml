@@ -73,6 +73,7 @@ nav:
   - Operate:
       - Set up a production cluster: production.md
       - Running a cluster: machines.md
+      - Several datacenters: datacenters.md
       - Packages and containers: deploy.md
       - Recipes for Nomad, Terraform and Compose: recipes.md
       - Services and health checks: services.md

@@ -22,12 +22,12 @@ def boot_monitor(site: Site, downloads: Path) -> None:
 
 
 def start_scraping(reader: Reader, manual: Manual) -> None:
-    """Give Prometheus its token and the guide's job, with a short scrape interval."""
+    """Give Prometheus its token and the guide's job, with short scrape and evaluation intervals."""
     heading, machine = "Monitor with Prometheus", reader.site.machines[MONITOR]
     sign, reload = manual.blocks(PRODUCTION, heading)
     (job,) = manual.blocks(PRODUCTION, heading, "yaml")
     reader.paste(sign)
-    (machine.shared / "job").write_text(f"global:\n  scrape_interval: 1s\n{job}")
+    (machine.shared / "job").write_text(f"global:\n  scrape_interval: 1s\n  evaluation_interval: 5s\n{job}")
     machine.output("install", "-m", "644", "/mnt/job", "/etc/prometheus/prometheus.yml")
     reader.paste(reload)
 

@@ -60,9 +60,9 @@ class Site:
             ip link set br0 up
         """)
 
-    def boot(self, address: str, name: str) -> Machine:
+    def boot(self, address: str, name: str, packages: Sequence[Path] = ()) -> Machine:
         """Start a machine that has this source tree in /opt/shoal, and its units installed without the package."""
-        machine = self.boot_bare(address, name)
+        machine = self.boot_bare(address, name, packages)
         (machine.shared / "shoal").write_text(LAUNCHER)
         install_without_package(machine, "/mnt/shoal", Manual())
         return machine

@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 
 @contextmanager
-def receiving_webhooks():
+def receiving_webhooks(host="127.0.0.1"):
     """Yield the server's host:port, and a list of `[delivery ID, body]` for each path."""
     received = defaultdict(list)
 
@@ -19,9 +19,9 @@ def receiving_webhooks():
             self.send_response(204)
             self.end_headers()
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as server:
+    with ThreadingHTTPServer((host, 0), Receiver) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
-            yield f"127.0.0.1:{server.server_port}", received
+            yield f"{host}:{server.server_port}", received
         finally:
             server.shutdown()
