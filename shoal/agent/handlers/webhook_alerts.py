@@ -1,4 +1,4 @@
-"""The Alertmanager format: one alert for each failed member, or one for this node while it is isolated.
+"""The Alertmanager format: an alert for each failed member and service that is down, or for this node's isolation.
 
 Alertmanager expects state, not events. It merges alerts with equal labels, and resolves one that is not repeated before
 its `endsAt`. The queue therefore holds one entry for each member, and the whole queue is sent on every change and every
@@ -18,16 +18,19 @@ import msgspec
 import trio
 
 from shoal.agent.handlers.event import HandlerEvent, Origin, all_tags
+from shoal.agent.handlers.service_alerts import Outage, ServiceOutages
 from shoal.agent.handlers.webhook_courier import Courier
 from shoal.api.facade import Facade
 from shoal.api.facade.members import MemberView
+from shoal.api.facade.status.services import ServiceKey
 from shoal.node.config.handlers import HandlerSpec
-from shoal.node.runtime.scheduler import yield_if_busy
+from shoal.node.runtime.scheduler import run_job, yield_if_busy
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.name_index import SUFFIX_LENGTH
 from shoal.protocol.ulid import MemberId, parse_ulid
 
 ALERT_NAME = "ShoalMemberFailed"
+SERVICE_ALERT_NAME = "ShoalServiceDown"
 ISOLATED_ALERT_NAME = "ShoalNodeIsolated"
 ISOLATED_KEY = "isolated"
 """The queue key of that alert."""
@@ -59,6 +62,18 @@ class Alert(msgspec.Struct):
             "member_id": member.id,
         }
         return cls(labels, {"summary": f"Member {name} has failed", "address": str(member.address)}, time.time())
+
+    @classmethod
+    def of_service(cls, key: ServiceKey, outage: Outage, cluster_id: str) -> "Alert":
+        """Return the alert of a service that is down in a datacenter."""
+        labels = {
+            "alertname": SERVICE_ALERT_NAME,
+            "cluster": cluster_id,
+            "datacenter": key.datacenter,
+            "service": key.service,
+        }
+        summary = f"Service {key.service} has no passing instance in {key.datacenter}"
+        return cls(labels, {"summary": summary}, outage.started_at, outage.resolved_at)
 
 
 _decode = msgspec.json.Decoder(Alert).decode
@@ -94,6 +109,7 @@ class AlertCourier(Courier):
 
     def __init__(self, spec: HandlerSpec, facade: Facade) -> None:
         super().__init__(spec, facade)
+        self._outages = ServiceOutages(spec, facade)
         self._alone_at = trio.current_time()
         """When this node was last seen without peers."""
         self._unlisted_names: set[str] = set()
@@ -185,11 +201,29 @@ class AlertCourier(Courier):
         self._queued = trio.Event()
         ids = iter(list(self._queue.entries))
         while batch := {id: self._queue.entries[id] for id in islice(ids, BATCH_MAX)}:
-            body = encode_alerts(list(map(_decode, batch.values())))
-            if not await self._attempt("msg_" + blake2b(body, digest_size=16).hexdigest(), body):
+            if not await self._send(list(map(_decode, batch.values()))):
                 return
             for id, sent in batch.items():
                 if self._queue.entries[id] == sent and not self._firing(id):
                     self._remove(id)
+        if not await self._deliver_outages():
+            return
         with trio.move_on_after(0 if self._is_stale else RESEND_S):
             await self._queued.wait()
+
+    async def _deliver_outages(self) -> bool:
+        """Return whether all were sent. One in doubt is not repeated, because other agents may have resolved it."""
+        await run_job(ServiceOutages.scan, self._outages)
+        reported = self._outages.reported
+        keys = iter([key for key in reported if self._facade.catalog_metrics.can_judge(key.datacenter)])
+        while batch := list(islice(keys, BATCH_MAX)):
+            if not await self._send([Alert.of_service(key, reported[key], self._facade.cluster_id) for key in batch]):
+                return False
+            for key in batch:
+                if reported[key].resolved_at is not None:
+                    del reported[key]
+        return True
+
+    async def _send(self, alerts: list[Alert]) -> bool:
+        body = encode_alerts(alerts)
+        return await self._attempt("msg_" + blake2b(body, digest_size=16).hexdigest(), body)

@@ -16,7 +16,7 @@ import h11
 import pytest
 import trio
 
-from shoal.agent.handlers import webhook_alerts, webhook_courier, webhook_queue
+from shoal.agent.handlers import service_alerts, webhook_alerts, webhook_courier, webhook_queue
 from shoal.agent.handlers.event import HandlerEvent, Origin
 from shoal.agent.handlers.sample import sample_event
 from shoal.agent.handlers.webhook import check_webhook, try_webhook, webhook_sink
@@ -25,9 +25,10 @@ from shoal.agent.handlers.webhook_sender import DeliveryFailed, sign
 from shoal.node.config.handlers import parse_spec, read_tables
 from shoal.node.config.selector import KINDS
 from shoal.node.storage.error import StoreError
+from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
-from tests.api.memory_node import MemoryNode, member_id
+from tests.api.memory_node import MemoryNode, member_id, remote_service
 from tests.node.cut_off import lose, regain
 from tests.support.polling import until
 
@@ -425,3 +426,40 @@ async def test_a_stored_alert_is_resolved_when_a_replacement_is_listed(receiver,
         [alert] = await receiver.next_json()
     assert alert["labels"] == raised["labels"]
     assert not is_firing(alert)
+
+
+def offer_db(node, number, status="passing"):
+    node.add_remote(f"n{number}", remote_service("db"), Check("db", "db", CheckStatus(status), service_id="db"))
+
+
+async def test_a_service_that_is_down_in_one_datacenter_is_raised_and_resolved(receiver, tmp_path, monkeypatch):
+    monkeypatch.setattr(webhook_alerts, "RESEND_S", 0.001)
+    monkeypatch.setattr(service_alerts, "SCAN_S", 0)
+    monkeypatch.setattr(service_alerts, "PENDING_S", 0)
+    node = MemoryNode(data_dir=tmp_path)
+    node.change_member(3, datacenter="dc2")
+    offer_db(node, 2, "critical")
+    offer_db(node, 3)
+    async with running(alert_sink(receiver, node)):
+        [raised] = [latest] = await receiver.next_json()
+        offer_db(node, 2)
+        with trio.fail_after(30):
+            while is_firing(latest):
+                [latest] = await receiver.next_json()
+    labels = {"alertname": "ShoalServiceDown", "cluster": node.cluster_id, "datacenter": "dc1", "service": "db"}
+    assert is_firing(raised)
+    assert raised["labels"] == latest["labels"] == labels
+
+
+@pytest.mark.parametrize("case", ["lasting", "brief", "cut off", "other datacenter"])
+async def test_only_a_lasting_and_certain_outage_is_reported(receiver, mock_clock, case):
+    node = MemoryNode()
+    tags = (("dc", "dc2" if case == "other datacenter" else "dc1"),)
+    outages = service_alerts.ServiceOutages(replace(receiver.spec, tags=tags), node)
+    for status in ("critical", "passing" if case == "brief" else "critical", "critical"):
+        offer_db(node, 2, status)
+        list(outages.scan())
+        mock_clock.jump(30)
+        if case == "cut off" and not node.catalog.sync.is_isolated:
+            lose(node, 2, 3)
+    assert list(outages.reported) == ([("db", "dc1")] if case == "lasting" else [])
