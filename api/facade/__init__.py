@@ -7,7 +7,7 @@ Times are Unix seconds and IDs are ULID strings unless stated otherwise. Reports
 
 Reading order: `facade`, then one module per subject: `members` (with `explain`), `cluster`, `keys`, `peers`, `catalog`
 (with `service_health` and `targets`), `external`, `tokens`, `license`, `events`, `messaging`,
-`status`, `stats`, `metrics` (with `metric_types`) and `log`.
+`status`, `stats`, `metrics` (with `metric_types`), `catalog_metrics` (with `exporters`) and `log`.
 """
 
 from shoal.api.facade.facade import Facade

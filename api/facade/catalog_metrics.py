@@ -1,12 +1,12 @@
 """The metrics that describe whole datacenters. Only a datacenter's exporters have samples for it."""
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import cache
 
 from shoal.api.facade.exporters import choose_exporters, read_candidates
 from shoal.api.facade.members import MemberView
-from shoal.api.facade.metric_types import Metric, Sample, gauge, gauge_by
+from shoal.api.facade.metric_types import LargeGauge, Metric, Sample, gauge, gauge_by
 from shoal.api.facade.status.self_check import Subjects
 from shoal.api.facade.status.services import ServiceHealth
 from shoal.node.node import Node
@@ -38,7 +38,7 @@ class CatalogMetrics:
             yield
         return health
 
-    def measure(self, *, with_services: bool) -> Steps[tuple[Metric, ...]]:
+    def measure(self, *, with_services: bool) -> Steps[tuple[Metric | LargeGauge, ...]]:
         """Collect the metrics of the datacenters that this node exports."""
         candidates = yield from read_candidates(self._node)
 
@@ -60,7 +60,7 @@ class CatalogMetrics:
         listed = health.datacenters | {member.datacenter.lower() for member in members}
         trusted = set(filter(self.can_judge, listed))  # the node may have been cut off between two steps
         counted = trusted if with_services else set()
-        services = yield from _services(health, counted)
+        services = _services(health, counted)
         return (_failed_members(members, trusted), *_datacenters(members, health, counted), *services)
 
 
@@ -89,19 +89,26 @@ def _datacenters(members: list[MemberView], health: ServiceHealth, datacenters: 
     )
 
 
-def _services(health: ServiceHealth, datacenters: set[str]) -> Steps[tuple[Metric, ...]]:
-    instances = []
-    failing = []
+def _instances(health: ServiceHealth, datacenters: set[str]) -> Iterator[Sample]:
     for key, tally in health.tallies.items():
         if key.datacenter in datacenters:
-            labels = {"service": key.service, "datacenter": key.datacenter}
-            instances += [Sample(tally.statuses[status], labels | {"health": status.value}) for status in CheckStatus]
-            instances.append(Sample(tally.in_maintenance, labels | {"health": "maintenance"}))
-            failing.append(Sample(len(tally.failing_on), labels))
-        yield
-    instances_help = "Instances in the catalog, by service, datacenter and health. Those on failed nodes are critical."
-    failing_help = "Live nodes on which an instance's own checks are not passing, by service and datacenter."
+            labels = key._asdict()
+            for status in CheckStatus:
+                yield Sample(tally.statuses[status], labels | {"health": status.value})
+            yield Sample(tally.in_maintenance, labels | {"health": "maintenance"})
+
+
+def _services(health: ServiceHealth, datacenters: set[str]) -> tuple[LargeGauge, ...]:
+    tallies = health.tallies.items()
     return (
-        Metric("shoal_service_instances", instances_help, "gauge", tuple(instances)),
-        Metric("shoal_service_failing_nodes", failing_help, "gauge", tuple(failing)),
+        LargeGauge(
+            "shoal_service_instances",
+            "Instances in the catalog, by service, datacenter and health. Those on failed nodes are critical.",
+            _instances(health, datacenters),
+        ),
+        LargeGauge(
+            "shoal_service_failing_nodes",
+            "Live nodes on which an instance's own checks are not passing, by service and datacenter.",
+            (Sample(len(tally.failing_on), key._asdict()) for key, tally in tallies if key.datacenter in datacenters),
+        ),
     )

@@ -1,6 +1,6 @@
 """Metric values and their constructors, independent of any exposition format."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import accumulate
 from typing import Literal
@@ -41,6 +41,15 @@ class Metric:
     help: str
     kind: Literal["gauge", "counter", "histogram"]
     samples: tuple[Sample | Histogram, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class LargeGauge:
+    """A gauge whose samples are made as they are written. Holding them all would trigger full garbage collections."""
+
+    name: str
+    help: str
+    samples: Iterator[Sample]
 
 
 def gauge(name: str, help: str, value: float, labels: Mapping[str, str] | None = None) -> Metric:

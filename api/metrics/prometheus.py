@@ -1,8 +1,8 @@
 """The metrics of the node, the HTTP API and the process, in Prometheus text format or OpenMetrics."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 from functools import cache
+from itertools import islice
 from math import inf
 from typing import Final
 
@@ -13,7 +13,7 @@ from prometheus_client.openmetrics import exposition as openmetrics
 from prometheus_client.registry import Collector
 
 from shoal.api.facade import Facade
-from shoal.api.facade.metric_types import Histogram, Metric, Sample, counter_by, gauge
+from shoal.api.facade.metric_types import Histogram, LargeGauge, Metric, Sample, counter_by, gauge
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.responses import Response
 from shoal.node.runtime.scheduler import Steps
@@ -52,14 +52,16 @@ def exposition_answer(facade: Facade, counter: RequestCounter, is_open: bool = F
     return Response(generate_latest(registry), 200, CONTENT_TYPE_PLAIN_0_0_4, VARY)
 
 
-def write_gauges(metrics: Iterable[Metric]) -> Steps[bytes]:
+def write_gauges(metrics: Iterable[Metric | LargeGauge]) -> Steps[bytes]:
     """Write gauges of any size in steps. The text is valid in both formats, if no help text has a double quote."""
     parts = []
     for metric in metrics:
-        for start in range(0, len(metric.samples), SAMPLES_PER_STEP):
-            batch = replace(metric, samples=metric.samples[start : start + SAMPLES_PER_STEP])
-            text = generate_latest(_Snapshot((batch,)))
-            parts.append(text.split(b"\n", HEADER_LINES)[-1] if start else text)
+        samples = iter(metric.samples)
+        skipped_lines = 0
+        while batch := tuple(islice(samples, SAMPLES_PER_STEP)):
+            text = generate_latest(_Snapshot((Metric(metric.name, metric.help, "gauge", batch),)))
+            parts.append(text.split(b"\n", skipped_lines)[-1])
+            skipped_lines = HEADER_LINES
             yield
     return b"".join(parts)
 

@@ -147,11 +147,12 @@ async def all_metrics(directory: Path) -> tuple[Metric, ...]:
     config = Config.local(name="n1", bind="127.0.0.1:0", data_dir=directory / "node", metrics_per_member=True)
     async with bring_up(config) as node:
         node.licensing = ClusterLicense(make_license(), (ISSUER.public_key,), Store.open(directory / "license"))
+        catalog = finish(Facade(node).catalog_metrics.measure(with_services=True))
         handlers = measure_handlers({"example": HandlerStats()})
         return (
             *measure(node),
             Facade(node).status.measure(),
-            *finish(Facade(node).catalog_metrics.measure(with_services=True)),
+            *(Metric(one.name, one.help, "gauge", tuple(one.samples)) for one in catalog),
             *measure_certificate(0.0),
             *handlers,
             *measure_dns(DnsStats()),
