@@ -42,11 +42,15 @@ class ServiceOutages:
         self._facade = facade
         self._scanned_at = -inf
 
-    def scan(self) -> Steps[None]:
-        """Compare the outages with the catalog. A datacenter in doubt neither raises nor resolves any."""
+    def scan(self) -> Steps[list[ServiceKey]]:
+        """Return the outages to send. One in doubt is not repeated, because other agents may have resolved it."""
         now = trio.current_time()
-        if now < self._scanned_at + SCAN_S:
-            return
+        if now >= self._scanned_at + SCAN_S:
+            yield from self._update(now)
+        return [key for key in self.reported if self._facade.catalog_metrics.can_judge(key.datacenter)]
+
+    def _update(self, now: float) -> Steps[None]:
+        """Compare the outages with the catalog. A datacenter in doubt neither raises nor resolves any."""
         self._scanned_at = now
         judge = self._facade.catalog_metrics
         selected = {

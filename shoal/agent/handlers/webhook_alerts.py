@@ -212,10 +212,10 @@ class AlertCourier(Courier):
             await self._queued.wait()
 
     async def _deliver_outages(self) -> bool:
-        """Return whether all were sent. One in doubt is not repeated, because other agents may have resolved it."""
-        await run_job(ServiceOutages.scan, self._outages)
+        """Return whether all were sent."""
+        due: list[ServiceKey] = await run_job(ServiceOutages.scan, self._outages)
         reported = self._outages.reported
-        keys = iter([key for key in reported if self._facade.catalog_metrics.can_judge(key.datacenter)])
+        keys = iter(due)
         while batch := list(islice(keys, BATCH_MAX)):
             if not await self._send([Alert.of_service(key, reported[key], self._facade.cluster_id) for key in batch]):
                 return False
