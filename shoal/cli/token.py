@@ -58,9 +58,9 @@ def create(
 
     \b
     Examples:
-      shoal token create --name prometheus --scope node:read
+      shoal token create --name prometheus --scope node:read,service:read
       shoal token create --name ci --scope admin --json | jq -r .token
-      shoal token create --cluster --operator-key operator.key --name prometheus --scope node:read,agent:read
+      shoal token create --cluster --operator-key operator.key --name prometheus --scope node:read,service:read
     """
     wanted = [scope for text in scopes for scope in text.replace(",", " ").split()]  # as `token list` prints them
     if is_cluster != (operator_key is not None):
