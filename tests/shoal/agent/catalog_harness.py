@@ -41,6 +41,7 @@ class CatalogHarness:
             completeness=SimpleNamespace(
                 unreadable_reason="",
                 cut_off_reason="",
+                cut_off_reason_in=lambda _: "",
                 is_partial=False,
                 is_unconfirmed=lambda _: False,
             ),
