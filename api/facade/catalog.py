@@ -20,8 +20,8 @@ from shoal.node.cluster.tags import RESERVED_TAGS
 from shoal.node.node import Node
 from shoal.node.services.address_index import Holder
 from shoal.node.services.listings import NodeFacts
-from shoal.node.services.node_list import datacenter_of
 from shoal.node.services.topic_index import Topic
+from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.check import NODE_MAINTENANCE_ID, Check, serf_health
 from shoal.protocol.catalog.external import ExternalNode

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps
-from shoal.node.services.node_list import datacenter_of
+from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.dns import METRICS_ID
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import MemberId

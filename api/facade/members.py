@@ -8,7 +8,7 @@ from shoal.api.answers.members import ExplanationAnswer
 from shoal.api.facade.explain import explain
 from shoal.node.cluster.tags import RESERVED_TAGS, with_reserved_tags
 from shoal.node.node import Node
-from shoal.node.services.node_list import datacenter_of
+from shoal.node.view.datacenters import datacenter_of
 from shoal.node.view.entry import ListEntry, combine
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status

@@ -13,7 +13,7 @@ from shoal.node.services.external_entries import ExternalEntries
 from shoal.node.services.listings import Listings
 from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, NODES, SERVICES, Topic
 from shoal.node.transport.driver import MembersChanged
-from shoal.node.view.datacenters import datacenter_of as datacenter_of  # noqa: PLC0414
+from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.address import Address
 from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.external import ExternalNode, external_id

@@ -36,10 +36,10 @@ from shoal.node.messaging.direct import SEND_TIMEOUT_S
 from shoal.node.node import Node as BaseNode
 from shoal.node.node import NodeEnded
 from shoal.node.runtime.host import run_in_thread
-from shoal.node.services.node_list import datacenter_of
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.startup import run_node
 from shoal.node.view.completeness import CatalogUnavailable
+from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
