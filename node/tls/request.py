@@ -40,6 +40,8 @@ _DOMAIN: Final = b"shoal certificate request 1\x00"
 
 def is_certifiable(listener: Address) -> bool:
     """Return whether a listener's IP address can identify one host."""
+    if "%" in listener.host:  # a zone is valid on one machine only, and would reach the signer's resolver as free text
+        return False
     address = ip_address(listener.host)
     return not (address.is_unspecified or address.is_link_local or address.is_multicast)
 
