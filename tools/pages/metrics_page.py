@@ -78,7 +78,8 @@ Every agent serves Prometheus's HTTP service discovery at `/v1/cluster/targets`.
 {job}```
 
 With `--acl`, discovery and `/metrics` both need a [token](tokens.md) with the `node:read` scope, and every agent must
-accept it. Targets are IP addresses, so each agent's certificate must include its address. Each agent sets its own
+accept it. [Service alerts](#service-health) also need `service:read`.
+Targets are IP addresses, so each agent's certificate must include its address. Each agent sets its own
 `__scheme__`, which overrides the job's: one without TLS is sent the token in cleartext.
 
 With `--acl`, only an admin token can register a service named `shoal`, or change the instance `shoal-metrics`, its
