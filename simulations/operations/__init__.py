@@ -28,6 +28,7 @@ Reading order: `links` (network faults), `network` and `sockets` (packets), `hos
 Random histories build on that: `history`, `generate`, `episodes` and `named` (what happens), `view` (what users see),
 `oracle`, `answers` and `bounds` (the promises), `truth`, `observer`, `losses` and `ledger` (what the oracle knows),
 `runner`, `deploys`, `virtual_site` and `real_site` (where it runs), and `trial` (campaigns).
+`datacenter_reads` and `datacenters` add the lookups and the promises of a cluster with two datacenters.
 """
 
 from shoal.simulations.operations.cluster import Cluster, simulate, simulated

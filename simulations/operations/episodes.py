@@ -55,6 +55,21 @@ def add_episodes(history: History, rng: Random) -> History:
     return replace(history, steps=tuple(script.steps), catalog_limit=limit)
 
 
+def add_datacenter(history: History, rng: Random) -> History:
+    """Move some machines to a second datacenter, and begin the history with an outage in one of the two."""
+    names = [f"n{number + 1}" for number in range(GENERATED_NODES_MAX)]
+    initial, later = names[: history.nodes], names[history.nodes :]
+    if len(initial) == 1:
+        return replace(history, in_dc2=tuple(later[::2]))
+    size = rng.choice((1, rng.randrange(1, len(initial))))
+    moved = sorted(rng.sample(initial, size))
+    script = _Script(history, rng)
+    script.datacenter_outage(rng.choice((moved, [name for name in initial if name not in moved])))
+    if later and rng.choice((False, True)):
+        moved.append(later[0])
+    return replace(history, in_dc2=tuple(moved), steps=(*script.steps, *history.steps))
+
+
 class _Script:
     """Collects the steps. Between episodes, every machine runs and every link works."""
 
@@ -137,6 +152,20 @@ class _Script:
         self.wait({(3, 6): 1})
         if self._created < GENERATED_NODES_MAX:
             self._add(Operation.START, self._add_machine(Operation.TRY_OLD_KEY))
+
+    def datacenter_outage(self, names: list[str]) -> None:
+        """Fail a service on all machines of a datacenter, and cut them off. The two faults overlap in any order."""
+        rng = self._rng
+        self._add(Operation.REGISTER, *self._sizes)
+        for fault in rng.sample((Operation.FAIL_CHECK, Operation.SPLIT), 2):
+            self._add(fault, *names)
+            self.wait(BEFORE_HEAL if fault is Operation.SPLIT else AFTER_HEAL)
+        if rng.choice((False, False, True)):  # a new process must remember where the missing members are
+            self._add(Operation.RESTART, self._choose())
+            self.wait(BEFORE_HEAL)
+        for repair in rng.sample((Operation.PASS_CHECK, Operation.HEAL), 2):
+            self._add(repair, *names)
+            self.wait(AFTER_HEAL)
 
     # --- steps ----------------------------------------------------------------------------------
 

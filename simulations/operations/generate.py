@@ -5,7 +5,7 @@ from dataclasses import replace
 from random import Random
 
 from shoal.simulations.operations.bounds import PROFILES, REAP, RECOVERY
-from shoal.simulations.operations.episodes import add_episodes
+from shoal.simulations.operations.episodes import add_datacenter, add_episodes
 from shoal.simulations.operations.history import (
     EPISODE_OPERATIONS,
     GENERATED_NODES_MAX,
@@ -19,6 +19,8 @@ from shoal.simulations.shrink import SHORTEST_S, without_parts
 
 RANDOM_WALK_EVERY = 4
 """Every fourth seed takes independent random steps. The others consist of episodes."""
+TWO_DATACENTERS_EVERY = 7
+"""Every seventh seed, of either kind, has two datacenters."""
 SIZES = (1, 2, 2, 2, 3, 3, 3, 3, 4, 4, 4, 5, 5, 6, 7, 8)
 """Small clusters have the most special cases."""
 OPERATION_COUNTS = (4, 12)
@@ -58,7 +60,8 @@ def generate(seed: int) -> History:
     """Return a seed's history."""
     rng = Random(f"history {seed}")
     history = _choose_cluster(rng)
-    return add_episodes(history, rng) if seed % RANDOM_WALK_EVERY else _add_random_walk(history, rng)
+    history = add_episodes(history, rng) if seed % RANDOM_WALK_EVERY else _add_random_walk(history, rng)
+    return history if seed % TWO_DATACENTERS_EVERY else add_datacenter(history, rng)
 
 
 def _add_random_walk(history: History, rng: Random) -> History:
@@ -195,13 +198,15 @@ def plainer_cluster(history: History) -> Iterator[History]:
         if all(f"n{number}" not in step.names for step in history.steps):
             renamed = {f"n{later}": f"n{later - 1}" for later in range(number + 1, NODES_MAX + 1)}
             steps = (replace(one, names=tuple(renamed.get(name, name) for name in one.names)) for one in history.steps)
-            yield replace(history, nodes=history.nodes - 1, steps=tuple(steps))
+            in_dc2 = tuple(renamed.get(name, name) for name in history.in_dc2 if name != f"n{number}")
+            yield replace(history, nodes=history.nodes - 1, steps=tuple(steps), in_dc2=in_dc2)
     plainer = (
         replace(history, is_seeded=False, shares_seeds=False, has_first_seed=False),
         replace(history, is_skewed=False),
         replace(history, host_timeout_s=None),
         replace(history, restart_grace_s=None),
         replace(history, catalog_limit=None),
+        replace(history, in_dc2=()),
     )
     yield from (one for one in plainer if one != history)
 

@@ -11,6 +11,7 @@ The first part gives the profile, the initial number of nodes, and any of these 
     host-timeout=60    `--host-timeout` on all nodes, in seconds.
     restart-grace=30   Likewise.
     catalog-limit=90   The catalog holds this many entries.
+    dc2=n3,n4          These machines, present or future, are in the datacenter dc2. The others are in dc1.
 
 A step acts on all its machines at once. It skips those that it does not apply to, so any part of a history is valid.
 """
@@ -22,6 +23,7 @@ from typing import Any, Self
 
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.operations.bounds import PROFILES, REAP, Timeouts
+from shoal.simulations.operations.machine import DATACENTERS
 
 NODES_MAX = 18
 GENERATED_NODES_MAX = 8
@@ -143,6 +145,12 @@ class History:
     restart_grace_s: int | None = None
     catalog_limit: int | None = None
     has_first_seed: bool = False
+    in_dc2: tuple[str, ...] = ()
+
+    def datacenter_of(self, name: str) -> str:
+        """Return a machine's datacenter."""
+        first, second = DATACENTERS
+        return second if name in self.in_dc2 else first
 
     @property
     def timeouts(self) -> Timeouts:
@@ -171,7 +179,8 @@ class History:
     def __str__(self) -> str:
         switches = [word for word, name in _SWITCHES.items() if getattr(self, name)]
         numbers = [f"{word}={getattr(self, name)}" for word, name in _NUMBERS.items() if getattr(self, name)]
-        head = " ".join((self.profile, str(self.nodes), *switches, *numbers))
+        placement = [f"dc2={','.join(self.in_dc2)}"] if self.in_dc2 else []
+        head = " ".join((self.profile, str(self.nodes), *switches, *numbers, *placement))
         return "; ".join((head, *map(str, self.steps)))
 
     @classmethod
@@ -191,11 +200,16 @@ def _parse_option(text: str) -> tuple[str, Any]:
     """Return a field of `History` and its value."""
     if text in _SWITCHES:
         return _SWITCHES[text], True
-    word, _, number = text.partition("=")
+    word, _, value = text.partition("=")
+    if word == "dc2":
+        names = value.split(",")
+        if not _NAMES.issuperset(names):
+            raise InvalidRequest(f"dc2 takes machines from n1 to n{NODES_MAX}, as in `dc2=n3,n4`")
+        return "in_dc2", tuple(dict.fromkeys(names))
     if word not in _NUMBERS:
-        raise InvalidRequest(f"unknown option {text!r}: use one of {', '.join((*_SWITCHES, *_NUMBERS))}")
+        raise InvalidRequest(f"unknown option {text!r}: use one of {', '.join((*_SWITCHES, *_NUMBERS))}, dc2")
     most = CATALOG_LIMIT_MAX if word == "catalog-limit" else TIMEOUT_MAX_S
-    return _NUMBERS[word], _parse_number(word, number, most)
+    return _NUMBERS[word], _parse_number(word, value, most)
 
 
 def _parse_number(word: str, text: str, most: int) -> int:

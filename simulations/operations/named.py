@@ -23,6 +23,15 @@ _TEXTS = {
     "restart-within-host-timeout": "lan 3 host-timeout=60; split n3; wait 15; restart n2; wait 15; heal",
     "crash-behind-sidecar": "lan 3 host-timeout=30 restart-grace=30; sidecar n3; crash n3; wait 25; start n3",
     "two-of-eight-cut-off": "lan 8; split n1 n2",
+    "failover-and-back": (
+        "lan 3 dc2=n3; register n1 n2 n3; fail-check n1; wait 2; fail-check n2; wait 25; pass-check n2"
+    ),
+    "one-host-site-cut-off": (
+        "lan 3 dc2=n3; register n1 n3; split n3; wait 15; fail-check n3; wait 90; heal; wait 25; pass-check n3"
+    ),
+    "restart-in-cut-off-site": (
+        "lan 5 dc2=n4,n5; register n1 n4; fail-check n4; wait 2; split n4 n5; wait 15; restart n5; wait 22; heal"
+    ),
     "deploys-behind-faults": (
         "lan 3; deploy 1 n1 n2; wait 1; drop 10; deploy-large 1 n1 n2; wait 2; deploy-large 2 n1 n2; wait 2; heal; "
         "split n3; deploy-large 2 n1; wait 3; heal; deploy 1 n1; wait 3; "

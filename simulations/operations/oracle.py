@@ -29,11 +29,12 @@ from typing import Any
 
 from shoal.simulations.operations import bounds
 from shoal.simulations.operations.answers import Answers, Breaches, show
+from shoal.simulations.operations.datacenters import Datacenters
 from shoal.simulations.operations.ledger import Ledger
 from shoal.simulations.operations.machine import CHANGING_SERVICE, DEPLOYED_SERVICE, SHARED_SERVICE
 from shoal.simulations.operations.observer import Observer
 from shoal.simulations.operations.truth import Member
-from shoal.simulations.operations.view import LIVE, Answer, View
+from shoal.simulations.operations.view import LIVE, Answer, View, show_lookup
 from shoal.simulations.result import Violation
 
 FAILURES_OF_FLAPPING = 2
@@ -55,6 +56,7 @@ class Oracle:
         self._ledger = ledger
         self._truth = ledger.truth
         self._is_skewed = is_skewed
+        self._datacenters = Datacenters(ledger, self.counts)
 
     def report(self, member: Member, breaches: Iterable[tuple[str, str]]) -> None:
         """Record violations at a node."""
@@ -80,6 +82,7 @@ class Oracle:
             self._watchers_are_current,
             self._deploys_reach_everyone,
             self._node_that_left_doubts,
+            self._datacenters.check,
         )
         for member, view in views.items():
             node = self._ledger.nodes[member]
@@ -206,12 +209,12 @@ class Oracle:
         state = "isolated" if view.is_isolated else "partial" if view.is_partial else "complete"
         for service, found in view.lookups.items():
             if len(set(found.values())) > 1:
-                results = "; ".join(f"{by} has {_show(one)}" for by, one in found.items())
+                results = "; ".join(f"{by} has {show_lookup(one)}" for by, one in found.items())
                 yield "one-story/lookups", f"{service}: {results}"
             elif found["DNS"] == (frozenset() if view.is_partial else None):
-                yield "one-story/completeness", f"{service} has {_show(found['DNS'])}, although the view is {state}"
+                yield "one-story/completeness", f"{service} has {show_lookup(found['DNS'])}, but the view is {state}"
             elif strays := (found["DNS"] or frozenset()) - live_hosts:
-                yield "one-story/instances", f"{service} has {_show(strays)}, where no member is listed as live"
+                yield "one-story/instances", f"{service} has {show_lookup(strays)}, where no member is listed as live"
         if len(set(map(tuple, view.live_hosts.values()))) > 1 or view.ring_size != len(view.live):
             yield "one-story/members", f"the live members are {view.live_hosts}, and {view.ring_size} own keys"
         native = sorted(f"{listed.host}={listed.status}" for listed in view.members.values())
@@ -333,7 +336,8 @@ class Oracle:
             if self._after(self._truth.now, bounds.EARLY) < member.announced_until:
                 self.counts["views of an announced restart"] += 1
                 if node.status_of(member) != "alive" or view.denying(member.service):
-                    state = f"{member.name} is {node.status_of(member)} at {_show(view.lookups[member.service]['DNS'])}"
+                    found = show_lookup(view.lookups[member.service]["DNS"])
+                    state = f"{member.name} is {node.status_of(member)} at {found}"
                     yield (
                         "restart/dropped",
                         f"{state}, although it is not due back until {member.announced_until:.1f} s",
@@ -392,6 +396,7 @@ class Oracle:
         """Check a status report. The node's view must have been the same before and after it."""
         self.counts["healthy reports" if status["verdict"] == "healthy" else "unhealthy reports"] += 1
         self.report(member, self._status_is_true(self._ledger.nodes[member], status, asked_at))
+        self.report(member, self._datacenters.check_status(self._ledger.nodes[member], status, asked_at))
 
     def _status_is_true(self, node: Observer, status: Any, asked_at: float) -> Breaches:
         assert node.view is not None
@@ -456,7 +461,7 @@ def _find_stale(view: View, member: Member) -> str:
     for service, is_passing in expected.items():
         found = view.lookups[service]["DNS"]
         if (member.host in (found or ())) != is_passing:
-            return f"{service} has {_show(found)}, and should {'include' if is_passing else 'lack'} {member.host}"
+            return f"{service} has {show_lookup(found)}, and should {'include' if is_passing else 'lack'} {member.host}"
     return ""
 
 
@@ -484,7 +489,3 @@ def _join(names: Iterable[str]) -> str:
 
 def _names(members: Iterable[Member]) -> str:
     return _join(member.name for member in members)
-
-
-def _show(found: Iterable[str] | None) -> str:
-    return "an error" if found is None else ", ".join(sorted(found)) or "no instance"

@@ -40,8 +40,9 @@ READS_MAX = 20
 def run_on_agents(history: History, directory: Path) -> Runner:
     """Run a history in real time, and return the finished run. Raises `ValueError` if it needs the simulation."""
     simulated = (Operation.SIDECAR, *EPISODE_OPERATIONS)
-    if history.is_skewed or history.catalog_limit or any(step.operation in simulated for step in history.steps):
-        raise ValueError(f"these exist only in the simulation: skewed, catalog-limit, {', '.join(simulated)}")
+    has_simulated_option = history.is_skewed or history.catalog_limit or history.in_dc2
+    if has_simulated_option or any(step.operation in simulated for step in history.steps):
+        raise ValueError(f"these exist only in the simulation: skewed, catalog-limit, dc2, {', '.join(simulated)}")
 
     async def main(site: RealSite) -> Runner:
         runner = Runner(history, site)

@@ -309,7 +309,7 @@ class Runner:
             return None
         name = f"n{count + 1}"
         machine = self._machines.get(name) or self._create()
-        self._ledger.add(member := Member(name, machine.address))
+        self._ledger.add(member := Member(name, machine.address, self._history.datacenter_of(name)))
         return member
 
     def _seeds_of(self, member: Member) -> Sequence[Seed]:
@@ -366,7 +366,7 @@ class Runner:
 
     async def _wipe(self, member: Member) -> None:
         self._machines[member.name].wipe()
-        self._ledger.add(Member(member.name, member.host, has_sidecar=member.has_sidecar))
+        self._ledger.add(Member(member.name, member.host, member.datacenter, has_sidecar=member.has_sidecar))
 
     async def _renumber(self, member: Member) -> None:
         self._machines[member.name].renumber()

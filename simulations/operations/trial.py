@@ -42,7 +42,7 @@ class HistoryTrial(Trial):
         history, began = self.history, time.perf_counter()
 
         async def script(cluster: Cluster) -> Runner:
-            runner = Runner(history, VirtualSite(cluster, is_skewed=history.is_skewed))
+            runner = Runner(history, VirtualSite(cluster, history))
             await runner.run(self.until_rule)
             return runner
 

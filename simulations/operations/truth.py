@@ -27,6 +27,7 @@ class Member:
 
     name: str
     host: str
+    datacenter: str
     id: str = ""
     state: State = State.OFF
     has_sidecar: bool = False

@@ -1,6 +1,6 @@
 """What one node tells its users at one moment. Simulated nodes and real agents are read by the same code."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any, NamedTuple, Protocol
@@ -46,6 +46,19 @@ class Answer(NamedTuple):
         return self.instances.get(id, frozenset())
 
 
+class DatacenterLookups(NamedTuple):
+    """One service in a cluster with two datacenters. Lookups are keyed by front end."""
+
+    local: dict[str, Lookup]
+    """For a request that names no datacenter."""
+    named: dict[str, dict[str, Lookup]]
+    """By the datacenter that the request names."""
+    failover: dict[str, Lookup]
+    """For `NAME.query.consul` and /v1/query/NAME/execute."""
+    source: tuple[str, int]
+    """`Datacenter` and `Failovers` in the response of that route."""
+
+
 @dataclass(frozen=True, slots=True)
 class View:
     """The responses of all front ends. Members are keyed by ID."""
@@ -57,7 +70,7 @@ class View:
     missing: Mapping[str, str]
     is_ready: bool
     lookups: dict[str, dict[str, Lookup]]
-    """By service, and then by front end."""
+    """By service, and then by front end. They cover all datacenters."""
     live_hosts: dict[str, list[str]]
     """The sorted addresses of the live members, by front end."""
     doubts: dict[str, bool]
@@ -69,6 +82,8 @@ class View:
     """By watched service. An error counts as a partial answer without instances."""
     deployed: Mapping[str, frozenset[Instance] | None] = field(default_factory=dict)
     """The passing instances of `DEPLOYED_SERVICE`, by front end."""
+    by_datacenter: Mapping[str, DatacenterLookups] = field(default_factory=dict)
+    """By service, if the cluster has two datacenters."""
 
     @property
     def live(self) -> set[str]:
@@ -137,14 +152,14 @@ async def read_view(reader: Reader, lookups: dict[str, dict[str, Lookup]]) -> Vi
 
 async def look_up(reader: Reader, service: str) -> dict[str, Lookup]:
     """Ask DNS and every HTTP dialect for a service."""
-    rcode, records = await reader.dig(f"{service}.service.consul")
-    native = _body(await reader.http(f"/v1/cluster/services/{service}?passing"))
-    consul = _body(await reader.consul(f"/v1/health/service/{service}?passing"))
-    nomad = _body(await reader.http(f"/v1/service/{service}"))
+    resolved = await ask_dns(reader, f"{service}.service.consul")
+    native = body_of(await reader.http(f"/v1/cluster/services/{service}?passing"))
+    consul = body_of(await reader.consul(f"/v1/health/service/{service}?passing"))
+    nomad = body_of(await reader.http(f"/v1/service/{service}"))
     found = {
-        "DNS": None if rcode == "SERVFAIL" else frozenset(records),
+        "DNS": resolved,
         "native": None if native is None else frozenset(one["address"] for one in native["instances"]),
-        "Consul": None if consul is None else frozenset(one["Node"]["Address"] for one in consul),
+        "Consul": addresses_of(consul),
         "Nomad": None if nomad is None else frozenset(one["Address"] for one in nomad),
     }
     if service == CHANGING_SERVICE:  # Nomad's dialect also lists the instances whose checks fail
@@ -154,9 +169,30 @@ async def look_up(reader: Reader, service: str) -> dict[str, Lookup]:
 
 async def list_deployed(reader: Reader) -> frozenset[Instance] | None:
     """Ask Consul's dialect for the passing instances of `DEPLOYED_SERVICE`."""
-    found = _body(await reader.consul(f"/v1/health/service/{DEPLOYED_SERVICE}?passing"))
+    return instances_of(body_of(await reader.consul(f"/v1/health/service/{DEPLOYED_SERVICE}?passing")))
+
+
+async def ask_dns(reader: Reader, name: str) -> Lookup:
+    """Resolve a name."""
+    rcode, records = await reader.dig(name)
+    return None if rcode == "SERVFAIL" else frozenset(records)
+
+
+def show_lookup(found: Iterable[str] | None) -> str:
+    """Describe the result of a lookup."""
+    return "an error" if found is None else ", ".join(sorted(found)) or "no instance"
+
+
+def addresses_of(found: Any) -> Lookup:
+    """Return the addresses in Consul's health entries, or None for an error."""
+    return None if found is None else frozenset(one["Node"]["Address"] for one in found)
+
+
+def instances_of(found: Any) -> frozenset[Instance] | None:
+    """Return the instances in Consul's health entries, or None for an error."""
     return None if found is None else frozenset(Instance(one["Service"]["ID"], one["Service"]["Port"]) for one in found)
 
 
-def _body(reply: HttpReply) -> Any:
+def body_of(reply: HttpReply) -> Any:
+    """Decode a response, or return None for a server error."""
     return None if reply.status >= HTTPStatus.INTERNAL_SERVER_ERROR else reply.json()

@@ -17,11 +17,19 @@ from shoal.embedding.trio_node import Node
 from shoal.node.runtime.host import running_on
 from shoal.protocol.ulid import format_ulid
 from shoal.simulations.operations.cluster import Cluster
+from shoal.simulations.operations.datacenter_reads import (
+    dns_names,
+    list_deployed_anywhere,
+    look_up_by_datacenter,
+    merge_datacenters,
+)
 from shoal.simulations.operations.front_ends import DnsReply, HttpReply
+from shoal.simulations.operations.history import History
 from shoal.simulations.operations.machine import DEPLOYED_SERVICE, WATCHED_SERVICES, Machine
 from shoal.simulations.operations.view import (
     WOULD_WAIT,
     Answer,
+    DatacenterLookups,
     Instance,
     Listed,
     Lookup,
@@ -45,16 +53,17 @@ CLOCK_OFFSETS_S = (0, 90, -90, 3_600, -3_600, 7, -7, 86_400)
 class VirtualSite:
     """A `Site` whose views are exact snapshots."""
 
-    def __init__(self, cluster: Cluster, *, is_skewed: bool = False) -> None:
+    def __init__(self, cluster: Cluster, history: History) -> None:
         self.links = cluster.links
-        self._is_skewed = is_skewed
+        self._history = history
         self._cluster = cluster
         self._readers: dict[str, _Reader] = {}
         self._key_files: list[Path] = [cluster.key_file]
 
     def create(self) -> Machine:
         machine = self._cluster.create(key_file=self._key_files[-1])
-        if self._is_skewed:
+        machine.settings["datacenter"] = self._history.datacenter_of(machine.name)
+        if self._history.is_skewed:
             machine.clock_offset_s = CLOCK_OFFSETS_S[(len(self._cluster.machines) - 1) % len(CLOCK_OFFSETS_S)]
         return machine
 
@@ -89,7 +98,7 @@ class VirtualSite:
         for machine in self._cluster.running:
             if (name := machine.name) in names:
                 if is_thorough or name not in self._readers or self._readers[name].node is not machine.node:
-                    self._readers[name] = _Reader(machine)
+                    self._readers[name] = _Reader(machine, has_datacenters=bool(self._history.in_dc2))
                 views[name] = await self._readers[name].read(services)
         return views
 
@@ -102,9 +111,11 @@ class _Reader:
     responses have changed too. A thorough sample asks everything.
     """
 
-    def __init__(self, machine: Machine) -> None:
+    def __init__(self, machine: Machine, *, has_datacenters: bool) -> None:
         self.node = machine.node
         self._machine = machine
+        self._has_datacenters = has_datacenters
+        self._by_datacenter: dict[str, DatacenterLookups] = {}
         self._sample: tuple[object, View] | None = None
         self._view: tuple[object, View] | None = None
         self._deployed: dict[str, frozenset[Instance] | None] = {}
@@ -118,6 +129,7 @@ class _Reader:
         key = (members, flags, readiness, services, self.node.facade.catalog.newest)
         if self._sample is None or self._sample[0] != key:
             view = await self._read_view(services, members, (flags, readiness))
+            view = replace(view, by_datacenter=dict(self._by_datacenter))
             self._sample = (key, await self._add_instances(view))
         return self._sample[1]
 
@@ -145,16 +157,22 @@ class _Reader:
         answers = {service: _answer(node, service, instances or ()) for service, instances in found.items()}
         deployed = None if (listed := found[DEPLOYED_SERVICE]) is None else frozenset(map(_version, listed))
         if not self._deployed or self._deployed["embedding"] != deployed:
-            self._deployed = {"embedding": deployed, "Consul": await list_deployed(self)}
+            ask_consul = list_deployed_anywhere if self._has_datacenters else list_deployed
+            self._deployed = {"embedding": deployed, "Consul": await ask_consul(self)}
         return replace(view, answers=answers, deployed=self._deployed)
 
     async def _look_up(self, service: str) -> dict[str, Lookup]:
+        names = [f"{service}.service.consul", *(dns_names(service) if self._has_datacenters else ())]
         # The header has the response code and the number of records, and is much cheaper to compare than they are.
-        header = (await self._machine.resolve(f"{service}.service.consul"))[:DNS_HEADER_SIZE]
+        headers = [(await self._machine.resolve(name))[:DNS_HEADER_SIZE] for name in names]
         instances = await self._instances(service)
         embedded = None if instances is None else frozenset(one.host for one in instances)
-        if service not in self._lookups or self._lookups[service][0] != (header, embedded):
-            self._lookups[service] = ((header, embedded), await look_up(self, service) | {"embedding": embedded})
+        if service not in self._lookups or self._lookups[service][0] != (headers, embedded):
+            found = await look_up(self, service) | {"embedding": embedded}
+            if self._has_datacenters:
+                self._by_datacenter[service] = await look_up_by_datacenter(self, service, found)
+                found |= merge_datacenters(self._by_datacenter[service])
+            self._lookups[service] = ((headers, embedded), found)
         return self._lookups[service][1]
 
     async def http(self, target: str) -> HttpReply:

@@ -8,7 +8,7 @@ from shoal.simulations.operations.history import EPISODE_OPERATIONS, History, Op
 from shoal.simulations.operations.named import NAMED
 from shoal.simulations.operations.trial import HistoryTrial
 
-CI_SEEDS = (1, 2, 3, 4, 5, 13, 19)
+CI_SEEDS = (1, 2, 3, 4, 5, 7, 13, 19)
 SMOKE = ("half-failed-then-restart", "join-after-death", "first-of-shared-seeds", "workers-vanish")
 
 
@@ -38,6 +38,7 @@ def test_random_histories_in_ci_have_network_faults_and_deregistrations():
     histories = [generate(seed) for seed in CI_SEEDS]
     assert {step.operation for one in histories for step in one.steps} >= {Operation.SPLIT, *EPISODE_OPERATIONS}
     assert any(history.catalog_limit for history in histories)
+    assert any(history.in_dc2 for history in histories)
 
 
 @pytest.mark.slow

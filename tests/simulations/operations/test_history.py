@@ -4,7 +4,7 @@ import pytest
 
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.operations.bounds import PROFILES
-from shoal.simulations.operations.generate import LONG_UPTIME_S, NIGHT_S, SHRINK_PASSES, generate
+from shoal.simulations.operations.generate import LONG_UPTIME_S, NIGHT_S, SHRINK_PASSES, generate, plainer_cluster
 from shoal.simulations.operations.history import History, Operation
 
 HISTORIES = [generate(seed) for seed in range(1, 101)]
@@ -19,7 +19,16 @@ def test_a_hundred_seeds_cover_every_operation_size_and_profile():
 
 @pytest.mark.parametrize(
     "option",
-    ["is_seeded", "shares_seeds", "is_skewed", "host_timeout_s", "restart_grace_s", "has_first_seed", "catalog_limit"],
+    [
+        "is_seeded",
+        "shares_seeds",
+        "is_skewed",
+        "host_timeout_s",
+        "restart_grace_s",
+        "has_first_seed",
+        "catalog_limit",
+        "in_dc2",
+    ],
 )
 def test_a_hundred_seeds_cover_every_option(option):
     assert {bool(getattr(history, option)) for history in HISTORIES} == {False, True}
@@ -33,6 +42,11 @@ def test_written_history_may_have_up_to_eighteen_nodes():
     assert str(History.parse("lan 18; stop n10 n18")) == "lan 18; stop n10 n18"
     with pytest.raises(InvalidRequest):
         History.parse("lan 19")
+
+
+def test_machine_keeps_its_datacenter_when_the_shrinker_renumbers_it():
+    smaller = map(str, plainer_cluster(History.parse("lan 3 dc2=n2,n3; split n3")))
+    assert list(smaller) == ["lan 2 dc2=n2; split n2", "lan 2 dc2=n1,n2; split n2", "lan 3; split n3"]
 
 
 def test_options_become_settings():
@@ -51,6 +65,9 @@ def test_options_become_settings():
         "seeded shared-seeds",
         "seeded first-seed",
         "catalog-limit=0",
+        "dc2",
+        "dc2=n1,",
+        "dc2=n19",
     ],
 )
 def test_malformed_option_is_rejected(options):

@@ -36,7 +36,9 @@ def broken_rules(text, until_rule=""):
     return {violation.checker for violation in result.violations}
 
 
-@pytest.mark.parametrize("module", ["oracle", "answers", "bounds", "truth", "observer", "losses", "ledger"])
+@pytest.mark.parametrize(
+    "module", ["oracle", "answers", "bounds", "truth", "observer", "losses", "ledger", "datacenters"]
+)
 def test_oracle_imports_nothing_from_the_product(module):
     tree = ast.parse(Path(oracle.__file__).with_stem(module).read_text())
     imported = {node.module for node in ast.walk(tree) if isinstance(node, ast.ImportFrom)}

@@ -1,0 +1,130 @@
+"""The promises about two datacenters. Like `oracle`, this module takes no rule from the product.
+
+    datacenter   A lookup lists one datacenter, by default the node's own. A node doubts the datacenters in which it
+                 misses members, and answers for its own otherwise. A service that is down in one is critical.
+    failover     A query gives the passing local instances, or else those of the other datacenter.
+
+`oracle` bounds how soon the instances of both datacenters together are right. These rules hold in every view, so
+failing over and returning home have the same deadlines.
+"""
+
+from collections import Counter
+from math import inf
+from typing import Any
+
+from shoal.simulations.operations import bounds
+from shoal.simulations.operations.answers import Breaches
+from shoal.simulations.operations.ledger import Ledger
+from shoal.simulations.operations.machine import CHANGING_SERVICE
+from shoal.simulations.operations.observer import Observer
+from shoal.simulations.operations.truth import Member
+from shoal.simulations.operations.view import DatacenterLookups, View, show_lookup
+
+
+class Datacenters:
+    """Checks views and status reports. `counts` records how often the conditional rules applied."""
+
+    def __init__(self, ledger: Ledger, counts: Counter[str]) -> None:
+        self._ledger = ledger
+        self._truth = ledger.truth
+        self._counts = counts
+
+    def check(self, node: Observer, view: View) -> Breaches:
+        """Check a view, if the cluster has two datacenters."""
+        if not view.by_datacenter:
+            return
+        for service, found in view.by_datacenter.items():
+            yield from self._lookups_list_one_datacenter(node, view, service)
+            yield from self._queries_fail_over(node.member.datacenter, service, found)
+        yield from self._missing_members_are_not_denied(node, view)
+        yield from self._own_datacenter_is_trusted(node, view)
+
+    def _lookups_list_one_datacenter(self, node: Observer, view: View, service: str) -> Breaches:
+        found, home = view.by_datacenter[service], node.member.datacenter
+        listed = [member for member in self._truth.members if member.id in view.members]
+        for datacenter, results in (*found.named.items(), (home, found.local)):
+            hosts = {view.members[member.id].host for member in listed if member.datacenter == datacenter}
+            by_name = found.named[datacenter]["DNS"]
+            for front_end, result in results.items():
+                state = f"{front_end} has {show_lookup(result)} for {service} in {datacenter}"
+                if result and not result <= hosts:
+                    yield "datacenter/foreign", f"{state}, whose members are at {show_lookup(hosts)}"
+                elif result != by_name:
+                    yield "one-story/datacenter", f"{state}, but its full DNS name has {show_lookup(by_name)}"
+
+    def _queries_fail_over(self, home: str, service: str, found: DatacenterLookups) -> Breaches:
+        [other] = found.named.keys() - {home}
+        local, remote = found.named[home]["DNS"], found.named[other]["DNS"]
+        if local:
+            rule, expected, source = "failover/home", local, (home, 0)
+        elif remote:
+            rule, expected, source = "failover/away", remote, (other, 1)
+            self._counts[f"failovers of {CHANGING_SERVICE}"] += service == CHANGING_SERVICE
+        elif local is None or remote is None:
+            rule, expected, source = "failover/denied", None, None
+        else:
+            rule, expected, source = "failover/nowhere", frozenset(), None
+        state = f"{home} has {show_lookup(local)} and {other} has {show_lookup(remote)}"
+        for front_end, result in found.failover.items():
+            if result != expected:
+                yield rule, f"the {front_end} query for {service} has {show_lookup(result)}, although {state}"
+        if source is not None and found.source != source:
+            yield "failover/source", f"Datacenter and Failovers are {found.source} for {service}, although {state}"
+
+    def _missing_members_are_not_denied(self, node: Observer, view: View) -> Breaches:
+        """An error in the other datacenter would hide such a denial from the promises about the whole cluster."""
+        for member, reason in self._find_undeniable(node, view).items():
+            if frozenset() in view.by_datacenter[member.service].named[member.datacenter].values():
+                yield "datacenter/denied", f"{member.service} is denied in {member.datacenter}, although {reason}"
+
+    def _find_undeniable(self, node: Observer, view: View) -> dict[Member, str]:
+        truth = self._truth
+        doubt = self._ledger.losses[node.member].required
+        is_rejoining = truth.now < node.member.started_at + truth.seconds(bounds.DOUBT - bounds.EARLY)
+        reasons = {}
+        for member in truth.current.values():
+            may_be_gone = member not in node.run.live_since and member in node.may_fail | node.may_see_left
+            if doubt is not None and member in doubt.lost:
+                reasons[member] = f"{member.name} is part of a large loss at {doubt.at:.1f} s"
+            elif node.known.get(member, inf) <= truth.now and not may_be_gone:
+                reasons[member] = f"the node knows {member.name}, and has no verdict on it"
+            elif is_rejoining and member in node.left_behind and member.has_process:
+                reasons[member] = "the node has not rejoined"
+            elif member.id in view.missing:
+                reasons[member] = f"the node says that {member.name} is missing"
+        return reasons
+
+    def _own_datacenter_is_trusted(self, node: Observer, view: View) -> Breaches:
+        if not self._misses_only_remote_members(node, view):
+            return
+        self._counts["views that miss only the other datacenter"] += 1
+        for service, found in view.by_datacenter.items():
+            if None in found.local.values():
+                missing = ", ".join(sorted(view.missing.values()))
+                state = f"{service} has an error in {node.member.datacenter}"
+                yield "datacenter/doubted", f"{state}, although the node misses only {missing}"
+
+    def _misses_only_remote_members(self, node: Observer, view: View) -> bool:
+        remote = {member.id for member in node.others if member.datacenter != node.member.datacenter}
+        # A node that is still starting or joining, or whose catalog is full, cannot tell what it lacks.
+        has_joined = node.has_had_peer and view.serves(node.member.service)
+        may_be_full = self._truth.now <= node.run.full_at + self._truth.seconds(bounds.RECOVERY)
+        return has_joined and not may_be_full and bool(view.missing) and view.missing.keys() <= remote
+
+    def check_status(self, node: Observer, status: Any, asked_at: float) -> Breaches:
+        """Check that a service is critical if its checks fail in all of one datacenter."""
+        assert node.view is not None
+        if (found := node.view.by_datacenter.get(CHANGING_SERVICE)) is None:
+            return
+        settled_at = asked_at - self._truth.seconds(bounds.RECOVERY)
+        in_touch = {node.member} | {
+            one for one in node.run.up_to_date if node.run.live_since.get(one, inf) < settled_at
+        }
+        failing = {one.datacenter for one in in_touch if one.check == "critical" and one.changed_at < settled_at}
+        critical = {name for one in status["findings"] if one["severity"] == "critical" for name in one["services"]}
+        for datacenter in sorted(failing):
+            if found.named[datacenter]["DNS"] != frozenset():
+                continue
+            self._counts["reports of an outage in a datacenter"] += 1
+            if status["verdict"] != "critical" or CHANGING_SERVICE not in critical:
+                yield "datacenter/status", f"{CHANGING_SERVICE} is down in {datacenter}, but is not critical in status"
