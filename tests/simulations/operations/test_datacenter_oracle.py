@@ -1,0 +1,70 @@
+"""The oracle catches defects that show only with two datacenters."""
+
+import pytest
+
+from shoal.api.dns.names import ServiceName
+from shoal.api.facade.failover import Failover
+from shoal.api.facade.status import services
+from shoal.node.view.datacenters import PeerDatacenters
+from shoal.simulations.operations.history import History
+from shoal.simulations.operations.trial import HistoryTrial
+
+OUTAGE = "lan 2 dc2=n2; register n1 n2; wait 2; fail-check n1; wait 22; pass-check n1; wait 2"
+
+
+def dns_lists_every_datacenter(patch):
+    patch(ServiceName, "covers", lambda *_: True)
+
+
+def queries_never_fail_over(patch):
+    patch(Failover, "_alternatives", lambda *_: ())
+
+
+def queries_never_return_home(patch):
+    select, moved_to = Failover.select, {}
+
+    def select_and_stay(self, candidates, origin=""):
+        candidates = list(candidates)
+        key = (self, frozenset(one.service.value.name for one in candidates))
+        selection = yield from select(self, candidates, moved_to.get(key, origin))
+        if selection.instances:
+            moved_to[key] = selection.datacenter
+        return selection
+
+    patch(Failover, "select", select_and_stay)
+
+
+def queries_never_doubt(patch):
+    patch(Failover, "cut_off_reason", lambda *_: "")
+
+
+def every_datacenter_is_doubted(patch):
+    patch(PeerDatacenters, "trusted", lambda *_: frozenset())
+
+
+def first_datacenter_is_never_doubted(patch):
+    patch(PeerDatacenters, "trusted", lambda *_: frozenset({"dc1"}))
+
+
+def status_adds_up_the_datacenters(patch):
+    make_key = services.ServiceKey
+    patch(services, "ServiceKey", lambda service, _datacenter: make_key(service, "dc1"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("plant", "history", "rule"),
+    [
+        (dns_lists_every_datacenter, OUTAGE, "datacenter/foreign"),
+        (queries_never_fail_over, OUTAGE, "failover/away"),
+        (queries_never_return_home, OUTAGE, "failover/home"),
+        (queries_never_doubt, "lan 3 dc2=n3; lose n1 n2; wait 15", "failover/denied"),
+        (every_datacenter_is_doubted, "lan 3 dc2=n3; lose n1 n2; wait 15", "datacenter/doubted"),
+        (first_datacenter_is_never_doubted, "lan 3 dc2=n3; lose n2 n3; wait 15", "datacenter/denied"),
+        (status_adds_up_the_datacenters, OUTAGE, "datacenter/status"),
+    ],
+)
+def test_planted_defect_is_caught(monkeypatch, plant, history, rule):
+    plant(monkeypatch.setattr)
+    result = HistoryTrial.of(1, History.parse(history), until_rule=rule).run()
+    assert rule in {violation.checker for violation in result.violations}
