@@ -144,18 +144,20 @@ class ClusterStatus:
         """Diagnose the members and services, unless a fault at this node makes them all seem to be down."""
         own = responses.own
         was_rejected = own.has(Kind.NOT_JOINED) and bool(self._node.streams.refusals.latest)
+        service_faults = yield from gather(services.findings())
+        # A cut-off node still runs its own checks, and may be all that its datacenter has.
+        local_faults = [finding for finding in service_faults if own_name in finding.members]
         if own.has(Kind.ISOLATED) or was_rejected:
-            return []  # this node's own report is a finding already
+            return local_faults  # this node's own report is a finding already
         if self._may_be_cut_off(responses):
             summary = f"{own_name} may be cut off from the cluster: no other member responded."
-            return [Finding(Kind.ISOLATED, summary, (own_name,), is_critical=True)]
+            return [Finding(Kind.ISOLATED, summary, (own_name,), is_critical=True), *local_faults]
 
         # Responses go to this node's advertised address. If that is wrong, silence says nothing about the others.
         has_bad_address = own.has(Kind.ADDRESS_CONFLICT) or own.has(Kind.ADDRESS_UNREACHABLE)
         unexplained = set() if has_bad_address else responses.silent
         findings = list(diagnose_members(members, responses.reports, unexplained, self._outages))
-        findings += yield from gather(services.findings())
-        return findings
+        return findings + service_faults
 
     def _may_be_cut_off(self, responses: _Responses) -> bool:
         """Return whether the survey's silence points at this node, which has not noticed any fault itself."""
