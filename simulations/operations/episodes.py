@@ -65,7 +65,8 @@ def add_datacenter(history: History, rng: Random) -> History:
     moved = sorted(rng.sample(initial, size))
     script = _Script(history, rng)
     script.datacenter_outage(rng.choice((moved, [name for name in initial if name not in moved])))
-    if later and rng.choice((False, True)):
+    grows = bool(later) and rng.choice((False, True))
+    if grows:
         moved.append(later[0])
     return replace(history, in_dc2=tuple(moved), steps=(*script.steps, *history.steps))
 
