@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import trio
 
-from shoal.agent.handlers.event import HandlerEvent, all_tags
+from shoal.agent.handlers.event import HandlerEvent
 from shoal.agent.handlers.script import ScriptSink
 from shoal.agent.handlers.script_backlog import pop_backlog, save_backlog
 from shoal.agent.handlers.script_order import RunOrder
@@ -246,11 +246,11 @@ class Dispatcher:
         count = spec.selector.count(event.kind, *event.names)
         if count and spec.tags:
             if event.members:
-                event = replace(event, members=tuple(one for one in event.members if spec.accepts_tags(all_tags(one))))
+                event = replace(event, members=tuple(one for one in event.members if spec.accepts_tags(one.all_tags)))
                 count *= bool(event.members)
             else:
                 sender = self._facade.members.get(MemberId(parse_ulid(event.sender_id)))
-                count *= spec.accepts_tags({} if sender is None else all_tags(sender))
+                count *= spec.accepts_tags({} if sender is None else sender.all_tags)
         for _ in range(count if spec.script else min(count, 1)):
             handler.sink.offer(event)
         return count > 0

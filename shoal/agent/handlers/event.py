@@ -59,8 +59,3 @@ class Trial:
     summary: str
     """For example "exit code 0" or "HTTP 503"."""
     output: bytes = b""
-
-
-def all_tags(member: MemberView) -> Mapping[str, str]:
-    """Return the tags that a handler's filter is compared with, which include `region` and `dc`."""
-    return {**member.tags, "region": member.region, "dc": member.datacenter}

@@ -17,7 +17,7 @@ from itertools import islice
 import msgspec
 import trio
 
-from shoal.agent.handlers.event import HandlerEvent, Origin, all_tags
+from shoal.agent.handlers.event import HandlerEvent, Origin
 from shoal.agent.handlers.service_alerts import Outage, ServiceOutages
 from shoal.agent.handlers.webhook_courier import Courier
 from shoal.api.facade import Facade
@@ -145,7 +145,7 @@ class AlertCourier(Courier):
             self._resolve(member.id)
         elif (
             member.status is Status.FAILED
-            and self._spec.accepts_tags(all_tags(member))
+            and self._spec.accepts_tags(member.all_tags)
             and not self._firing(member.id)
             and not self._facade.catalog.is_unconfirmed(member.id)
         ):
