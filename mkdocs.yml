@@ -97,8 +97,8 @@ nav:
   - Develop:
       - Embedding a node: embedding.md
       - Testing your program: testing.md
+      - Simulate your cluster: simulations.md
       - HTTP API: http.md
-      - Simulator: simulations.md
   - Reference:
       - Settings: settings.md
       - Commands: commands.md

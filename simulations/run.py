@@ -52,7 +52,8 @@ def convergence_bound_s(settings: Settings, nodes: int) -> float:
     """
     interval_s = settings.probe_interval_s
     suspicion_s = suspicion_shortest_s(settings.suspicion_alpha, nodes, interval_s) * settings.suspicion_beta
-    detection_s = (2 * nodes - 1) * interval_s + suspicion_s
+    configured_s = max(settings.host_timeout_s or 0.0, settings.restart_grace_s or 0.0)
+    detection_s = (2 * nodes - 1) * interval_s + max(suspicion_s, configured_s)
     retry_s = RETRY_LONGEST_INTERVALS * interval_s
     sync_s = 1.5 * sync_period_s(settings.sync_interval_s, nodes)
     gossip_s = (ceil(log2(max(2, nodes))) + 1) * settings.gossip_interval_s

@@ -6,6 +6,7 @@ from random import Random
 from typing import Literal
 
 from shoal.protocol.error import InvalidRequest
+from shoal.simulations.agent_settings import ENGINE_FIELDS, read_agent_setting
 from shoal.simulations.checkers.false_positives import FalsePositivePolicy
 from shoal.simulations.faults import AnyFault
 from shoal.simulations.plan import Beginning, Plan, Planned
@@ -73,12 +74,15 @@ class Draft:
         """Return the plan.
 
         Raises:
-            InvalidRequest: an option that the scenario does not have.
+            InvalidRequest: an option that neither the scenario nor the agent has, or an invalid setting.
         """
-        unknown = sorted(set(self.options) - self._used)
-        if unknown:
-            known = ", ".join(sorted(self._used)) or "none"
-            raise InvalidRequest(f"{self.scenario} has no option {unknown[0]!r}; available options: {known}")
+        for name in sorted(set(self.options) - self._used):
+            changes = read_agent_setting(name, self.options[name])
+            if not changes:
+                known = ", ".join([*sorted(self._used), *ENGINE_FIELDS])
+                raise InvalidRequest(f"{self.scenario} has no option {name!r}; available options: {known}")
+            self.profile = changes.pop("profile", self.profile)
+            self.settings |= changes
         return Plan(
             scenario=self.scenario,
             seed=self.seed,

@@ -7,8 +7,8 @@ A node uses the host that is current when it starts, because its tasks inherit t
             ...
 
 The default is the real machine. The whole-node simulation gives each node a virtual one, so use this module instead of
-`time.time`, `os.urandom`, `trio.to_thread` and `socket.socket` in code that it runs. Listeners for clients, health
-checks that dial, name resolution and mDNS always use the real machine. Monotonic time is Trio's clock.
+`time.time`, `os.urandom`, `trio.to_thread` and `socket.socket` in code that it runs. Listeners for clients, name
+resolution and mDNS always use the real machine. Monotonic time is Trio's clock.
 """
 
 from __future__ import annotations
@@ -36,6 +36,9 @@ _UPTIME_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 class Host:
     """The real machine."""
+
+    runs_checks = True
+    """Whether health checks may dial and start programs. If not, they pass."""
 
     def wall_time(self) -> float:
         """Return the Unix time in seconds."""

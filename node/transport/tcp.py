@@ -165,10 +165,14 @@ class StreamServer:
         if scope.cancelled_caught:
             self._report_closed(effect.stream, None, "canceled")
 
+    async def connect(self, address: Address, timeout_s: float) -> trio.SocketStream:
+        """Open a connection to a peer. `shoal.testing` wraps this to partition a cluster."""
+        return await connect(address, timeout_s)
+
     async def _dial_out(self, effect: Dial) -> None:
         driver = self._driver
         try:
-            stream = await connect(effect.address, driver.engine.context.settings.stream_timeout_s)
+            stream = await self.connect(effect.address, driver.engine.context.settings.stream_timeout_s)
         except OSError as error:
             self.handshakes["unreachable"] += 1
             reason = f"{effect.address}: {_reason(error)}"

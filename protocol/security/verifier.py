@@ -77,7 +77,7 @@ class Verifier:
         self._lookup_key = lookup_key
         self._unix_ms = unix_ms
         self._operator_key = operator_key
-        self._check = check
+        self.check = check
         self.operator_id = None if operator_key is None else derive_member_id(operator_key, 0)
         """The id under which the operator's key signs, if there is one."""
         self._remembered_max = remembered_max
@@ -135,7 +135,7 @@ class Verifier:
             )
         if key is None:
             return None
-        if not self._check(raw[:SIGNATURE_SIZE], statement_text(self._cluster_id, raw[SIGNATURE_SIZE:]), key):
+        if not self.check(raw[:SIGNATURE_SIZE], statement_text(self._cluster_id, raw[SIGNATURE_SIZE:]), key):
             if author in self._disputed or (held is None and not isinstance(statement, Record)):
                 return None
             raise BadSignature(f"{format_ulid(author)} did not sign this statement")
@@ -161,7 +161,7 @@ class Verifier:
         key = self._lookup_key(segment.sender)
         if key is None:
             return None
-        if not self._check(raw[:SIGNATURE_SIZE], statement_text(self._cluster_id, raw[SIGNATURE_SIZE:]), key):
+        if not self.check(raw[:SIGNATURE_SIZE], statement_text(self._cluster_id, raw[SIGNATURE_SIZE:]), key):
             if segment.sender in self._disputed:
                 return None
             raise BadSignature(f"{format_ulid(segment.sender)} did not sign this segment")

@@ -4,8 +4,8 @@
 for `instances` and `register`.
 """
 
-from collections.abc import AsyncIterator, Coroutine, Iterable, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
+from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
@@ -57,6 +57,10 @@ POLL_S = 0.05
 _OMITTED: Any = object()
 
 
+NODE_HOOKS: list[Callable[["Node", trio.Nursery], AbstractContextManager[None]]] = []
+"""Lets `shoal.testing` find a program's nodes. Each is entered before a node joins, and exited when it has stopped."""
+
+
 def check_config(config: object) -> None:
     """Raise `InvalidRequest` unless the argument is a `Config`."""
     if not isinstance(config, Config):
@@ -100,16 +104,19 @@ async def open_node(config: Config, *, serve_http: bool = False) -> AsyncIterato
 
     async def prepare(node: Node, nursery: trio.Nursery) -> None:
         node._nursery = nursery
+        for hook in NODE_HOOKS.copy():
+            hooks.enter_context(hook(node, nursery))
         if serve_http:
             # The well-known ports that a join token passes on belong to the host's agent.
             served = replace(node.inherit(config), consul_http=config.consul_http, dns=config.dns)
             node.http_url = await http.start(nursery, node.facade, served)
 
-    async with run_node(config, Node, prepare, serves_http=serve_http) as node:
-        try:
-            yield node
-        finally:
-            node._end_watches()
+    with ExitStack() as hooks:
+        async with run_node(config, Node, prepare, serves_http=serve_http) as node:
+            try:
+                yield node
+            finally:
+                node._end_watches()
 
 
 class Node(BaseNode):

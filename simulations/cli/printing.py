@@ -1,6 +1,7 @@
 """Print results as text or as JSON."""
 
 from collections.abc import Iterable
+from statistics import median
 
 import click
 import msgspec
@@ -29,6 +30,7 @@ def print_result(result: Result) -> None:
     sealed = ", sealed" if result.encode else ""
     rows = [
         ("run", f"{result.scenario}, {result.nodes} nodes, seed {result.seed}, profile {result.profile}{sealed}"),
+        ("detected", _describe_detections(result)),
         ("digest", result.digest),
         ("virtual", f"{result.virtual_s:,.1f} s in {format_duration(result.wall_s)}{speed}"),
         ("events", f"{result.events:,}"),
@@ -41,6 +43,16 @@ def print_result(result: Result) -> None:
         click.echo(line)
     print_violations(result)
     click.echo(f"replay: {local_command(result.command)}")
+
+
+def _describe_detections(result: Result) -> str:
+    """Return how long the nodes took to declare dead members failed."""
+    times = [detection.after_s for detection in result.detections]
+    if not times:
+        return "no death of a member"
+    members = len({detection.subject for detection in result.detections})
+    spread = f"first after {min(times):.1f} s, median {median(times):.1f} s, last {max(times):.1f} s"
+    return f"{members} dead member{'' if members == 1 else 's'}: {spread}"
 
 
 def print_violations(result: Result) -> None:

@@ -45,7 +45,7 @@ def order_command(function: Callable[..., None]) -> Callable[..., None]:
     @click.option("--profile", type=click.Choice(["lan", "wan", "local"]), help="Timing profile of the nodes.")
     @encode_option
     @click.option("--set", "pairs", metavar="NAME=VALUE", multiple=True,
-                  help="Set a scenario option; see `list`. Repeatable.")  # fmt: skip
+                  help="Set a scenario option (see `list`) or an agent setting. Repeatable.")  # fmt: skip
     @click.option("--plan", "plan_file", metavar="FILE", type=click.Path(path_type=Path),
                   help="Run a saved plan instead of generating one.")  # fmt: skip
     @functools.wraps(function)

@@ -20,10 +20,11 @@ The machines are n1, n2, ... at 10.0.0.1, 10.0.0.2, ... Each one registers the s
     its users      dig, http, consul, members, statuses, status, is_ready, ring, journal, force_leave
     machine.node   the `shoal.open_node` node, for everything else
 
-Health checks that dial or run scripts, event handlers, host names and mDNS are not simulated. TTL checks work.
+Event handlers, host names and mDNS are not simulated. Health checks that dial or run programs always pass.
+`shoal.testing.simulate` is the public interface to all this; see `simulations.scripting`.
 
 Reading order: `links` (network faults), `network` and `sockets` (packets), `host` (one process's view of its machine),
-`loop` (task order and pauses), `front_ends` (HTTP and DNS in memory), `machine` and `cluster`.
+`loop` (task order and pauses), `front_ends` (HTTP and DNS in memory), `machine`, `cluster` and `formation`.
 
 Random histories build on that: `history`, `generate`, `episodes` and `named` (what happens), `view` (what users see),
 `oracle`, `answers` and `bounds` (the promises), `truth`, `observer`, `losses` and `ledger` (what the oracle knows),

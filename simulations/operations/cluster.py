@@ -2,6 +2,7 @@
 
 import inspect
 import os
+import shutil
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial, wraps
 from pathlib import Path
@@ -29,6 +30,8 @@ POLL_S = 0.1
 TIMEOUT_S = 120.0
 RAM_DISK = "/dev/shm"
 """Where an fsync costs nothing."""
+RAM_DISK_FREE_MIN = 1 << 30
+"""A container's has only 64 MiB, which a large cluster would fill."""
 
 
 class Cluster:
@@ -55,7 +58,11 @@ class Cluster:
 
     def create(self, **settings: Any) -> Machine:
         """Add the next machine without starting it. `settings` override the cluster's; `name` renames only the node."""
-        name, rng = f"n{len(self.machines) + 1}", Random(self._rng.getrandbits(64))
+        return self.create_named(f"n{len(self.machines) + 1}", settings)
+
+    def create_named(self, name: str, settings: dict[str, Any]) -> Machine:
+        """Like `create`, with a chosen name for the machine."""
+        rng = Random(self._rng.getrandbits(64))
         self.machines.append(self._new_machine(name, rng=rng, settings=self._settings | settings))
         return self.machines[-1]
 
@@ -116,8 +123,12 @@ def simulate(
                 nursery.cancel_scope.cancel()
         return result
 
-    with TemporaryDirectory(prefix="shoal-", dir=RAM_DISK if os.access(RAM_DISK, os.W_OK) else None) as directory:
+    with TemporaryDirectory(prefix="shoal-", dir=RAM_DISK if _has_ram_disk() else None) as directory:
         return run_virtually(partial(main, Path(directory)), seed)
+
+
+def _has_ram_disk() -> bool:
+    return os.access(RAM_DISK, os.W_OK) and shutil.disk_usage(RAM_DISK).free >= RAM_DISK_FREE_MIN
 
 
 def simulated(nodes: int = 0, **options: Any) -> Callable[[Callable[..., Awaitable[None]]], Callable[..., None]]:

@@ -44,7 +44,7 @@ _NUMBERS = {"host-timeout": "host_timeout_s", "restart-grace": "restart_grace_s"
 
 
 class Operation(StrEnum):
-    """What a step does. docs/simulations.md describes each."""
+    """What a step does. docs/design/simulator.md describes each."""
 
     ADD = "add"
     START = "start"
@@ -189,7 +189,10 @@ class History:
         head, *steps = text.split(";")
         found = re.fullmatch(rf"({'|'.join(PROFILES)}) +([1-9]\d?)( .*)?", head.strip())
         if found is None or int(found[2]) > NODES_MAX:
-            raise InvalidRequest(f"a history begins with a profile and 1 to {NODES_MAX} nodes, as in `lan 3; crash n2`")
+            raise InvalidRequest(
+                f"a history begins with a profile and 1 to {NODES_MAX} nodes, as in `lan 3; crash n2`; "
+                "shoal.testing.simulate runs larger clusters"
+            )
         options = dict(map(_parse_option, (found[3] or "").split()))
         if len(options.keys() & {"is_seeded", "shares_seeds", "has_first_seed"}) > 1:
             raise InvalidRequest("seeded, shared-seeds and first-seed exclude each other: use one of them")

@@ -25,6 +25,8 @@ EPOCH = 1_780_000_000.0
 class VirtualHost(Host):
     """Virtual sockets and clocks, seeded randomness, and worker threads that run inline."""
 
+    runs_checks = False
+
     def __init__(self, network: Network, interface: Interface, rng: Random, booted_at: float, data_dir: Path) -> None:
         self.boot_id = f"{interface.name}@{booted_at}"
         self.clock_offset_s = 0.0

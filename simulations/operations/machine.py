@@ -1,8 +1,9 @@
 """One simulated machine: what an operator can do to it, and what a user can ask its node."""
 
 import shutil
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
+from functools import lru_cache
 from itertools import count
 from pathlib import Path
 from random import Random
@@ -19,6 +20,7 @@ from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.node import NodeEnded
 from shoal.node.runtime.host import running_on
 from shoal.node.storage.secret_file import read_admin_token
+from shoal.protocol.security.verifier import is_signed
 from shoal.simulations.operations.front_ends import DnsReply, FrontEnds, HttpReply, decode_reply
 from shoal.simulations.operations.host import VirtualHost
 from shoal.simulations.operations.loop import Pause
@@ -37,6 +39,10 @@ CHECK_TTL = "720h"
 """No history is long enough for it to expire."""
 START_S = 0.2
 """How long a process takes to start."""
+SIGNATURES_CACHED = 8_192
+
+_is_signed = lru_cache(SIGNATURES_CACHED)(is_signed)
+"""Every node verifies the same statements, so they share the results."""
 
 
 def own_service(name: str) -> str:
@@ -71,6 +77,7 @@ class Machine:
         data_dir: The data directory, which moves at a crash or a wipe.
         clock_offset_s: How far the wall clock is ahead at the next start.
         exit_error: Why the last process ended by itself, if it did.
+        on_start: Callbacks for each new process, as soon as it has a node.
     """
 
     def __init__(
@@ -82,15 +89,16 @@ class Machine:
         self.addresses = [network.new_address()]
         self.clock_offset_s = 0.0
         self.exit_error: BaseException | None = None
+        self.on_start: list[Callable[[], None]] = []
         self._directories = (directory / f"{name}-{number}" for number in count())
         self.data_dir = next(self._directories)
         self._network = network
         self._nursery = nursery
         self._rng = rng
-        self._interface = Interface(name, self.addresses)
+        self.interface = Interface(name, self.addresses)
         self._booted_at = 0.0
         self._process: _Process | None = None
-        network.interfaces.append(self._interface)
+        network.interfaces.append(self.interface)
 
     @property
     def address(self) -> str:
@@ -101,6 +109,11 @@ class Machine:
     def is_running(self) -> bool:
         """Whether there is a process, which may be paused."""
         return self._process is not None
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether there is a process, and it is suspended."""
+        return self._process is not None and self._process.pause is not None
 
     @property
     def _running(self) -> _Process:
@@ -130,8 +143,8 @@ class Machine:
         """Boot if necessary, and start the node. `join` gives seeds for this start only. It does not wait to join."""
         if self.is_running:
             raise RuntimeError(f"{self.name} is already running")
-        if not self._interface.is_up:
-            self._interface.is_up, self._booted_at = True, trio.current_time()
+        if not self.interface.is_up:
+            self.interface.is_up, self._booted_at = True, trio.current_time()
         await trio.sleep(START_S * self._rng.uniform(0.9, 1.1))
         settings = {"join": [seed.address for seed in join], "data_dir": self.data_dir, **self.settings}
         self.exit_error = None
@@ -139,16 +152,19 @@ class Machine:
 
     async def _run(self, config: Config, task_status: trio.TaskStatus[None]) -> None:
         rng, exited = Random(self._rng.getrandbits(64)), trio.Event()
-        host = VirtualHost(self._network, self._interface, rng, self._booted_at, self.data_dir)
+        host = VirtualHost(self._network, self.interface, rng, self._booted_at, self.data_dir)
         host.clock_offset_s = self.clock_offset_s
         services = [] if self.data_dir.exists() else self.services
         try:
             with running_on(host), trio.CancelScope() as scope:
                 async with open_node(config) as node:
+                    node.driver.verifier.check = _is_signed
                     for service in services:
                         await node.register(service, SERVICE_PORT)
                     token = read_admin_token(self.data_dir) or ""
                     self._process = _Process(host, node, FrontEnds(node.facade, token), scope, exited)
+                    for callback in self.on_start:
+                        callback()
                     task_status.started()
                     await node.ending.wait()
         except (JoinRefused, NodeEnded) as error:
@@ -158,6 +174,11 @@ class Machine:
             if self._process is not None and self._process.host is host:
                 self._process = None
             exited.set()
+
+    def spawn(self, program: Callable[[Node], Awaitable[object]]) -> None:
+        """Run a function in the node's process. It is paused and canceled with the node."""
+        if (nursery := self.node._nursery) is not None:  # else the process is exiting
+            nursery.start_soon(program, self.node)
 
     async def stop(self) -> None:
         """Announce a restart and exit, as on SIGTERM."""
@@ -188,7 +209,7 @@ class Machine:
 
     async def lose(self) -> None:
         """Cut the power. The machine is silent until the next `start`."""
-        self._interface.is_up = False
+        self.interface.is_up = False
         if self.is_running:
             await self.crash()
 
@@ -224,7 +245,7 @@ class Machine:
 
     def add_sidecar(self) -> None:
         """Put a proxy in front of the node. While the node is down, it accepts each connection and then closes it."""
-        self._interface.has_sidecar = True
+        self.interface.has_sidecar = True
 
     # --- asking ---------------------------------------------------------------------------------
 

@@ -16,6 +16,15 @@ SUBNET = "10.0.0."
 """Other addresses are not routed, so they can stand for a VPN's."""
 
 
+@dataclass(frozen=True, slots=True)
+class PathQuality:
+    """A one-way delay, which varies evenly by up to `jitter_s`, and the share of lost packets."""
+
+    latency_s: float
+    jitter_s: float
+    loss: float
+
+
 @dataclass(eq=False, slots=True)
 class Interface:
     """A machine's network stack."""
@@ -28,6 +37,10 @@ class Interface:
     """Whether a proxy accepts the connections for which no process listens."""
     bound: dict[tuple[Transport, int], Any] = field(default_factory=dict)
     """The sockets, by port."""
+    paths: dict[str, PathQuality] = field(default_factory=dict)
+    """By destination address. Any other path has the network's latency."""
+    bytes_sent: int = 0
+    """Payload over both transports, without retransmissions."""
 
 
 class Network:
@@ -41,6 +54,8 @@ class Network:
         self._due: list[tuple[float, int, Callable[[], None]]] = []
         self._order = count()
         self._hosts = count(1)
+        self._owners: dict[str, Interface] = {}
+        """Where each address was last found."""
         self._sleep = trio.CancelScope()
 
     def new_address(self) -> str:
@@ -51,20 +66,33 @@ class Network:
         """Return the interface that a packet would reach now, or None if it would be lost."""
         if self.links.loss and self._rng.random() < self.links.loss:
             return None
-        if source.is_up and address.startswith(SUBNET):
-            for target in self.interfaces:
-                if target.is_up and address in target.addresses:
-                    return target if self.links.passes(source.name, target.name, transport) else None
+        path = source.paths.get(address)
+        if path is not None and path.loss and self._rng.random() < path.loss:
+            return None
+        target = self._find(address) if source.is_up and address.startswith(SUBNET) else None
+        return target if target and self.links.passes(source.name, target.name, transport) else None
+
+    def _find(self, address: str) -> Interface | None:
+        last = self._owners.get(address)
+        if last is not None and last.is_up and address in last.addresses:
+            return last
+        for interface in self.interfaces:
+            if interface.is_up and address in interface.addresses:
+                self._owners[address] = interface
+                return interface
         return None
 
-    def delay_s(self) -> float:
+    def delay_s(self, source: Interface, address: str) -> float:
         """Sample a one-way delay."""
+        if (path := source.paths.get(address)) is not None:
+            return path.latency_s + self._rng.uniform(-path.jitter_s, path.jitter_s)
         return self._latency_s * self._rng.uniform(0.5, 1.5)
 
     def call_later(self, delay_s: float, action: Callable[[], None]) -> None:
         """Schedule work of the network or a kernel, which goes on while a process is paused."""
         heapq.heappush(self._due, (trio.current_time() + delay_s, next(self._order), action))
-        self._sleep.deadline = self._due[0][0]
+        if self._sleep.deadline != self._due[0][0]:
+            self._sleep.deadline = self._due[0][0]
 
     async def run(self) -> None:
         """Deliver packets until canceled."""

@@ -112,8 +112,12 @@ class UdpSocket(VirtualSocket):
         self._address = (_source_address(self._interface, address[0]), 0)
 
     def sendto(self, datagram: bytes, to: tuple[str, int]) -> None:
-        if self.is_open and (target := self._network.route(self._interface, to[0], "udp")):
-            self._network.call_later(self._network.delay_s(), partial(self._arrive, target, to[1], datagram))
+        if not self.is_open:
+            return
+        self._interface.bytes_sent += len(datagram)
+        if target := self._network.route(self._interface, to[0], "udp"):
+            delay_s = self._network.delay_s(self._interface, to[0])
+            self._network.call_later(delay_s, partial(self._arrive, target, to[1], datagram))
 
     @staticmethod
     def _arrive(target: Interface, port: int, datagram: bytes) -> None:
@@ -162,7 +166,7 @@ class TcpSocket(VirtualSocket, trio.socket.SocketType):
 
     async def connect(self, address: tuple[str, int]) -> None:
         network, retry_s = self._network, SYN_RETRY_S
-        await trio.sleep(2 * network.delay_s())
+        await trio.sleep(2 * network.delay_s(self._interface, address[0]))
         while not (self.is_open and (target := network.route(self._interface, address[0], "tcp"))):
             await trio.sleep(retry_s)
             retry_s *= 2
@@ -215,8 +219,10 @@ class TcpSocket(VirtualSocket, trio.socket.SocketType):
             raise _error(errno.ECONNRESET if self.is_open else errno.EBADF)
 
     def _enqueue(self, segment: bytes) -> None:
+        self._interface.bytes_sent += len(segment)
         if not self._unsent:
-            self._network.call_later(self._network.delay_s(), self._transmit)
+            delay_s = self._network.delay_s(self._interface, self.getpeername()[0])
+            self._network.call_later(delay_s, self._transmit)
         self._unsent.append(segment)
 
     def _transmit(self, retry_s: float = RETRANSMIT_S) -> None:

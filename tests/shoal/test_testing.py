@@ -105,7 +105,7 @@ def test_misuse_is_explained(monkeypatch):
             nodes.crash("n9")
         with pytest.raises(TimeoutError):
             nodes.wait_until(lambda: False, 0)
-        monkeypatch.setattr(testing, "TIMEOUT_S", 0)
+        monkeypatch.setattr(testing.clusters, "TIMEOUT_S", 0)
         with pytest.raises(TimeoutError, match="n1 does not list n2 as alive"):
             nodes.add(join=[])
         nodes[0].close()

@@ -1,4 +1,4 @@
-"""Update the command output in docs/simulations.md, which changes whenever the engine's behavior does."""
+"""Update the command output in docs/design/simulator.md, which changes whenever the engine's behavior does."""
 
 import re
 import shlex
@@ -13,7 +13,7 @@ from shoal.protocol.swim.detector.suspicion import Suspicion
 from shoal.simulations.cli.root import simulations
 from tests.support import ROOT
 
-PAGE = ROOT / "docs/simulations.md"
+PAGE = ROOT / "docs/design/simulator.md"
 PROGRAM = "python -m shoal.simulations "
 BREAKS = "Break the engine"
 """From this sentence to the end of its section the engine is as the page has the reader break it."""

@@ -17,6 +17,7 @@ from random import Random
 import trio
 
 from shoal.node.process.log import log_event
+from shoal.node.runtime.host import current_host
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.checks.result import CheckResult, critical
 from shoal.node.services.timers import Timers
@@ -37,6 +38,8 @@ async def perform(definition: CheckDefinition) -> CheckResult:
 
     A check of kind K is run by `check_K` in the module K. That is imported on first use: h11 alone takes 1 MiB.
     """
+    if not current_host().runs_checks:
+        return CheckResult(CheckStatus.PASSING, "not run, because this machine is simulated")
     kind = definition.kind.value
     try:
         check: Perform = getattr(import_module(f"{__package__}.{kind}"), f"check_{kind}")

@@ -1,5 +1,6 @@
 """What `pip install` installs: one package, which works beside a user's packages of any name, and has types."""
 
+import re
 import shutil
 import sys
 from pathlib import Path
@@ -103,6 +104,22 @@ def test_program_with_packages_of_the_same_names_runs_a_cluster(installed: Path)
     assert made.returncode == 0, made.stderr
     done = run(programs / "python", "-c", CLUSTER, cwd=installed)
     assert done.stdout == "['a', 'b']\n", done.stderr
+
+
+@pytest.mark.parametrize(
+    ("name", "arguments", "printed"),
+    [
+        ("zone_loss", ["4"], r"web has 8 addresses.*power off c +1\d\.\d s +1\d\.\d s +4 +0 "),
+        ("host_timeout", [], r"4s +2 of 3.*10s +1 of 3.*20s +0 of 3 +2\d\.\d s"),
+        ("double_ownership", [], r"two owners from second 1\d to second 4\d"),
+    ],
+    ids=["zone_loss", "host_timeout", "double_ownership"],
+)
+def test_simulation_example_runs(installed: Path, name: str, arguments: list[str], printed: str) -> None:
+    script = ROOT / "examples" / f"simulate_{name}.py"
+    done = run(installed / "environment" / "bin" / "python", script, *arguments, cwd=installed, timeout_s=240)
+    assert done.returncode == 0, done.stderr
+    assert re.search(printed, done.stdout, re.DOTALL), done.stdout
 
 
 def test_manual_pages_are_installed(installed: Path) -> None:

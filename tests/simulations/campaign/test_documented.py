@@ -1,4 +1,4 @@
-"""docs/simulations.md shows what its commands print."""
+"""docs/design/simulator.md shows what its commands print."""
 
 from pathlib import Path
 

@@ -1,18 +1,13 @@
-"""Real clusters for the tests of programs that embed a node.
-
-    with shoal.testing.cluster(3) as nodes:
-        n1, n2, n3 = nodes
-        nodes.crash(n3)
-        assert [member.name for member in n1.members(shoal.Status.FAILED)] == ["n3"]
-
-`aio_cluster` and `trio_cluster` do the same for asyncio and Trio. No test framework is required.
-"""
+"""Clusters of real nodes on loopback, for threads, asyncio and Trio."""
 
 import asyncio
+import fcntl
+import os
+import signal
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
-from itertools import count
+from itertools import count, permutations
 from typing import Generic, TypeVar, Unpack
 
 import trio
@@ -21,20 +16,26 @@ from shoal import aio, blocking
 from shoal.embedding.member import Member
 from shoal.embedding.temporary import temporary_directory
 from shoal.embedding.trio_node import Node, open_node
+from shoal.node.arguments import invalid
 from shoal.node.config.config import Config, Given
 from shoal.node.node import NodeEnded
 from shoal.node.storage.key_file import write_key_file
+from shoal.node.storage.lock import LOCK_FILE_NAME
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
-
-__all__ = ["AsyncNodes", "Nodes", "aio_cluster", "cluster", "trio_cluster"]
+from shoal.testing.switch import Port, Switch
 
 N = TypeVar("N", bound=blocking.Cluster | aio.Cluster | Node)
+AnyNode = blocking.Cluster | aio.Cluster | Node | Config | Member | str
+"""A node, or what identifies it."""
 
+LIVE = (Status.ALIVE, Status.SUSPECT)
 SIZE_MAX = 20
 """All nodes share one GIL, and their connections must fit in the usual limit of 1,024 open files."""
 TIMEOUT_S = 30.0
 """Generous, because CI machines are often overloaded."""
+PARTITION_TIMEOUT_S = 120.0
+"""A node that is alone on its side suspects its own network, and is slow to declare the others failed."""
 POLL_S = 0.02
 SEEDS_MAX = 2
 """Each seed costs a full sync. With two, a cluster of three forms without waiting for gossip."""
@@ -56,7 +57,8 @@ class _BaseNodes(Generic[N]):
         self._stack = stack
         self._nodes: dict[str, N] = {}
         self._crashed: set[N] = set()
-        self._names: set[str] = set()
+        self._configs: dict[str, Config] = {}
+        self._switch = stack.enter_context(Switch())
 
     def __len__(self) -> int:
         return len(self._nodes)
@@ -85,29 +87,116 @@ class _BaseNodes(Generic[N]):
         """Return the configuration of another member, for a program that starts and stops its own node.
 
         It has an unused name, a data directory for that name, and live nodes as seeds. `settings` override these.
+        It can be pickled for a worker process.
         """
         if not self._directory.exists():
             raise NodeEnded("the test cluster has stopped: use it inside its `with` block")
-        name = settings.get("name") or next(f"n{number}" for number in count(1) if f"n{number}" not in self._names)
+        name = settings.get("name") or next(f"n{number}" for number in count(1) if f"n{number}" not in self._configs)
         seeds = [_address(node) for node in self.alive[:SEEDS_MAX]]
         own: Given = {"name": name, "data_dir": self._directory / f"{name}.data", "join": seeds}
         config = Config.from_values({**self._shared, **own, **settings}, "shoal.testing")
-        self._names.add(name)
+        self._configs[name] = config
+        self._switch.key_files.add(config.key_file)
         return config
 
     def _configure_new(self, settings: Given) -> Config:
+        if self._switch.sides:
+            raise InvalidRequest("a new node cannot join all others during a partition: call heal() first")
         config = self.config(**settings)
         if self._nodes.get(config.name) in self.alive:
             raise InvalidRequest(f"{config.name} is already running: choose another name, or crash it first")
         return config
 
-    def _mark_crashed(self, node: N | Member | str) -> N:
-        found = self[node.name] if isinstance(node, Member) else self[node] if isinstance(node, str) else node
-        if found not in self.alive:
-            names = [one.config.name for one in self.alive]
-            raise InvalidRequest(f"only a live node of this test cluster can crash; those are {names}")
+    def _name_of(self, node: AnyNode) -> str:
+        if isinstance(node, str):
+            return node
+        if isinstance(node, Member | Config):
+            return node.name
+        if isinstance(node, blocking.Cluster | aio.Cluster | Node):
+            with suppress(NodeEnded):
+                return node.local.name  # that of a temporary node has a suffix
+            return node.config.name
+        raise invalid("a node", "a node, its Config, its Member or its name", node)
+
+    def _is_programs(self, node: AnyNode) -> bool:
+        """Return whether a node was started by the program under test, and not by `add`."""
+        name = self._name_of(node)
+        if name in self._nodes:
+            return self._nodes[name] not in self.alive and name in self._live_ports()
+        return name in self._configs or name in self._switch.ports
+
+    def _mark_crashed(self, node: AnyNode) -> N:
+        wanted = self[self._name_of(node)] if isinstance(node, str | Member | Config) else node
+        found = next((one for one in self.alive if one is wanted), None)
+        if found is None:
+            raise self._not_live("crash")
         self._crashed.add(found)
         return found
+
+    def _not_live(self, verb: str) -> InvalidRequest:
+        return InvalidRequest(f"only a live node of this test cluster can {verb}; those are {[*self._live_ports()]}")
+
+    def _crash_programs(self, node: AnyNode) -> Iterator[float]:
+        """End a node of the program under test. Yield times to sleep until the others have noticed."""
+        name = self._name_of(node)
+        if port := self._live_ports().get(name):
+            config = port.node.config
+            port.end("the test crashed this node")
+        elif name in self._configs and (pid := _other_process_of(self._configs[name])):
+            config = self._configs[name]
+            os.kill(pid, signal.SIGKILL)
+        else:
+            raise self._not_live("crash")
+
+        def obstacle() -> str:
+            if port is not None and self._switch.ports.get(name) is port:
+                return f"{name} has not stopped"
+            return self._still_listed(lambda _, subject: subject == name)
+
+        return _poll(obstacle, TIMEOUT_S + (config.restart_grace or 0))
+
+    def _live_ports(self) -> dict[str, Port]:
+        ports = self._switch.ports.copy()
+        return {name: port for name, port in ports.items() if port.statuses.get(name) is Status.ALIVE}
+
+    def _listed_live(self) -> list[tuple[str, str]]:
+        """Return each live node of this process with each member that it has not given up on."""
+        ports = self._live_ports().items()
+        return [(name, peer) for name, port in ports for peer, status in port.statuses.items() if status in LIVE]
+
+    def _still_listed(self, is_lost: Callable[[str, str], bool]) -> str:
+        wrong = (f"{name} does not list {peer} as failed" for name, peer in self._listed_live() if is_lost(name, peer))
+        return next(wrong, "")
+
+    def _partition(self, side: tuple[AnyNode, ...]) -> Iterator[float]:
+        names = frozenset(map(self._name_of, side))
+        ports = self._live_ports()
+        if elsewhere := sorted({peer for _, peer in self._listed_live()} - self._switch.known_names()):
+            raise InvalidRequest(
+                f"cannot partition the cluster while {', '.join(elsewhere)} runs in another process: "
+                "start that node in a thread instead, or use shoal.testing.simulate"
+            )
+        if not names <= ports.keys():
+            raise self._not_live("be cut off")
+        if not names or names == ports.keys():
+            raise InvalidRequest("partition takes the nodes of one side: at least one, and not all")
+        self._switch.sides.append(names)
+        host_timeout_s = max(port.node.config.host_timeout or 0 for port in ports.values())
+        return _poll(lambda: self._still_listed(self._switch.separates), PARTITION_TIMEOUT_S + host_timeout_s)
+
+    def _heal(self) -> Iterator[float]:
+        self._switch.sides = []
+
+        def obstacle() -> str:
+            ports = self._live_ports()
+            for name, peer in permutations(ports, 2):
+                if ports[name].statuses.get(peer) is not Status.ALIVE:
+                    return f"{name} does not list {peer} as alive"
+                if ports[name].node.is_partial:
+                    return f"{name} has not synced"
+            return self._disagreement(self.alive, Status.ALIVE)
+
+        return _poll(obstacle, PARTITION_TIMEOUT_S)
 
     def _poll_joined(self) -> Iterator[float]:
         def obstacle() -> str:
@@ -148,17 +237,45 @@ class Nodes(_BaseNodes[blocking.Cluster]):
             time.sleep(delay_s)
         return node
 
-    def crash(self, node: blocking.Cluster | Member | str) -> None:
+    def crash(self, node: AnyNode) -> None:
         """Stop a node without any announcement, and wait until all live nodes have declared it failed.
 
+        It may be one that your program started from `config`. Its methods, or its `open_node` block, then raise
+        `NodeEnded`. If it runs in another process, that process is killed.
+
         Raises:
-            InvalidRequest: if the node is not in `alive`.
+            InvalidRequest: if the node is not live.
             KeyError: if no node has that name.
             TimeoutError: if the failure is not detected within 30 seconds after `restart_grace`.
         """
-        node = self._mark_crashed(node)
-        node.close()
-        for delay_s in self._poll_failed(node):
+        if self._is_programs(node):
+            delays = self._crash_programs(node)
+        else:
+            found = self._mark_crashed(node)
+            found.close()
+            delays = self._poll_failed(found)
+        for delay_s in delays:
+            time.sleep(delay_s)
+
+    def partition(self, *side: AnyNode) -> None:
+        """Cut some nodes off from the rest, and wait until each side has declared the other failed.
+
+        Nodes that your program started from `config` take part. Another call splits the cluster further.
+
+        Raises:
+            InvalidRequest: if a node is not live, a side would be empty, or a member runs in another process.
+            TimeoutError: if the verdicts take more than two minutes after `host_timeout`.
+        """
+        for delay_s in self._partition(side):
+            time.sleep(delay_s)
+
+    def heal(self) -> None:
+        """End all partitions, and wait until the live nodes list each other and have synced.
+
+        Raises:
+            TimeoutError: if that takes more than two minutes.
+        """
+        for delay_s in self._heal():
             time.sleep(delay_s)
 
     def wait_until(self, condition: Callable[[], object], timeout: float = TIMEOUT_S) -> None:
@@ -201,11 +318,25 @@ class AsyncNodes(_BaseNodes[N]):
             await self._sleep(delay_s)
         return node
 
-    async def crash(self, node: N | Member | str) -> None:
+    async def crash(self, node: AnyNode) -> None:
         """Stop a node and wait until it is declared failed, as `Nodes.crash` does."""
-        found = self._mark_crashed(node)
-        await self._stops[found]()
-        for delay_s in self._poll_failed(found):
+        if self._is_programs(node):
+            delays = self._crash_programs(node)
+        else:
+            found = self._mark_crashed(node)
+            await self._stops[found]()
+            delays = self._poll_failed(found)
+        for delay_s in delays:
+            await self._sleep(delay_s)
+
+    async def partition(self, *side: AnyNode) -> None:
+        """Cut some nodes off from the rest, as `Nodes.partition` does."""
+        for delay_s in self._partition(side):
+            await self._sleep(delay_s)
+
+    async def heal(self) -> None:
+        """End all partitions, as `Nodes.heal` does."""
+        for delay_s in self._heal():
             await self._sleep(delay_s)
 
     async def wait_until(self, condition: Callable[[], object], timeout: float = TIMEOUT_S) -> None:  # noqa: ASYNC109
@@ -292,6 +423,17 @@ async def _run_node(config: Config, task_status: trio.TaskStatus[tuple[Node, Sto
             await stopping.wait()
     finally:
         stopped.set()
+
+
+def _other_process_of(config: Config) -> int | None:
+    """Return the ID of the process that has locked a node's data directory, unless it is this one."""
+    with suppress(FileNotFoundError, ValueError), (config.data_dir / LOCK_FILE_NAME).open() as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            pid = int(file.read())
+            return None if pid == os.getpid() else pid
+    return None
 
 
 def _address(node: blocking.Cluster | aio.Cluster | Node) -> str:
