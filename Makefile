@@ -124,7 +124,7 @@ INTEROP_TESTS := \
     tests/end_to_end/dashboard/test_services.py::test_reload_and_back_restore_the_view \
     tests/end_to_end/discovery/test_dns_clients.py::test_dig \
     tests/platforms/test_dependencies.py::test_wheel_works_with_the_newest_releases
-PREVIOUS_RELEASE := 625f3f83
+PREVIOUS_RELEASE := 0.4.0
 ROLLING_UPGRADE := tests/compatibility/test_upgrade_in_turn.py::test_members_stay_healthy_throughout_a_rolling_upgrade
 MIXED_VERSION_TESTS := \
     "$(ROLLING_UPGRADE)[$(PREVIOUS_RELEASE)]" \

@@ -1,5 +1,6 @@
-"""The source of a released commit, which a benchmark runs beside this tree under the same interpreter."""
+"""The source of a release, which a benchmark runs beside this tree under the same interpreter."""
 
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -11,16 +12,25 @@ from shoal.simulations.machine import ROOT
 SHOAL = (sys.executable, "-P", "-m", "shoal")
 """Without -P, a checkout in the working directory would take precedence over PYTHONPATH."""
 TIMEOUT_S = 60.0
+RELEASES_PAGE = ROOT / "docs/older-releases.md"
+RELEASE_ROW = re.compile(r"^\| (\d[^|]*) \| `([0-9a-f]+)` \|", re.MULTILINE)
 
 
-def trees_with_release(commit: str, directory: Path) -> dict[str, Path]:
+def commit_of(version: str) -> str:
+    """Look up a release in the manual's table. Its "0.1.0, build 2" is "0.1.0-build2" here."""
+    rows = RELEASE_ROW.findall(RELEASES_PAGE.read_text("utf-8"))
+    commits: dict[str, str] = {name.replace(", build ", "-build"): commit for name, commit in rows}
+    return commits[version]
+
+
+def trees_with_release(version: str, directory: Path) -> dict[str, Path]:
     """Return this tree as "shoal", and a release unpacked below `directory` if the git history has it."""
     trees = {"shoal": ROOT}
-    git = ["git", "-C", str(ROOT), "archive", f"--prefix={commit}/", commit]
     try:
+        git = ["git", "-C", str(ROOT), "archive", f"--prefix={version}/", commit_of(version)]
         archive = subprocess.run(git, capture_output=True, check=True, timeout=TIMEOUT_S).stdout
     except (FileNotFoundError, subprocess.CalledProcessError):
-        click.echo(f"Commit {commit} is not in the git history, so it is left out.", err=True)
+        click.echo(f"Release {version} is not in the git history, so it is left out.", err=True)
         return trees
     subprocess.run(["tar", "-xf", "-"], input=archive, cwd=directory, check=True, timeout=TIMEOUT_S)
-    return trees | {commit: directory / commit}
+    return trees | {version: directory / version}

@@ -38,7 +38,7 @@ from shoal.simulations.processes.agent_process import ExpectationFailed, wait_un
 from shoal.simulations.processes.child import child_environ, signals_interrupt
 from shoal.simulations.processes.port_block import free_port
 
-RELEASE = "cb140179"
+RELEASE = "0.1.0-build3"
 ROWS = (
     ("restart", "Restart, from exec to the first ack", "s"),
     ("ack", "Longest gap between acks in the next second", "ms"),
@@ -74,7 +74,7 @@ POLL_S = 0.005
 def command(is_tiny: bool, as_json: bool) -> int:
     """Measure startup times, and an agent's CPU and memory use while it serves HTTP.
 
-    All are compared with release cb140179 if it is in the git history.
+    All are compared with release 0.1.0-build3 if it is in the git history.
     """
     machine = this_machine()
     try:

@@ -28,9 +28,9 @@ from shoal.simulations.machine import ROOT, this_machine
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from shoal.simulations.processes.child import signals_interrupt
 
-RELEASE = "e2c9dfd5"
+RELEASE = "0.3.0"
 PARTS = ("changes", "load", "limit", "propagation")
-PROPAGATION_RELEASE = "625f3f83"
+PROPAGATION_RELEASE = "0.4.0"
 PRODUCTS = {"shoal": "Shoal", PROPAGATION_RELEASE: "Shoal 0.4.0", "consul": "Consul"}
 
 SIZES = Sizes(agent_count=20, instance_count=200, rest_s=10, change_count=200, watch_count=20, read_s=2)

@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 from shoal.benchmarks.figure import Figure, figure
 from shoal.benchmarks.release import trees_with_release
 
-RELEASE = "625f3f83"
+RELEASE = "0.4.0"
 CPU_SHARE_MAX = 0.25
 LARGE_CPU_MAX_S = 180.0
 LARGE_MEMORY_MAX_MIB = 4_096
@@ -56,7 +56,7 @@ def measure_speed(size: int, large_size: int) -> Iterator[Figure]:
         if RELEASE in trees:
             released_s, _ = _run(RELEASED, trees[RELEASE], size)
             at_most = CPU_SHARE_MAX * released_s
-            yield figure(f"{size} nodes, CPU of 0.4.0", "s", [released_s])
+            yield figure(f"{size} nodes, CPU of {RELEASE}", "s", [released_s])
     cpu_s, _ = _run(CURRENT, trees["shoal"], size)
     yield figure(f"{size} nodes, CPU", "s", [cpu_s], at_most=at_most)
     cpu_s, memory_mib = _run(CURRENT, trees["shoal"], large_size)

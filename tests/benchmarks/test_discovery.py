@@ -20,7 +20,7 @@ def test_tiny_run_fills_the_table():
     assert readings["shoal: change cpu"].at_most == pytest.approx(
         1.2 * readings["consul: change cpu"].median, rel=0.001
     )
-    assert readings["shoal: restart"].at_most == pytest.approx(0.35 * readings["e2c9dfd5: restart"].median, rel=0.001)
+    assert readings["shoal: restart"].at_most == pytest.approx(0.35 * readings["0.3.0: restart"].median, rel=0.001)
     assert readings["shoal: restart wrong"].median == readings["shoal: newcomer wrong"].median == 0
     assert "|  | Shoal | Consul |\n" in render_blocks(read_results(ROOT) | {"discovery": part})["discovery"]
 

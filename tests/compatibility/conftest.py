@@ -5,21 +5,22 @@ from functools import cache
 
 import pytest
 
+from shoal.benchmarks.release import commit_of
 from shoal.simulations.processes.cluster import Cluster
 from tests.support.environment import export
 from tests.support.programs import run
 
-RELEASE = "9033d749"
+RELEASE = "0.1.0-build2"
 
 
 @pytest.fixture(scope="session")
 def release_command(tmp_path_factory):
-    """Return a function that exports a commit once, and returns the command that runs its `shoal`."""
+    """Return a function that exports a release once, and returns the command that runs its `shoal`."""
 
     @cache
-    def command(commit):
+    def command(version):
         folder = tmp_path_factory.mktemp("released")
-        source = export(commit, folder)
+        source = export(commit_of(version), folder)
         python = ("env", f"PYTHONPATH={source}", sys.executable, "-P")
         assert run(*python, "-c", "import shoal; print(shoal.__file__)", cwd=folder).stdout.startswith(str(source))
         return (*python, "-m", "shoal")
@@ -29,7 +30,7 @@ def release_command(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def released(release_command, request):
-    """Return the command that runs the `shoal` of `RELEASE`, or of the commit given as an indirect parameter."""
+    """Return the command that runs the `shoal` of `RELEASE`, or of the version given as an indirect parameter."""
     return release_command(getattr(request, "param", RELEASE))
 
 

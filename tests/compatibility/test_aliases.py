@@ -1,4 +1,4 @@
-"""The deprecated names of 7877478 do what they did there."""
+"""The deprecated names of 0.1.0-build1 do what they did there."""
 
 import dataclasses
 import json
@@ -168,7 +168,7 @@ async def test_rumor_queue_is_the_broadcast_queue(tmp_path):
 
 @pytest.mark.parametrize("reads_hello", [True, False], ids=["closed", "reset"])
 async def test_peer_that_hangs_up_may_be_an_older_version(tmp_path, nursery, reads_hello):
-    """That is all a node with the wire protocol of 7877478 does with our hello."""
+    """That is all a node with the wire protocol of 0.1.0-build1 does with our hello."""
 
     async def hang_up(stream):
         await stream.receive_some(None if reads_hello else 1)

@@ -9,7 +9,7 @@ from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
-RELEASES = ("e2c9dfd5", "625f3f83")
+RELEASES = ("0.3.0", "0.4.0")
 LARGE_TAGS = [f"traefik.http.routers.web-{number}.rule=Host(`app-{number}.apps.example.com`)" for number in range(200)]
 """About 14 KB, which is several facts."""
 
@@ -20,8 +20,8 @@ def cluster(release_command, tmp_path):
     try:
         for name in ("current", "other"):
             cluster.make(name)
-        for commit in RELEASES:
-            cluster.make(commit).command = release_command(commit)
+        for version in RELEASES:
+            cluster.make(version).command = release_command(version)
         cluster.start_made()
         yield cluster
     finally:
@@ -69,9 +69,9 @@ def test_each_version_sends_and_receives_every_kind_of_change(cluster, release_c
     wait_listed("the deregistrations", large=(LARGE_TAGS, ["warning"]))
 
     # A newcomer gets the catalog by a sync instead of gossip, so each joins through another version.
-    for commit in RELEASES:
-        for name, command, seed in (("old", release_command(commit), "current"), ("new", COMMAND, commit)):
-            newcomer = cluster.make(f"{name}-{commit}")
+    for version in RELEASES:
+        for name, command, seed in (("old", release_command(version), "current"), ("new", COMMAND, version)):
+            newcomer = cluster.make(f"{name}-{version}")
             newcomer.command = command
             newcomer.start(join=[cluster.agent(seed).gossip])
     wait_listed("the synced catalog", large=(LARGE_TAGS, ["warning"]))

@@ -33,7 +33,7 @@ def sees_all(agent):
     return tags == {"role": "web", "token": TOKEN} and labels_of(agent, "web") == [LABELS]
 
 
-@pytest.mark.parametrize("released", ["9033d749", "cb140179"], indirect=True)
+@pytest.mark.parametrize("released", ["0.1.0-build2", "0.1.0-build3"], indirect=True)
 def test_older_agent_joins_later_stays_healthy_and_is_named(released, tmp_path):
     cluster = Cluster(tmp_path, ("--profile", "lan", "--consul-http", "127.0.0.1:0"))
     try:

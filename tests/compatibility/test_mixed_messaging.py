@@ -1,4 +1,4 @@
-"""An agent of 9033d749 stays a healthy member while newer nodes exchange events, queries and messages."""
+"""An agent of 0.1.0-build2 stays a healthy member while newer nodes exchange events, queries and messages."""
 
 import pytest
 import trio

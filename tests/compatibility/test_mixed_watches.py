@@ -1,4 +1,4 @@
-"""Agents of 9033d749 have no watch connections, and crashes are detected across versions."""
+"""Agents of 0.1.0-build2 have no watch connections, and crashes are detected across versions."""
 
 import pytest
 import trio

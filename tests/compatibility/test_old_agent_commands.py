@@ -16,7 +16,7 @@ COMMANDS = (
 )  # fmt: skip
 
 
-@pytest.mark.parametrize("released", ["9033d749", "cb140179"], indirect=True)
+@pytest.mark.parametrize("released", ["0.1.0-build2", "0.1.0-build3"], indirect=True)
 def test_command_works_or_calls_the_agent_too_old(old):
     def run(line):
         options = ["--http", old.url, "--token-file", str(old.data_dir / "admin.token")]

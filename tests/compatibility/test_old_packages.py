@@ -66,7 +66,7 @@ def copy_source(folder):
 
 
 def check_installation(folder):
-    """Run a program and a command line that were written for 7877478."""
+    """Run a program and a command line that were written for 0.1.0-build1."""
     assert python(folder, "-c", PROGRAM, folder / "data") == "[('n1', 'alive')]\n"
     assert python(folder, "-m", "node", "version").startswith("shoal ")
 

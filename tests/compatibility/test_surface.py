@@ -13,8 +13,8 @@ HERE = Path(__file__).parent
 RELEASES = {file.stem: json.loads(file.read_text()) for file in sorted((HERE / "released").glob("*.json"))}
 SECTIONS = [(release, title) for release, surface in RELEASES.items() for title, names in surface.items() if names]
 KNOWN_LOSSES = {
-    # The histogram of 9033d749 has this name, and one name cannot have two types. See docs/older-releases.md.
-    ("7877478", "metrics"): {f"shoal_probe_rtt_seconds{label}" for label in ("", "{id}", "{member}")},
+    # The histogram of 0.1.0-build2 has this name, and one name cannot have two types. See docs/older-releases.md.
+    ("0.1.0-build1", "metrics"): {f"shoal_probe_rtt_seconds{label}" for label in ("", "{id}", "{member}")},
 }
 
 

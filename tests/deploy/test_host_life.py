@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from shoal.benchmarks.release import commit_of
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from tests.deploy.hosts import ADDRESSES, DEPLOY, DNS, N1, N2, N3, PRODUCTION, TIMEOUT_S, running_hosts
 from tests.deploy.machine import running_machine, why_no_machine
@@ -21,7 +22,7 @@ from tests.support.polling import hold_for
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 MANUAL = Manual()
-RELEASES = {"0.2.0": "602bdcf9", "0.3.0": "e2c9dfd5", "0.4.0": "625f3f83"}
+RELEASES = {version: commit_of(version) for version in ("0.2.0", "0.3.0", "0.4.0")}
 WITHOUT_CA = ("0.2.0", "0.3.0")
 CONFIG = "/etc/shoal/shoal.toml"
 GLOBAL_SERVER = "/etc/systemd/resolved.conf.d/shoal.conf"
