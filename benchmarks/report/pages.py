@@ -6,7 +6,7 @@ from pathlib import Path
 from shoal.benchmarks.report.chart import draw_chart
 from shoal.benchmarks.report.parts import PUBLISHED
 from shoal.benchmarks.report.results import Results
-from shoal.benchmarks.report.summary import render_environment, render_headlines, render_memory, render_summary
+from shoal.benchmarks.report.summary import render_environment, render_headlines, render_summary
 from shoal.benchmarks.report.tables import build_tables
 
 PAGES = ("docs/performance.md", "README.md")
@@ -22,7 +22,6 @@ def render_blocks(results: Results) -> dict[str, str]:
     return blocks | {
         "summary": render_summary(results),
         "headlines": render_headlines(results),
-        "memory": render_memory(results),
         "environment": render_environment(results),
     }
 

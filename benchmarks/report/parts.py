@@ -171,6 +171,12 @@ PARTS = {
         peers="serf",
         is_optional=True,
     ),
+    **{
+        f"heal{count}": Part(
+            "compare --only partition", f"--nodes {count} --repetitions 3", _read_comparison, "serf", is_optional=True
+        )
+        for count in (32, 100)
+    },
     "rack160": Part(
         "compare --only rack --repetitions 1", "--nodes 160", _read_comparison, peers="serf", is_optional=True
     ),

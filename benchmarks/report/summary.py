@@ -4,9 +4,9 @@ from collections.abc import Iterable
 from textwrap import fill
 from typing import NamedTuple
 
-from shoal.benchmarks.report.parts import NODE_COUNT, PRODUCTS
+from shoal.benchmarks.report.parts import NODE_COUNT, PRODUCTS, PROPAGATION_PARTS
 from shoal.benchmarks.report.results import Reading, Results
-from shoal.benchmarks.report.tables import format_reading, markdown_table
+from shoal.benchmarks.report.tables import HEAL_KEY, format_range, format_reading, markdown_table
 
 LINE_WIDTH = 120
 LEVEL_RATIO = 1.15
@@ -23,6 +23,13 @@ class Comparison(NamedTuple):
     is_higher_better: bool = False
 
 
+DISCOVERY = (
+    ("lone", "A status change reaches its watchers", "s"),
+    ("steady cpu", "CPU per node and status change", "ms"),
+    ("burst", "A check fails on every host", "s"),
+    ("rack", "A rack's services return", "s"),
+    ("deploy", "A deploy that is spread over 10 s", "s"),
+)
 SUMMARY = (
     Comparison("events", "kill_last", "A crashed process is detected by all of 20 nodes", "s"),
     Comparison("faults", "host_last", "A dead host is detected by all of 100", "s"),
@@ -30,7 +37,8 @@ SUMMARY = (
     Comparison("faults", "rack_last", "A dead rack is detected, 25 of 100", "s"),
     Comparison("rack160", "rack_last", "A dead rack is detected, 40 of 160", "s"),
     Comparison("faults", "rack_bytes", "Bytes that a survivor sends for 25 of 100", "kB"),
-    Comparison("faults", "partition_heal", "A partition of 100 nodes heals", "s"),
+    Comparison("heal32", "partition_heal", "A partition of 32 nodes heals", "s"),
+    Comparison("heal100", "partition_heal", "A partition of 100 nodes heals", "s"),
     Comparison("faults", "freeze_failed", "False verdicts among 100 nodes that are starved of CPU", ""),
     Comparison("messaging", "event_last", "An event reaches all of 10 nodes", "s"),
     Comparison(
@@ -39,9 +47,11 @@ SUMMARY = (
     Comparison("idle", "cpu", "Idle CPU per node", "ms/s"),
     Comparison("idle", "rss_http", "Memory per node (RSS), with Shoal's HTTP on", "MiB"),
     Comparison("start", "start_exec", "20 agents launch on one machine", "s"),
-    Comparison("discovery", "register", "4,000 registrations reach all of 20 agents", "s"),
-    Comparison("discovery", "change cpu", "The cluster's CPU time per change of a check's status", "ms"),
-    Comparison("discovery", "watch", "A status change reaches a watcher", "ms"),
+    *(
+        Comparison(PROPAGATION_PARTS[count], key, f"{label}, {count} agents", unit)
+        for key, label, unit in DISCOVERY
+        for count in (20, 60)
+    ),
     Comparison("discovery", "read health", "Reads of a service with 200 instances", "/s", is_higher_better=True),
     Comparison("dns", "A 3", "CPU per DNS query for a service", "µs"),
     Comparison("dns", "forward", "CPU per forwarded DNS query", "µs"),
@@ -52,11 +62,10 @@ HEADLINES = (
     ("events", "no_grace_last", "The same, Shoal with `--restart-grace 0`", "s"),
     ("faults", "host_last", "Time until all nodes detect a dead host (1 of 100)", "s"),
     ("faults", "rack_last", "Time until all nodes detect a dead rack (25 of 100)", "s"),
-    ("faults", "partition_heal", "Time to heal a partition (100 nodes)", "s"),
+    ("heal100", "partition_heal", "Time to heal a partition (100 nodes)", "s"),
     ("events", "leave_last", "Time until all nodes see a graceful leave", "s"),
     ("idle", "cpu", "Idle CPU per node", "ms/s"),
-    ("idle", "pss_off", "Memory per node (PSS), HTTP off", "MiB"),
-    ("idle", "pss_http", "Memory per node (PSS), HTTP on", "MiB"),
+    ("idle", "rss_http", "Memory per node (RSS), with Shoal's HTTP on", "MiB"),
 )
 
 
@@ -70,10 +79,15 @@ def render_summary(results: Results) -> str:
         measured = [(title, reading) for title, reading in others.items() if reading is not None]
         if ours is None or not measured:
             continue
-        cells = [format_reading(reading, row.unit) for reading in (ours, *others.values())]
+        cells = [_format(reading, row.key, row.unit) for reading in (ours, *others.values())]
         other, theirs = measured[0]
         rows.append([row.label, *cells, _name_winner(row, ours, other, theirs)])
     return markdown_table(["", "Shoal", *OTHERS.values(), "Better"], rows)
+
+
+def _format(reading: Reading | None, key: str, unit: str) -> str:
+    text = format_reading(reading, unit)
+    return text + format_range(reading) if reading is not None and key == HEAL_KEY else text
 
 
 def _name_winner(row: Comparison, ours: Reading, other: str, theirs: Reading) -> str:
@@ -89,19 +103,11 @@ def render_headlines(results: Results) -> str:
     versions = results["idle"].tools
     products = [f"{title} {versions.get(title, '')}".strip() for title in PRODUCTS.values()]
     rows = [
-        [label, *(format_reading(results[part].readings.get(f"{name}: {key}"), unit) for name in PRODUCTS)]
+        [label, *(_format(results[part].readings.get(f"{name}: {key}"), key, unit) for name in PRODUCTS)]
         for part, key, label, unit in HEADLINES
         if part in results and f"shoal: {key}" in results[part].readings
     ]
     return markdown_table([f"{NODE_COUNT} nodes unless noted, encrypted, `lan` profile", *products], rows)
-
-
-def render_memory(results: Results) -> str:
-    """Return the README's sentence about an agent's memory."""
-    memory = format_reading(results["startup"].readings.get("shoal: memory") if "startup" in results else None, "MiB")
-    return (
-        f"An agent that has served the dashboard, `/metrics` and Consul's API uses {memory} of resident memory (RSS).\n"
-    )
 
 
 def render_environment(results: Results) -> str:

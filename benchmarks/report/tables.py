@@ -30,10 +30,16 @@ EVENTS = (
 )
 FAULT_DETAILS = ("_suspect_median", "_suspect_last", "_p99")
 """Saved, but not shown: suspicion times are not comparable with Serf's, and the last verdict bounds the p99."""
+HEAL_KEY = "partition_heal"
+"""Healing waits for a random retry, so it has parts of its own with several rounds, and always shows their range."""
+HEALING = (
+    (HEAL_KEY, "Healing, until every node lists every other", "s"),
+    ("partition_failed", "Healthy nodes declared failed", ""),
+)
 FAULT_ROWS = tuple(
     (row.key, row.title[0].upper() + row.title[1:], row.unit)
     for row in ROWS
-    if row.stage in FAULTS and not row.key.endswith(FAULT_DETAILS)
+    if row.stage in FAULTS and not row.key.endswith(FAULT_DETAILS) and row.key != HEAL_KEY
 )
 RACK_160 = (
     ("rack_last", "40 of 160 dead: until every survivor has declared all of them failed", "s"),
@@ -128,9 +134,7 @@ class Table:
             self.misses.append(
                 f"{label}: the target is {_with_unit(f'{target:,.3g}' if target < 100 else f'{target:,g}', unit)}."
             )
-        if with_range and reading.low is not None and reading.high is not None:
-            text += f" ({figure(reading.low)} to {figure(reading.high)})"
-        return text
+        return text + format_range(reading) if with_range else text
 
     def render(self, name: str) -> str:
         """Return the table, followed by the name of its part and the command that measured it."""
@@ -142,6 +146,13 @@ def format_reading(reading: Reading | None, unit: str) -> str:
     if reading is None:
         return ABSENT
     return _with_unit(f"{reading.median:,.0f}" if unit in ("", "B") else figure(reading.median), unit)
+
+
+def format_range(reading: Reading) -> str:
+    """Return the range to append to a median, which is empty for a single round."""
+    if reading.low is None or reading.high is None:
+        return ""
+    return f" ({figure(reading.low)} to {figure(reading.high)})"
 
 
 def _with_unit(number: str, unit: str) -> str:
@@ -266,6 +277,8 @@ def build_tables(results: Results) -> dict[str, Table]:
         "events": partial(_comparison, rows=EVENTS),
         "faults": partial(_comparison, rows=FAULT_ROWS),
         "faults32": partial(_comparison, rows=FAULT_ROWS, compared=COMPARED_32),
+        "heal32": partial(_comparison, rows=HEALING, compared=COMPARED_32),
+        "heal100": partial(_comparison, rows=HEALING),
         "rack160": partial(_comparison, rows=RACK_160, compared=COMPARED_160),
         "hogs": partial(_comparison, rows=HOGS),
         "idle": partial(_comparison, rows=IDLE),
