@@ -24,6 +24,7 @@ from shoal.simulations.scripting.observer import Observer
 from shoal.simulations.scripting.progress import show_progress
 from shoal.simulations.scripting.result import Result
 from shoal.simulations.scripting.simulation import Simulation, require_async
+from shoal.simulations.scripting.steps import Steps
 
 T = TypeVar("T")
 
@@ -121,7 +122,7 @@ class _Run(Generic[T]):
             await form(cluster, Random(f"formation {self.seed}"), probe_interval_s)
             observer = self.observer = Observer(cluster)
             nursery.start_soon(observer.run)
-            value = await self.script(Simulation(cluster, self.zones, observer, Random(self.seed)))
+            value = await self.script(Simulation(cluster, self.zones, observer, Steps(nursery), Random(self.seed)))
             nursery.cancel_scope.cancel()
         recording = self._record(observer)
         return Result(self.seed, value, observer.faults(), observer.false_verdicts(), observer.traffic(), recording)

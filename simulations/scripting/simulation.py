@@ -16,6 +16,7 @@ from shoal.simulations import operations
 from shoal.simulations.operations.front_ends import DnsReply
 from shoal.simulations.scripting.arguments import Duration, change_path, read_seconds
 from shoal.simulations.scripting.observer import Observer
+from shoal.simulations.scripting.steps import Steps
 
 POLL_S = 0.1
 SEED_COUNT = 3
@@ -75,11 +76,14 @@ class Simulation:
         random: A generator that follows the seed, for the script's own choices.
     """
 
-    def __init__(self, cluster: operations.Cluster, zones: Mapping[str, str], observer: Observer, rng: Random) -> None:
+    def __init__(
+        self, cluster: operations.Cluster, zones: Mapping[str, str], observer: Observer, steps: Steps, rng: Random
+    ) -> None:
         self.random: Random = rng
         self._machines = {host.name: Machine(host, zones[host.name]) for host in cluster.machines}
         self._cluster = cluster
         self._observer = observer
+        self._steps = steps
 
     def __getitem__(self, name: str) -> Machine:
         """Return a machine by name."""
@@ -136,44 +140,71 @@ class Simulation:
 
     async def crash(self, *targets: Target) -> None:
         """Kill the nodes, as `kill -9` does. Their machines then refuse connections."""
-        hosts = self._take_down("crash", targets, lambda host: host.is_running)
-        await _each(hosts, operations.Machine.crash)
+        await self._step(self._crash, targets)
 
     async def power_off(self, *targets: Target) -> None:
         """Cut the power. The machines are then silent."""
-        hosts = self._take_down("power off", targets, lambda host: host.interface.is_up)
-        await _each(hosts, operations.Machine.lose)
+        await self._step(self._power_off, targets)
 
     async def stop(self, *targets: Target) -> None:
         """Stop the nodes, as SIGTERM does. They announce a restart, or leave if they have `leave_on_terminate`."""
-        await _each(self._take_down("stop", targets, _is_running), _terminate)
+        await self._step(self._stop, targets)
 
     async def leave(self, *targets: Target) -> None:
         """Make the nodes leave the cluster and exit, as Ctrl-C does."""
-        await _each(self._take_down("leave", targets, _is_running), operations.Machine.leave)
+        await self._step(self._leave, targets)
 
     async def start(self, *targets: Target) -> None:
         """Start the nodes again, with their disks and programs, and with three running machines as seeds."""
-        await self._start(targets, lambda host: not host.is_running)
+        await self._step(self._start, targets)
 
-    async def _start(self, targets: tuple[Target, ...], applies: "_Filter") -> None:
+    async def restart(self, *targets: Target) -> None:
+        """Stop the running nodes and start them again. The result has a row for each half."""
+        await self._step(self._restart, targets)
+
+    async def pause(self, *targets: Target) -> None:
+        """Freeze the nodes and their programs, as SIGSTOP does. Their machines still accept connections."""
+        await self._step(self._pause, targets)
+
+    async def resume(self, *targets: Target) -> None:
+        """Continue after `pause`."""
+        await self._step(self._resume, targets)
+
+    async def _step(self, action: Callable[[tuple[Target, ...]], Awaitable[None]], targets: tuple[Target, ...]) -> None:
+        await self._steps.run([host.name for host in self._hosts(*targets)], partial(action, targets))
+
+    async def _crash(self, targets: tuple[Target, ...]) -> None:
+        hosts = self._take_down("crash", targets, lambda host: host.is_running)
+        await _each(hosts, operations.Machine.crash)
+
+    async def _power_off(self, targets: tuple[Target, ...]) -> None:
+        hosts = self._take_down("power off", targets, lambda host: host.interface.is_up)
+        await _each(hosts, operations.Machine.lose)
+
+    async def _stop(self, targets: tuple[Target, ...]) -> None:
+        await _each(self._take_down("stop", targets, _is_running), _terminate)
+
+    async def _leave(self, targets: tuple[Target, ...]) -> None:
+        await _each(self._take_down("leave", targets, _is_running), operations.Machine.leave)
+
+    async def _start(self, targets: tuple[Target, ...]) -> None:
+        await self._start_those(targets, lambda host: not host.is_running)
+
+    async def _start_those(self, targets: tuple[Target, ...], applies: "_Filter") -> None:
         hosts = self._bring_up("start", targets, applies)
         seeds = list(filter(_is_running, self._cluster.machines)) or hosts
         await _each(hosts, lambda host: host.start(seeds[:SEED_COUNT]))
 
-    async def restart(self, *targets: Target) -> None:
-        """Stop the running nodes and start them again. The result has a row for each half."""
+    async def _restart(self, targets: tuple[Target, ...]) -> None:
         hosts = self._select("restart", targets, _is_running)
-        await self.stop(*targets)
-        await self._start(targets, hosts.__contains__)
+        await self._stop(targets)
+        await self._start_those(targets, hosts.__contains__)
 
-    async def pause(self, *targets: Target) -> None:
-        """Freeze the nodes and their programs, as SIGSTOP does. Their machines still accept connections."""
+    async def _pause(self, targets: tuple[Target, ...]) -> None:
         for host in self._take_down("pause", targets, _is_running):
             await host.pause()
 
-    async def resume(self, *targets: Target) -> None:
-        """Continue after `pause`."""
+    async def _resume(self, targets: tuple[Target, ...]) -> None:
         for host in self._bring_up("resume", targets, lambda host: host.is_paused):
             host.resume()
 

@@ -6,6 +6,7 @@ import sys
 import pytest
 import trio
 
+from shoal.protocol.error import InvalidRequest
 from shoal.simulations.scripting import progress
 from shoal.testing import simulate
 from tests.support.programs import run
@@ -90,6 +91,38 @@ def test_restart_of_a_zone_leaves_its_stopped_machine_alone():
         return [machine.is_running for machine in sim.machines()]
 
     assert simulate(script).value == [False, True, True]
+
+
+@pytest.mark.parametrize(("step", "starts"), [("restart", 2), ("crash", 1), ("pause", 1)])
+def test_program_acts_on_its_own_machine(step, starts):
+    nodes = []
+
+    async def script(sim):
+        async def program(node):
+            nodes.append(node)
+            with pytest.raises(InvalidRequest, match="n1 is running"):
+                await sim.start("n1")
+            if len(nodes) == 1:
+                await getattr(sim, step)("n1")
+                pytest.fail("the program outlived its process")
+
+        sim.run(program, "n1")
+        await trio.sleep(5)
+
+    simulate(script, 2)
+    assert len(nodes) == starts
+
+
+@pytest.mark.parametrize(("first", "second"), [("leave", "crash"), ("stop", "pause"), ("restart", "start")])
+def test_steps_on_one_machine_take_turns(first, second):
+    async def script(sim):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(getattr(sim, first), "n1")
+            await trio.sleep(0.0001)
+            with pytest.raises(InvalidRequest, match=f"cannot {second} n1"):
+                await getattr(sim, second)("n1")
+
+    simulate(script, 2)
 
 
 def test_script_may_end_while_a_machine_is_paused():
