@@ -25,6 +25,7 @@ SAMPLE_S = 0.05
 """How often lookups are compared with the truth."""
 IN_FLIGHT_S = 1.0
 """For this long, a registration that has not reached every node is no fault's doing."""
+RATE_MIN_S = 0.9
 MOMENTS_MAX = 100_000
 """Enough for 200 nodes to lose and regain half of their peers twice."""
 
@@ -47,6 +48,8 @@ class _Tally:
     failing_s: float = 0.0
     bytes_sent: int = 0
     node_seconds: float = 0.0
+    is_long: bool = False
+    """Whether it lasted long enough for a rate to mean something."""
 
     def notice(self, now: float) -> None:
         self.unaware_count -= 1
@@ -64,7 +67,7 @@ class _Tally:
             false_verdicts=self.false_verdicts,
             stale_lookups=round(self.stale_s, 2),
             failed_lookups=round(self.failing_s, 2),
-            traffic=self.bytes_sent / self.node_seconds if self.node_seconds else None,
+            traffic=self.bytes_sent / self.node_seconds if self.node_seconds and self.is_long else None,
         )
 
 
@@ -203,6 +206,7 @@ class Observer:
         total = self._bytes_sent()
         tally.bytes_sent += total - self._counted_bytes
         tally.node_seconds = (self.now - tally.at) * len(self._reach)
+        tally.is_long = self.now - tally.at >= RATE_MIN_S
         self._counted_bytes = total
 
     # --- results --------------------------------------------------------------------------------

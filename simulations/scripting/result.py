@@ -53,7 +53,7 @@ class Fault:
     failed_lookups: float
     """For how long some node's lookups of a registered service returned an error, or waited for its first sync."""
     traffic: float | None
-    """Bytes per second that the average running node sent until the next step. None if that followed at once."""
+    """Bytes per second that the average running node sent until the next step. None if that came very soon."""
 
 
 @dataclass(frozen=True, slots=True)

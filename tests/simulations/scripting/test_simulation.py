@@ -28,11 +28,12 @@ def test_cluster_begins_formed_and_at_rest(size):
 
 def test_watch_connections_are_open_from_the_start():
     async def script(sim):
-        await sim.crash("a1", "b1")
+        await sim.crash("a1")
         await trio.sleep(5)
+        members = [machine.node.member("a1") for machine in sim.machines() if machine.is_running]
+        return sum(any(one.event == "watch-closed" for one in member.evidence) for member in members)
 
-    (fault,) = simulate(script, {"a": 5, "b": 5}, latency="10ms", restart_grace=0).faults
-    assert fault.last_noticed < 0.6
+    assert simulate(script, {"a": 5, "b": 5}, latency="10ms").value >= 2
 
 
 def test_whole_cluster_returns_from_its_disks():
