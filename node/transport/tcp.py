@@ -73,7 +73,7 @@ class StreamServer:
         self._identity = identity
         self._connections: dict[int, StreamConnection] = {}
         self.nursery: trio.Nursery | None = None
-        """Has the tasks of all connections, once `run` has started."""
+        """Has the tasks of all connections, while `run` is running."""
         self._lock = trio.Lock()
         self._slots: StreamSlots[int] = StreamSlots(
             driver.engine.membership.is_live, lambda id: driver.engine.context.member_s(driver.now, id) or 0.0
@@ -119,17 +119,23 @@ class StreamServer:
         async with trio.open_nursery() as nursery:
             self.nursery = nursery
             task_status.started()
-            while True:
-                try:
-                    stream = await listener.accept()
-                except OSError as error:
-                    if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
-                        _log.warning("cannot accept a stream: %s", error.strerror)
-                        await trio.sleep(0.1)  # until some are closed; trio.serve_listeners waits as long
-                        continue
-                    raise
-                close_in_children(stream.socket)
-                nursery.start_soon(self._accept, stream)
+            try:
+                await self._accept_forever(listener, nursery)
+            finally:
+                self.nursery = None  # the engine may handle another datagram or timer before its own task ends
+
+    async def _accept_forever(self, listener: trio.SocketListener, nursery: trio.Nursery) -> None:
+        while True:
+            try:
+                stream = await listener.accept()
+            except OSError as error:
+                if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
+                    _log.warning("cannot accept a stream: %s", error.strerror)
+                    await trio.sleep(0.1)  # until some are closed; trio.serve_listeners waits as long
+                    continue
+                raise
+            close_in_children(stream.socket)
+            nursery.start_soon(self._accept, stream)
 
     # --- opening --------------------------------------------------------------------------------
 
@@ -141,7 +147,10 @@ class StreamServer:
         return OwnHello(profile.name, profile.license_id, profile.address, local.process, purpose, versions)
 
     def _dial(self, effect: Dial) -> None:
-        if self.nursery is None or self._dialed[effect.purpose] >= DIALED_MAX[effect.purpose]:
+        if self.nursery is None:
+            self._report_closed(effect.stream, None, "this node is not running")
+            return
+        if self._dialed[effect.purpose] >= DIALED_MAX[effect.purpose]:
             reason = "this node has reached its limit of outgoing streams"
             self._report_closed(effect.stream, None, reason)
             return

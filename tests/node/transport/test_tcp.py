@@ -226,6 +226,18 @@ async def test_dial_before_the_server_runs_is_rejected() -> None:
     assert ended.peer is None
 
 
+async def test_dial_after_the_server_has_stopped_is_rejected() -> None:
+    """A node's tasks are canceled together, but a datagram that has already arrived is still handled."""
+    served = Served(NodeHarness("b", 2))
+    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    async with listener:
+        async with trio.open_nursery() as nursery:
+            await nursery.start(served.server.run, listener)
+            nursery.cancel_scope.cancel()
+        ended = await served.join(Address(*listener.socket.getsockname()))
+    assert ended.peer is None
+
+
 async def test_newcomer_is_rejected_as_busy_when_older_members_fill_the_slots(
     served: Served, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
