@@ -206,6 +206,7 @@ async def _make_node(
         room=link.room,
         credit=link.credit,
     )
+    engine.context.nonce_rng = current_host().nonce_rng(engine.context.rng)
 
     if licensing.current is not None:
         change_terms(licensing.current)

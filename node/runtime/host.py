@@ -21,7 +21,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cached_property
 from pathlib import Path
-from random import Random
+from random import Random, SystemRandom
 from typing import TYPE_CHECKING, TypeVar, TypeVarTuple
 
 if TYPE_CHECKING:
@@ -59,6 +59,11 @@ class Host:
     def random_bytes(self, size: int) -> bytes:
         """Return bytes that are fit for keys."""
         return os.urandom(size)
+
+    def nonce_rng(self, seeded: Random) -> Random:
+        """Return a generator whose output a peer cannot predict. A simulation returns `seeded`."""
+        del seeded
+        return SystemRandom()
 
     async def run_in_thread(self, work: Callable[[], T], limiter: trio.CapacityLimiter | None) -> T:
         """Run blocking work in a worker thread. Once it has begun, it cannot be canceled."""

@@ -93,6 +93,8 @@ class Context:
         self.own_id = own_id
         self.settings = settings
         self.rng = rng
+        self.nonce_rng = rng
+        """A real node replaces it with a secure generator: a peer that could predict a nonce could fake an address."""
         self.publish = publish
         """Runs the handlers of a member event synchronously."""
         self.shared_view = shared_view
@@ -173,7 +175,7 @@ class Context:
 
     def number(self) -> int:
         """Return a random nonce for matching a response to its request."""
-        return self.rng.getrandbits(32)
+        return self.nonce_rng.getrandbits(32)
 
     def new_stream(self) -> int:
         """Allocate a stream ID."""

@@ -49,6 +49,9 @@ class VirtualHost(Host):
     def random_bytes(self, size: int) -> bytes:
         return self._rng.randbytes(size)
 
+    def nonce_rng(self, seeded: Random) -> Random:
+        return seeded
+
     async def run_in_thread(self, work: Callable[[], T], limiter: trio.CapacityLimiter | None) -> T:
         del limiter
         await trio.lowlevel.checkpoint()
