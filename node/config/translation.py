@@ -10,10 +10,13 @@ from collections.abc import Iterable
 from textwrap import wrap
 from typing import Any
 
+import tomli_w
+
 from shoal.node.config.config import BY_KEY
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.seed_source import parse_source, split_seeds
 from shoal.protocol.address import split_host_port
+from shoal.protocol.escape import escape
 
 COMMENT_WIDTH = 100
 
@@ -32,15 +35,17 @@ class Translation:
 
     def as_toml(self) -> str:
         """Return the settings, the pending ones and the notes as comments, and then the tables."""
-        settings = [f"{key} = {format_value(value)}" for key, value in self.settings.items()]
-        pending = [f"# {key} = {format_value(value)}" for key, value in self.pending.items()]
+        # A line that the operator uncomments must not end up in a table such as [tags].
+        nested = {key: value for key, value in self.settings.items() if isinstance(value, dict)}
+        plain = {key: value for key, value in self.settings.items() if key not in nested}
         notes = [
             line
             for note in self.notes
-            for line in wrap(note, COMMENT_WIDTH, initial_indent="# * ", subsequent_indent="#   ")
+            for line in wrap(escape(note), COMMENT_WIDTH, initial_indent="# * ", subsequent_indent="#   ")
         ]
-        sections = ["\n".join(lines) for lines in (settings, pending, notes) if lines]
-        return "\n\n".join(sections + self.tables) + "\n"
+        pending = as_comment(tomli_w.dumps(self.pending))
+        sections = [tomli_w.dumps(plain), pending, "\n".join(notes), tomli_w.dumps(nested), *self.tables]
+        return "\n\n".join(section.strip("\n") for section in sections if section) + "\n"
 
     def set(self, source: str, key: str, value: object) -> None:
         """Store a setting, or add a note if Shoal rejects its value."""
@@ -85,13 +90,6 @@ def complete_address(text: str, default_port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def format_value(value: object) -> str:
-    """Format a value as TOML. Its strings and Booleans are those of JSON, except that DEL must be escaped."""
-    match value:
-        case dict():
-            keys = (key if re.fullmatch(r"[A-Za-z0-9_-]+", key) else format_value(key) for key in value)
-            pairs = (f"{key} = {format_value(item)}" for key, item in zip(keys, value.values(), strict=True))
-            return "{ " + ", ".join(pairs) + " }"
-        case list():
-            return "[\n" + "".join(f"    {format_value(item)},\n" for item in value) + "]"
-    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+def as_comment(toml: str) -> str:
+    """Comment out every line. A string may contain characters that only Python takes for line breaks."""
+    return "".join(f"# {line}\n" for line in toml.split("\n") if line)

@@ -17,7 +17,7 @@ from shoal.cli.output import json_option, print_json, print_table, print_text
 from shoal.cli.parameter import PathParam
 from shoal.cli.session import Session, agent_command
 from shoal.client.token_file import candidate_directories
-from shoal.node.config.config import SETTINGS
+from shoal.node.config.config import SETTINGS, Config
 from shoal.node.config.display import definition_as_json, describe_definition, value_as_json
 from shoal.node.config.flags import config_flags
 from shoal.node.config.inherited import SHARED, inherit_settings
@@ -111,11 +111,29 @@ def import_config(files: tuple[Path, ...]) -> None:
         translation, warnings = import_files(files)
     except InvalidRequest as error:
         raise BadSetting(str(error)) from None
+    if obstacle := _find_obstacle(translation.settings):
+        translation.notes.append(f"before the agent can start on this machine: {obstacle}")
     click.echo(translation.as_toml().encode(), nl=False)  # TOML is UTF-8 in every locale
     if not (sys.stdout.isatty() and sys.stderr.isatty()):  # a terminal already shows the notes as comments
         warnings += translation.notes
     for warning in warnings:
         print_text(f"shoal: warning: {escape(warning)}", err=True)
+
+
+def _find_obstacle(settings: Mapping[str, Any]) -> str:
+    """Return why `config check` would reject imported settings, such as an address of another machine, if it would."""
+    from tempfile import TemporaryDirectory
+
+    from shoal.agent import dry_run
+
+    try:
+        with TemporaryDirectory() as directory:  # the real one may need the agent's user
+            imported = Config.from_values({**settings, "data_dir": directory}, "the new file")
+            dry_run.check_start(imported)
+            dry_run.check_on_this_machine(imported)
+    except (InvalidRequest, StoreError) as error:
+        return str(error)
+    return ""
 
 
 def _find_data_dir(loaded: Loaded) -> Path:

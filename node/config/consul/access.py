@@ -5,7 +5,7 @@ from typing import Any
 
 from shoal.node.config.consul.files import ConsulConfig
 from shoal.node.config.consul.sockaddr import expand
-from shoal.node.config.schema import DEFAULT_CONSUL_PORT, DEFAULT_DNS_PORT
+from shoal.node.config.schema import DEFAULT_CONSUL_PORT, DEFAULT_DNS_PORT, DEFAULT_HTTP_PORT
 from shoal.node.config.translation import Translation
 from shoal.protocol.address import PORT_MAX, Address, canonical_host, is_loopback
 
@@ -36,7 +36,8 @@ def _has_acls(consul: ConsulConfig) -> bool:
     """Return whether ACLs are on. Any ACL setting counts, because servers enforce them on a client's requests too."""
     if "acl.enabled" in consul.values:
         return bool(consul.values["acl.enabled"] or consul.values.get("acl_datacenter"))
-    return any(path.startswith(("acl.", "acl_")) for path in (*consul.values, *consul.others))
+    given = [path for path, value in consul.values.items() if value != ""]
+    return any(path.startswith(("acl.", "acl_")) for path in (*given, *consul.others))
 
 
 def _translate_http(values: Mapping[str, Any], result: Translation) -> None:
@@ -51,6 +52,9 @@ def _translate_http(values: Mapping[str, Any], result: Translation) -> None:
     listeners = secure + plain
     if listeners:
         result.set("client_addr", "consul_http", _format_listeners(listeners))
+    if any(listener.port == DEFAULT_HTTP_PORT for listener in listeners):
+        result.settings["http"] = "off"
+        result.notes.append("ports.http: this is the default port of `http` too, so that is off. Give it another.")
     if "consul_http" not in result.settings:
         result.settings["http"] = "off"
         result.notes.append("ports.http: no HTTP address was carried over, so `http` is off. `shoal` commands need it.")
@@ -127,6 +131,10 @@ def _find_listeners(values: Mapping[str, Any], protocol: str, result: Translatio
             listeners.append(Address(canonical_host(host.strip("[]")), port))
         except ValueError:
             result.notes.append(f"{left_out}: entry {number} is not an IP address. Shoal has no Unix sockets.")
+    if "{{" in values.get(source, ""):
+        result.notes.append(f"{source}: for {protocol.upper()}, its template was evaluated on this machine.")
+    if Address("0.0.0.0", port) in listeners:  # it covers the other IPv4 addresses
+        listeners = [one for one in listeners if one.host == "0.0.0.0" or ":" in one.host]
     return list(dict.fromkeys(listeners))
 
 

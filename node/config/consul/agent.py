@@ -133,7 +133,11 @@ def _translate_names(values: Mapping[str, Any], result: Translation) -> None:
         result.add("alt_domain", "dns_domains", [values["alt_domain"]])
     ttls = values.get("dns_config.service_ttl", {})
     result.add("dns_config.service_ttl", "dns_service_ttls", (f"{name}={ttl}" for name, ttl in ttls.items()))
-    result.add("recursors", "dns_recursors", values.get("recursors", ()))
+    for recursor in dict.fromkeys(values.get("recursors", ())):
+        try:
+            result.add("recursors", "dns_recursors", expand(recursor))
+        except ValueError as error:
+            result.notes.append(f"recursors: an entry was left out: {error}.")
 
 
 def _list_others(paths: list[str], result: Translation) -> None:

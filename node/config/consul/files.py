@@ -1,7 +1,7 @@
 """Parses and merges a Consul agent's files."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -20,6 +20,8 @@ _TYPE_NAMES = {
     list: "a list of strings",
     dict: "an object of strings",
 }
+_NORMALIZED: dict[str, Callable[[str], str]] = {"datacenter": str.lower, "node_name": str.strip}
+"""What Consul does to these values."""
 _QUOTED_SCALAR = re.compile(r"true|false|-?[0-9]{1,9}")
 
 
@@ -78,7 +80,7 @@ def _merge_block(config: ConsulConfig, block: Mapping[str, Any], prefix: str, fi
         elif path in TRANSLATED:
             for value in occurrences(given):
                 _merge_value(config.values, path, value, file)
-        else:
+        elif any(value not in (None, "") for value in occurrences(given)):
             config.others.append(path)
 
 
@@ -96,7 +98,9 @@ def _merge_value(values: dict[str, Any], path: str, value: Any, file: Path) -> N
     value = _coerce(value, expected)
     if not has_shape(value, expected):
         raise ConfigError(f"in {file}: {path} must be {_TYPE_NAMES[expected]}")
-    if expected is list:
+    if path in _NORMALIZED:
+        value = _NORMALIZED[path](value)
+    elif expected is list:
         value = values.get(path, []) + value
     elif expected is dict:
         value = values.get(path, {}) | value
@@ -104,9 +108,14 @@ def _merge_value(values: dict[str, Any], path: str, value: Any, file: Path) -> N
 
 
 def _coerce(value: Any, expected: type) -> Any:
-    """Convert the forms that templates and HCL produce: a quoted number or Boolean, and a list of objects."""
+    """Convert the forms that templates and HCL produce: a quoted number or Boolean, a list of objects, and nulls."""
     if expected in (bool, int) and isinstance(value, str) and _QUOTED_SCALAR.fullmatch(value):
         return value == "true" if value.isalpha() else int(value)
     if expected is dict and (blocks := find_blocks([value])) is not None:
-        return {key: occurrences(item)[-1] for block in blocks for key, item in block.items()}
+        merged = {key: occurrences(item)[-1] for block in blocks for key, item in block.items()}
+        return {key: "" if item is None else item for key, item in merged.items()}
+    if expected is list and isinstance(value, list):
+        return [item for item in value if item not in (None, "")]
+    if expected is int and isinstance(value, float) and value.is_integer():
+        return int(value)
     return value

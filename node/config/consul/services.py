@@ -6,13 +6,15 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import tomli_w
+
 from shoal.node.config.config import Definitions
 from shoal.node.config.consul.files import ConsulConfig
 from shoal.node.config.definitions import DefinitionReader, What
 from shoal.node.config.parse import ConfigError
 from shoal.node.config.secret_text import hide_secrets
 from shoal.node.config.toml import read_toml
-from shoal.node.config.translation import Translation, format_value
+from shoal.node.config.translation import Translation, as_comment
 from shoal.protocol.catalog.duration import format_duration
 from shoal.protocol.catalog.fields import fold_key
 from shoal.protocol.catalog.text import quote
@@ -68,7 +70,7 @@ def _add_tables(tables: list[tuple[str, Definitions]], incomplete: set[str], res
         service_ids |= {check.service_id for check in defined.checks}
         has_forbidden_check = any(check in forbidden for check in defined.checks)
         if has_forbidden_check or service_ids & held_back:
-            result.tables.append("# " + table.replace("\n", "\n# "))
+            result.tables.append(as_comment(table))
         else:
             result.tables.append(table)
 
@@ -92,11 +94,10 @@ def _rewrite(what: What, file: Path, given: dict[str, Any], notes: list[str]) ->
         body, defined = _read(what, file, {what: given}, is_toml=False)
         notes += defined.warnings
         checks = body.pop("checks", [])
-        lines = [f"[[{what}]]", *_format_fields(body)]
+        table = _format_table([what], body)
         for check in checks:
             fields = {key: value for key, value in check.items() if key != "service_id"}
-            lines += ["[[service.checks]]", *_format_fields(fields)]
-        table = "\n".join(lines)
+            table += _format_table(["service", "checks"], fields)
         table.encode()  # raises for a lone surrogate, which JSON allows
     except (RecursionError, UnicodeError):
         raise ConfigError(f"in {file}: it is nested too deeply, or is not valid Unicode") from None
@@ -114,12 +115,30 @@ def _read(what: What, file: Path, values: dict[str, Any], *, is_toml: bool) -> t
     return body, replace(reader.finish(scripts_enabled=True), services=())
 
 
-def _format_fields(fields: Mapping[str, Any]) -> Iterator[str]:
-    for key, value in fields.items():
-        if key in _DURATIONS and isinstance(value, int | float):  # nanoseconds, which only Consul's files may have
-            yield f'{key} = "{format_duration(int(value))}"'
-        elif value is not None:
-            yield f"{key} = {format_value(value)}"
+def _format_table(path: list[str], fields: Mapping[str, Any]) -> str:
+    """Return one element of an array of tables. Given an array, the library would write short elements inline."""
+    document = {key: _convert_field(key, value) for key, value in fields.items() if value is not None}
+    for name in reversed(path):
+        document = {name: document}
+    heading = f"[{'.'.join(path)}]"
+    return f"[{heading}]\n" + tomli_w.dumps(document).removeprefix(f"{heading}\n")
+
+
+def _convert_field(key: str, value: Any) -> Any:
+    if key in _DURATIONS and isinstance(value, int | float):  # nanoseconds, which only Consul's files may have
+        return format_duration(int(value))
+    if key == "meta" and isinstance(value, dict):
+        return {name: "" if text is None else text for name, text in value.items()}
+    return _without_nulls(value)
+
+
+def _without_nulls(value: Any) -> Any:
+    """TOML has no null. Consul reads it as an omitted field, or in a list as an empty string."""
+    if isinstance(value, dict):
+        return {key: _without_nulls(item) for key, item in value.items() if item is not None}
+    if isinstance(value, list):
+        return ["" if item is None else _without_nulls(item) for item in value]
+    return value
 
 
 def _find_sensitive(definition: dict[str, Any]) -> Iterator[str]:

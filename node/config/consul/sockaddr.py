@@ -1,26 +1,31 @@
 """Evaluates the common go-sockaddr templates, such as `{{ GetPrivateIP }}`, with this machine's interfaces.
 
-A template is a source of addresses, followed by filters. The sort order of go-sockaddr is not reproduced, so a template
-that picks the first of several addresses is rejected.
+A template is a source of addresses, followed by filters and sorts. It ends by taking the first address, or all of them.
 """
 
 import re
-import shlex
-from fnmatch import fnmatchcase
-from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
-from socket import AF_INET, AF_INET6
-from typing import NamedTuple
+from collections.abc import Callable
+from ipaddress import ip_network
+from typing import Any
 
-import psutil
+from shoal.node.config.consul.host_addresses import HostAddress, default_interface, list_addresses
 
 TEMPLATE = re.compile(r"\{\{-?([^{}]*?)-?\}\}")
 _INTERFACE_IP = re.compile(r'\s*\{\{-?\s*GetInterfaceIP\s+["`]([\w.:-]+)["`]\s*-?\}\}\s*')
+_WORD = re.compile(r'"[^"]*"|`[^`]*`|\||[^\s|]+')
 _UNSUPPORTED = "Shoal cannot evaluate this template"
 
-
-class _Entry(NamedTuple):
-    interface: str
-    ip: IPv4Address | IPv6Address
+_RFC_NETWORKS = {"1918": "10.0.0.0/8|172.16.0.0/12|192.168.0.0/16", "4193": "fc00::/7", "6598": "100.64.0.0/10"}
+_INTERFACE_FLAGS = frozenset({"up", "loopback", "broadcast", "multicast"})
+_FORWARDABLE_FLAGS = frozenset({"forwardable", "global unicast"})
+_SORT_KEYS: dict[str, Callable[[HostAddress], Any]] = {
+    "address": lambda one: (one.ip.version, one.ip.packed),
+    "default": lambda one: one.interface != default_interface(),
+    "name": lambda one: one.interface,
+    "private": lambda one: one.ip.is_global,
+    "size": lambda one: one.prefix_length,
+    "type": lambda one: one.ip.version,
+}
 
 
 def find_interface(text: str) -> str | None:
@@ -42,60 +47,96 @@ def expand(text: str) -> list[str]:
 
 
 def _evaluate(pipeline: str) -> str:
-    source, *stages = (shlex.split(stage.replace("`", "'")) for stage in pipeline.split("|"))
-    entries = _read_source(source)
-    is_joined = source in (["GetPrivateIPs"], ["GetPublicIPs"])
+    source, *stages = _split(pipeline)
+    found = _read_source(source)
     for stage in stages:
-        match stage:
-            case ["include" | "exclude" as action, selector, wanted]:
-                entries = [one for one in entries if _matches(one, selector, wanted) == (action == "include")]
-            case ["join", "address", " "]:
-                is_joined = True
-            case ["limit", "1"] if len(entries) <= 1:
-                pass
-            case ["attr", "address"] | ["sort", _]:
-                pass
-            case _:
-                raise ValueError(_UNSUPPORTED)
-    if not entries or (len(entries) > 1 and not is_joined):
-        raise ValueError(f"its template matches {len(entries)} addresses of this machine")
-    return " ".join(str(entry.ip) for entry in entries)
+        found = _apply(stage, found)
+    if not found:
+        raise ValueError("its template matches no address of this machine")
+    return " ".join(str(one.ip) for one in found)
 
 
-def _read_source(words: list[str]) -> list[_Entry]:
-    entries = _list_addresses()
+def _split(pipeline: str) -> list[list[str]]:
+    """Return the words of each stage. A bar within quotes belongs to its word."""
+    stages: list[list[str]] = [[]]
+    for word in _WORD.findall(pipeline):
+        if word == "|":
+            stages.append([])
+        else:
+            stages[-1].append(word.strip("`") if word.startswith("`") else word.strip('"').replace("\\\\", "\\"))
+    return stages
+
+
+def _read_source(words: list[str]) -> list[HostAddress]:
+    everything = list_addresses()
     match words:
         case ["GetAllInterfaces"]:
-            return entries
-        case ["GetPrivateIP" | "GetPrivateIPs" | "GetPrivateInterfaces"]:
-            return [one for one in entries if not (one.ip.is_global or one.ip.is_loopback)]
-        case ["GetPublicIP" | "GetPublicIPs" | "GetPublicInterfaces"]:
-            return [one for one in entries if one.ip.is_global]
-        case ["GetInterfaceIP", name]:
-            return sorted((one for one in entries if one.interface == name), key=lambda one: one.ip.version)[:1]
+            return everything
+        case ["GetDefaultInterfaces"]:
+            return [one for one in everything if one.interface == default_interface()]
+        case ["GetInterfaceIP" | "GetInterfaceIPs" as function, pattern]:
+            named = _sort([one for one in everything if _has_name(one, pattern)], "type,size")
+            return named[:1] if function == "GetInterfaceIP" else named
+        case [function] if parts := re.fullmatch(r"Get(Private|Public)(IP|IPs|Interfaces)", function):
+            found = [one for one in everything if one.is_forwardable and one.ip.is_global == (parts[1] == "Public")]
+            if parts[2] == "IPs":
+                return _sort(found, "type,size")
+            found = _sort([one for one in found if "up" in one.flags], "default,type,size")
+            return found[:1] if parts[2] == "IP" else found
     raise ValueError(_UNSUPPORTED)
 
 
-def _list_addresses() -> list[_Entry]:
+def _apply(stage: list[str], found: list[HostAddress]) -> list[HostAddress]:
+    match stage:
+        case ["include", "network", networks]:  # the result is in the order of the networks
+            return [one for network in networks.split("|") for one in found if _matches(one, "network", network)]
+        case ["include" | "exclude" as action, selector, wanted]:
+            return [one for one in found if _matches(one, selector.lower(), wanted) == (action == "include")]
+        case ["sort", keys]:
+            return _sort(found, keys)
+        case ["limit", number] if number.isdecimal():
+            return found[: int(number)]
+        case ["offset", number] if number.isdecimal():
+            return found[int(number) :]
+        case ["attr", "address"]:
+            return found[:1]
+        case ["join", "address", " "]:
+            return found
+    raise ValueError(_UNSUPPORTED)
+
+
+def _sort(found: list[HostAddress], keys: str) -> list[HostAddress]:
+    """Sort by keys such as "default,-size", where a minus reverses the order."""
+    if len(found) <= 1:
+        return found
+    for key in reversed(keys.lower().replace(" ", "").split(",")):
+        if key.lstrip("+-") not in _SORT_KEYS:
+            raise ValueError(_UNSUPPORTED)
+        found = sorted(found, key=_SORT_KEYS[key.lstrip("+-")], reverse=key.startswith("-"))
+    return found
+
+
+def _matches(address: HostAddress, selector: str, wanted: str) -> bool:
+    choices = set(wanted.lower().split("|"))
+    match selector:
+        case "name":
+            return _has_name(address, wanted)
+        case "type" if choices <= {"ip", "ipv4", "ipv6"}:
+            return bool(choices & {"ip", f"ipv{address.ip.version}"})
+        case "network" if all(re.fullmatch(r"[0-9a-f.:]+/\d+", one) for one in choices):
+            return any(address.ip in ip_network(one, strict=False) for one in choices)
+        case "rfc" | "rfcs" if choices <= _RFC_NETWORKS.keys():
+            return any(_matches(address, "network", _RFC_NETWORKS[one]) for one in choices)
+        case "flag" | "flags" if choices <= _INTERFACE_FLAGS | _FORWARDABLE_FLAGS:
+            # An interface needs all of the flags, but a property of the address is enough by itself.
+            flags = choices & _INTERFACE_FLAGS
+            has_flags = bool(flags) and flags <= address.flags
+            return has_flags or (address.is_forwardable and bool(choices & _FORWARDABLE_FLAGS))
+    raise ValueError(_UNSUPPORTED)
+
+
+def _has_name(address: HostAddress, pattern: str) -> bool:
     try:
-        interfaces = psutil.net_if_addrs()
-    except OSError as error:
-        raise ValueError(f"the network interfaces cannot be listed ({error.strerror})") from None
-    entries = [
-        _Entry(name, ip_address(one.address))
-        for name, addresses in interfaces.items()
-        for one in addresses
-        if one.family in (AF_INET, AF_INET6)
-    ]
-    return [entry for entry in entries if not entry.ip.is_link_local]
-
-
-def _matches(entry: _Entry, selector: str, wanted: str) -> bool:
-    if selector == "type" and wanted.lower() in ("ipv4", "ipv6"):
-        return wanted.lower() == f"ipv{entry.ip.version}"
-    if selector == "network" and re.fullmatch(r"[0-9a-fA-F.:]+/\d+", wanted):
-        return entry.ip in ip_network(wanted, strict=False)
-    if selector == "name" and (name := re.fullmatch(r"(\^?)([\w-]+)(?:\.\*)?(\$?)", wanted)):
-        is_anchored_end = name[3] and ".*" not in wanted
-        return fnmatchcase(entry.interface, ("" if name[1] else "*") + name[2] + ("" if is_anchored_end else "*"))
-    raise ValueError(_UNSUPPORTED)
+        return re.search(pattern, address.interface) is not None
+    except re.error:
+        raise ValueError(_UNSUPPORTED) from None

@@ -194,7 +194,7 @@ def test_plain_http_beside_https_stays_on_this_machine(convert, tls):
     [
         {"ports": {"http": -1}},
         {"addresses": {"http": "unix:///run/consul.sock"}},
-        {"client_addr": '{{ GetDefaultInterfaces | attr "address" }}'},
+        {"client_addr": '{{ GetAllInterfaces | math "address" "+1" | attr "address" }}'},
         {"ports": {"http": -1, "https": 8501}, "auto_encrypt": {"tls": True}},
         {"ports": {"http": -1, "https": 8501}, "cert_file": "a", "key_file": "b", "ca_path": "c",
          "verify_incoming_https": True},
@@ -212,7 +212,7 @@ def test_http_is_off_if_its_protection_cannot_be_kept(convert, consul):
         ("{{ GetPublicIP }}", "8.0.0.1"),
         ('{{ GetPrivateInterfaces | include "network" "10.0.0.0/8" | attr "address" }}', "10.0.0.1"),
         ('{{ GetAllInterfaces | include "name" "^docker" | limit 1 | attr "address" }}', "172.17.0.1"),
-        ("{{ GetPrivateIP }}", "127.0.0.1"),
+        ("{{ GetPrivateIP }}", "10.0.0.1"),
         ('{{ GetAllInterfaces | math "address" "+1" }}', "127.0.0.1"),
         ('{{ " }} {{}}', "127.0.0.1"),
         ("{{}}", "127.0.0.1"),
@@ -221,8 +221,12 @@ def test_http_is_off_if_its_protection_cannot_be_kept(convert, consul):
 )
 def test_a_template_never_widens_the_bind_address(run, monkeypatch, template, host):
     hosts = {"lo": "127.0.0.1", "eth0": "10.0.0.1", "eth1": "8.0.0.1", "docker0": "172.17.0.1"}
-    interfaces = {name: [SimpleNamespace(family=AF_INET, address=address)] for name, address in hosts.items()}
+    interfaces = {
+        name: [SimpleNamespace(family=AF_INET, address=address, netmask=None)] for name, address in hosts.items()
+    }
     monkeypatch.setattr("psutil.net_if_addrs", lambda: interfaces)
+    monkeypatch.setattr("psutil.net_if_stats", lambda: dict.fromkeys(hosts, SimpleNamespace(flags="up")))
+    monkeypatch.setattr("shoal.node.config.consul.sockaddr.default_interface", lambda: "eth0")
     client_addr = '127.0.0.1 {{ GetInterfaceIP "docker0" }}'
     Path("a.json").write_text(json.dumps({"bind_addr": template, "client_addr": client_addr}))
     settings = tomllib.loads(run("config", "import", "a.json").stdout)

@@ -1,0 +1,62 @@
+"""This machine's addresses, with the properties by which go-sockaddr selects and sorts them."""
+
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from pathlib import Path
+from socket import AF_INET, AF_INET6
+
+import psutil
+
+ROUTES = Path("/proc/net/route")
+_ANY = "00000000"
+
+
+@dataclass(frozen=True, slots=True)
+class HostAddress:
+    """One address of an interface."""
+
+    interface: str
+    ip: IPv4Address | IPv6Address
+    prefix_length: int
+    flags: frozenset[str]
+    """Those of the interface, such as "up" and "loopback"."""
+
+    @property
+    def is_forwardable(self) -> bool:
+        """Whether a router may pass it on."""
+        return not (self.ip.is_loopback or self.ip.is_unspecified)
+
+
+def list_addresses() -> list[HostAddress]:
+    """Return the addresses in the order of their interfaces, except link-local ones, which need a zone.
+
+    Raises:
+        ValueError: the interfaces cannot be listed.
+    """
+    try:
+        interfaces = psutil.net_if_addrs()
+        flags = {name: frozenset(stats.flags.split(",")) for name, stats in psutil.net_if_stats().items()}
+    except OSError as error:
+        raise ValueError(f"the network interfaces cannot be listed ({error.strerror})") from None
+    found = []
+    for label, addresses in interfaces.items():
+        name = label.partition(":")[0]  # "eth0:1" is a second address of eth0
+        for one in addresses:
+            if one.family in (AF_INET, AF_INET6) and not ip_address(one.address).is_link_local:
+                prefix_length = int(ip_address(one.netmask or 0)).bit_count()
+                found.append(HostAddress(name, ip_address(one.address), prefix_length, flags.get(name, frozenset())))
+    return found
+
+
+def default_interface() -> str:
+    """Return the interface of the preferred IPv4 default route, or an empty string if there is none.
+
+    Raises:
+        ValueError: the routes cannot be read, as on macOS.
+    """
+    try:
+        _, *rows = map(str.split, ROUTES.read_text().splitlines())
+    except OSError:
+        raise ValueError("its template depends on the default route, which Shoal cannot read here") from None
+    defaults = [(int(metric), name) for name, _, _, _, _, _, metric, mask, *_ in rows if mask == _ANY]
+    return min(defaults)[1] if defaults else ""

@@ -1,0 +1,164 @@
+"""An import means what Consul meant, and passes `config check` unless it says what stands in the way."""
+
+import json
+import tomllib
+from ipaddress import ip_interface
+from pathlib import Path
+from socket import AF_INET, AF_INET6
+from types import SimpleNamespace
+
+import pytest
+from hypothesis import HealthCheck, example, given, settings
+from hypothesis import strategies as st
+
+from shoal.node.config.consul import host_addresses
+from shoal.node.config.consul.sockaddr import expand
+from shoal.node.config.load import load
+
+INTERFACES = {
+    "lo": "127.0.0.1/8 ::1/128",
+    "docker0": "172.17.0.1/16",
+    "eth0": "192.168.1.5/24 fd00::5/64",
+    "eth1": "10.0.0.5/8",
+    "wan0": "8.0.0.1/24",
+    "off0": "10.9.0.1/16",
+}
+ROUTES = """Iface Destination Gateway Flags RefCnt Use Metric Mask
+docker0 000011AC 00000000 0001 0 0 0 0000FFFF
+eth1 00000000 0100000A 0003 0 0 600 00000000
+eth0 00000000 0101A8C0 0003 0 0 100 00000000
+"""
+ALL = ' | join "address" " "'
+FORWARDABLE = "172.17.0.1 192.168.1.5 fd00::5 10.0.0.5 8.0.0.1 10.9.0.1"
+CONSULS_RESULTS = {
+    "GetPrivateIP": "192.168.1.5",
+    "GetPublicIP": "8.0.0.1",
+    'GetInterfaceIP "^eth"': "10.0.0.5",
+    'GetAllInterfaces | attr "address"': "127.0.0.1",
+    "GetPrivateInterfaces" + ALL: "192.168.1.5 fd00::5 10.0.0.5 172.17.0.1",
+    'GetAllInterfaces | include "name" "eth1|docker" | include "network" "10.0.0.0/8|172.16.0.0/12"' + ALL: (
+        "10.0.0.5 172.17.0.1"
+    ),
+    "GetDefaultInterfaces" + ALL: "192.168.1.5 fd00::5",
+    'GetAllInterfaces | include "flags" "forwardable|up"' + ALL: f"127.0.0.1 ::1 {FORWARDABLE}",
+    'GetAllInterfaces | include "flags" "forwardable"' + ALL: FORWARDABLE,
+    'GetAllInterfaces | exclude "flags" "loopback"' + ALL: FORWARDABLE,
+    'GetAllInterfaces | include "flags" "up|loopback"' + ALL: "127.0.0.1 ::1",
+    'GetAllInterfaces | include "rfc" "1918" | sort "size" | limit 2' + ALL: "10.0.0.5 172.17.0.1",
+    'GetAllInterfaces | include "type" "IPv4" | sort "-name,address"' + ALL: (
+        "8.0.0.1 10.9.0.1 127.0.0.1 10.0.0.5 192.168.1.5 172.17.0.1"
+    ),
+    'GetAllInterfaces | include "type" "ipv4" | sort "private,address" | offset 1' + ALL: (
+        "10.9.0.1 127.0.0.1 172.17.0.1 192.168.1.5 8.0.0.1"
+    ),
+}
+"""What Consul 1.8.7 made of each template, on a host with these interfaces and its default route on eth0."""
+
+
+@pytest.fixture(autouse=True)
+def empty_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.mark.parametrize("template", CONSULS_RESULTS)
+def test_template_selects_what_consul_selects(monkeypatch, template):
+    def entry(text):
+        one = ip_interface(text)
+        return SimpleNamespace(
+            family=AF_INET6 if ":" in text else AF_INET, address=str(one.ip), netmask=str(one.netmask)
+        )
+
+    flags = dict.fromkeys(INTERFACES, "up") | {"lo": "up,loopback", "off0": ""}
+    addresses = {name: list(map(entry, texts.split())) for name, texts in INTERFACES.items()}
+    monkeypatch.setattr("psutil.net_if_addrs", lambda: addresses)
+    monkeypatch.setattr("psutil.net_if_stats", lambda: {name: SimpleNamespace(flags=flags[name]) for name in flags})
+    monkeypatch.setattr(host_addresses, "ROUTES", Path("routes"))
+    Path("routes").write_text(ROUTES)
+    assert expand("{{ " + template + " }}") == CONSULS_RESULTS[template].split()
+
+
+def convert(run, consul):
+    Path("consul.json").write_text(json.dumps({"server": False} | consul))
+    imported = run("config", "import", "consul.json")
+    assert imported.exit_code == 0, imported.output
+    Path("shoal.toml").write_text(imported.stdout)
+    return imported, run("config", "check", "--config", "shoal.toml", "--data-dir", "data")
+
+
+def some(**fields):
+    """Return objects in which each field may be missing or null."""
+    return st.fixed_dictionaries({}, optional={name: st.none() | values for name, values in fields.items()})
+
+
+def one_of(*values):
+    return st.sampled_from(values)
+
+
+TEXT = st.text("aZ é\"\\#'=[", max_size=5).map("x{}x".format)
+META = st.dictionaries(one_of("rack", "A-b"), st.none() | TEXT)
+CHECK = some(notes=st.text(max_size=8), status=one_of("passing")).map({"ttl": "10s"}.__or__)
+SERVICE = some(port=st.integers(1, 9), tags=st.lists(st.none() | TEXT, max_size=2), meta=META, check=CHECK)
+CONSUL = some(
+    node_name=one_of("Web-1", " n1 "),
+    datacenter=one_of("dc1", "US-East"),
+    log_level=one_of("WARN", "Err", "trace"),
+    bind_addr=one_of("127.0.0.1", "0.0.0.0"),
+    client_addr=one_of("127.0.0.1", "127.0.0.1 127.0.0.2", "0.0.0.0", "0.0.0.0 127.0.0.1"),
+    ports=some(http=one_of(8501, 8502.0, 4646, -1), dns=one_of(8601, -1)),
+    acl=some(enabled=st.booleans()),
+    acl_token=st.just(""),
+    domain=one_of("consul.", "Corp.Example."),
+    node_meta=META,
+    retry_join=st.lists(one_of("127.0.0.5", "127.0.0.6", "", None), max_size=3),
+    service=SERVICE.map({"name": "web"}.__or__),
+)
+
+
+@pytest.mark.slow
+@settings(suppress_health_check=list(HealthCheck))
+@given(CONSUL)
+@example({"acl": {"enabled": True}, "client_addr": "127.0.0.1 127.0.0.2"})
+@example({"ports": {"http": 4646}, "datacenter": "US-East", "acl_token": None, "node_meta": {"rack": None}})
+@example({"service": {"name": "web", "tags": [None], "meta": {"a": None}, "weights": {"passing": 1, "warning": None}}})
+def test_import_is_valid_and_keeps_the_meaning(run, consul):
+    imported, checked = convert(run, consul)
+    assert checked.exit_code == 0, checked.output + imported.stdout
+    assert "left out" not in imported.stderr
+    config = load({"config": "shoal.toml"}, {}).config
+    consul = {key: value for key, value in consul.items() if value is not None}
+
+    def without_nulls(meta):
+        return {key: value or "" for key, value in (meta or {}).items()}
+
+    assert config.datacenter == consul.get("datacenter", "dc1").lower()
+    assert config.name == consul.get("node_name", config.name).strip()
+    assert config.acl == bool(consul.get("acl", {}).get("enabled"))
+    assert config.tags == without_nulls(consul.get("node_meta"))
+    assert set(config.join) == {f"{seed}:8301" for seed in consul.get("retry_join", ()) if seed}
+    hosts = consul.get("client_addr", "127.0.0.1").split()
+    hosts = ["0.0.0.0"] if "0.0.0.0" in hosts else hosts
+    port = consul.get("ports", {}).get("http") or 8500
+    assert list(config.addresses("consul_http")) == [(host, port) for host in hosts if port > 0]
+    assert not (config.acl and config.dns)
+    if wanted := consul.get("service"):
+        (service,) = config.definitions.services
+        assert (service.port, dict(service.meta)) == (wanted.get("port") or 0, without_nulls(wanted.get("meta")))
+        assert list(service.tags) == [tag or "" for tag in wanted.get("tags") or ()]
+        assert len(config.definitions.checks) == bool(wanted.get("check"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "consul",
+    [
+        {"client_addr": "192.0.2.77"},
+        {"bind_addr": '{{ GetInterfaceIP "absent9" }}'},
+        {"ports": {"http": 8600}},
+        {"ports": {"https": 8501}, "cert_file": "/absent/a.pem", "key_file": "/absent/a.key"},
+    ],
+)
+def test_import_says_why_the_check_would_fail(run, consul):
+    imported, checked = convert(run, consul)
+    assert tomllib.loads(imported.stdout)
+    assert checked.exit_code == 2
+    assert " ".join(checked.stderr.split()[-4:]) in " ".join(imported.stderr.split())
