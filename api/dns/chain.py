@@ -1,9 +1,11 @@
 """Joins the parts of a CNAME chain, which may cross between the catalog and the recursors, into one answer."""
 
+import struct
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+import dns.exception
 import dns.name
 import dns.rdata
 from dns.rcode import Rcode
@@ -11,7 +13,7 @@ from dns.rdatatype import ANY, CNAME
 
 from shoal.api.dns.query import HEADER, DnsQuery
 from shoal.api.dns.records import FIELDS, Answer, Record, encode_record, pointer
-from shoal.api.dns.response import POINTER_MAX, rcode_of
+from shoal.api.dns.response import POINTER_MAX, is_truncated, rcode_of
 from shoal.node.runtime.scheduler import Steps, gather
 
 LINKS_MAX: Final = 16
@@ -116,6 +118,16 @@ class Chain:
         if record.wire[:_POINTER_SIZE] < pointer(0):
             return record
         return record._replace(wire=self._compress(self.name) + record.wire[_POINTER_SIZE:])
+
+
+def has_answer(reply: bytes, wanted: int) -> bool:
+    """Return whether a reply has a record of a type, as opposed to only aliases. A truncated one promises records."""
+    if is_truncated(reply):
+        return True
+    try:
+        return any(one.section == 0 and wanted in (one.type, ANY) for one in _find_records(reply))
+    except (dns.exception.DNSException, struct.error):
+        return False
 
 
 def _find_records(reply: bytes) -> Iterator[_Located]:

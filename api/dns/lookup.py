@@ -7,11 +7,11 @@ only until it fails, or for a limited time:
     after             a recursor that has not replied no longer delays
     HEDGE_S           the query to the next one
     PATIENCE_S        an answer from a later one
-    NXDOMAIN_S        NXDOMAIN from a later one
+    DENIAL_S          a denial from a later one: NXDOMAIN, or no record of the requested type
 
 These times count from the start of the lookup, or from the start of the recursor's silence if that is earlier. A
 recursor that is known to be silent therefore costs only `HEAD_START_S`, and any reply restores its full priority.
-One dead domain also makes a recursor silent, so a reply without records needs more: the recursors before it must have
+One dead domain also makes a recursor silent, so a denial needs more: the recursors before it must have
 ignored that very name, or several, for `PATIENCE_S`.
 """
 
@@ -23,8 +23,9 @@ from typing import Final
 import trio
 from dns.rcode import Rcode
 
+from shoal.api.dns.chain import has_answer
 from shoal.api.dns.query import DnsQuery
-from shoal.api.dns.response import has_records, rcode_of
+from shoal.api.dns.response import rcode_of
 from shoal.api.dns.upstream import NETWORK_ERRORS, RESEND_S, Attempt, Recursor
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.protocol.bounded import back_off
@@ -35,7 +36,7 @@ HEDGE_S: Final = 0.3
 """Above a resolver's usual latency, so that later recursors see few queries."""
 PATIENCE_S: Final = 0.8
 """Within a stub's first attempt."""
-NXDOMAIN_S: Final = 1.7
+DENIAL_S: Final = 1.7
 """Within a stub's second attempt. Wrongly denying that a name exists is worse than a delay."""
 RECONNECT_S: Final = 0.1
 """The first pause after a network error, such as a closed port. It doubles up to `RESEND_S`."""
@@ -115,9 +116,9 @@ class Lookup:
 
     def _usable_at(self, reply: bytes, earlier: Sequence[Attempt]) -> float:
         """Return when a reply may be used although the earlier recursors have not answered."""
-        overdue_at = self._overdue_at(earlier, NXDOMAIN_S if rcode_of(reply) == Rcode.NXDOMAIN else PATIENCE_S)
-        if has_records(reply):
-            return overdue_at
+        if not earlier or has_answer(reply, self.query.type):
+            return self._overdue_at(earlier, PATIENCE_S)
+        overdue_at = self._overdue_at(earlier, DENIAL_S)
         ignored = [one.recursor.ignores_since(self.query.name) for one in earlier if one not in self._failures]
         ignored_since = min(max(ignored, default=-inf), self.started_at)
         return max(overdue_at, ignored_since + PATIENCE_S)

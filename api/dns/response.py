@@ -45,11 +45,6 @@ def is_answer(response: bytes) -> bool:
     return rcode_of(response) in (Rcode.NOERROR, Rcode.NXDOMAIN)
 
 
-def has_records(response: bytes) -> bool:
-    """Return whether the answer section is not empty."""
-    return response[6:8] != b"\0\0"
-
-
 def is_truncated(response: bytes) -> bool:
     """Return whether TC is set."""
     return bool(response[2] & TC >> 8)

@@ -66,7 +66,7 @@ class Recursor:
         query = dns.message.from_wire(packet)
         response = dns.message.make_response(query, recursion_available=True)
         response.set_rcode(self.rcode)
-        if not self.rcode:
+        if self.answer and not self.rcode:
             response.answer = [dns.rrset.from_text(query.question[0].name, 0, "IN", "A", self.answer)]
         await trio.sleep(self.delay_s)
         return response.to_wire()

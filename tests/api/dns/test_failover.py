@@ -4,6 +4,7 @@ import socket
 
 import dns.edns
 import dns.message
+import dns.rrset
 import pytest
 import trio
 from dns.rcode import Rcode
@@ -55,6 +56,25 @@ async def test_slow_first_recursor_is_not_overruled(start, mock_clock, delay_s, 
     first.delay_s, second.rcode = delay_s, rcode
     for _ in range(2):
         assert await resolve(agent, is_tcp=is_tcp) == first.answer
+
+
+@both_transports
+async def test_empty_answer_does_not_overrule_a_slow_first_recursor(start, mock_clock, is_tcp):
+    agent, first, second = await start(2)
+    first.delay_s, second.answer = 1.1, ""
+    for _ in range(2):
+        assert await resolve(agent, is_tcp=is_tcp) == first.answer
+
+
+async def test_alias_without_an_address_does_not_overrule_it_either(start, mock_clock):
+    async def respond(packet):
+        response = dns.message.make_response(dns.message.from_wire(packet))
+        response.answer = [dns.rrset.from_text("a.test.", 0, "IN", "CNAME", "private.test.")]
+        return response.to_wire()
+
+    agent, first, second = await start(2)
+    first.delay_s, second.respond = 1.1, respond
+    assert await resolve(agent) == first.answer
 
 
 async def test_missing_name_is_reported_while_the_first_recursor_is_silent(start, mock_clock):
