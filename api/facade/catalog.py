@@ -202,10 +202,14 @@ class CatalogView:
                 yield offer
 
     def offers(self, service: str) -> Iterator[Offer]:
-        """Like `instances`, but including the `consul` service, which every member offers without registering it."""
+        """Like `instances`, except that `consul` means the members, and nothing that is registered under that name.
+
+        Clients send their tokens to that service, and a token with `service:write` must not be able to collect them.
+        """
         if service.lower() == OWN_SERVICE:
             yield from ((node, [own_service(node)]) for node in self.members())
-        yield from self.instances(service)
+        else:
+            yield from self.instances(service)
 
     def offer(self, service: str, id: MemberId) -> Offer | None:
         """Return a node with its instances of a service, or None if the node is gone."""

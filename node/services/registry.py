@@ -36,6 +36,7 @@ from shoal.protocol.catalog.check import (
 )
 from shoal.protocol.catalog.definition import CheckDefinition, NotTtl, check_definition, name_checks
 from shoal.protocol.catalog.duration import SECOND, format_duration
+from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.service import Service, name_service, service_key
 from shoal.protocol.error import InvalidRequest
 
@@ -294,6 +295,8 @@ class ServiceRegistry:
                 "service %s cannot be looked up in DNS, because its name has a dot or is longer than 63 bytes",
                 ascii(service.name),
             )
+        if before is None and service.name.lower() == OWN_SERVICE:
+            _log.warning("instance %s is hidden from lookups of consul, which list only agents", ascii(service.id))
         if before is None and is_logged:
             log_event(_log, logging.INFO, "service-registered", name=service.name, id=service.id)
 
