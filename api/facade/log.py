@@ -17,7 +17,7 @@ from typing import Any, Final
 import trio
 
 from shoal.api.facade.moments import format_moment
-from shoal.node.process.log import FIELDS
+from shoal.node.process.log import FIELDS, headline
 from shoal.protocol.escape import escape, escape_json, quote
 
 LINES_MAX: Final = 512
@@ -107,7 +107,7 @@ class LogHistory(logging.Handler):
         """Keep a copy that refers to no live objects, such as a traceback. This may be called on any thread."""
         kept = copy(record)
         try:
-            kept.msg = record.getMessage()[:TEXT_LENGTH_MAX]
+            kept.msg = headline(record)[:TEXT_LENGTH_MAX]
         except (ValueError, TypeError):  # the arguments do not fit the message, which logging itself reports
             return
         kept.args = kept.exc_info = kept.exc_text = None
@@ -127,7 +127,7 @@ class TextLine(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         """Return time, level, logger and message, then each field as key=value."""
         mark = f"[{_level(record).upper()}] "
-        message = escape(record.getMessage()[:TEXT_LENGTH_MAX])
+        message = escape(headline(record)[:TEXT_LENGTH_MAX])
         line = f"{format_moment(record.created)} {mark:{_MARK_WIDTH}}{record.name}: {message}"
         fields = "".join(f" {key}={quote(str(value)[:TEXT_LENGTH_MAX])}" for key, value in _fields(record).items())
         return f"{line}:{fields}" if fields else line
@@ -140,7 +140,7 @@ class JsonLine(logging.Formatter):
         """Return the object. Numbers and booleans keep their type; other values become strings."""
         entry = {
             "@level": _level(record),
-            "@message": _value(record.getMessage()),
+            "@message": _value(headline(record)),
             "@module": record.name,
             "@timestamp": format_moment(record.created, "microseconds"),
         }
@@ -154,7 +154,7 @@ def describe_record(record: logging.LogRecord) -> dict[str, Any]:
         "time": format_moment(record.created),
         "level": _level(record),
         "logger": record.name,
-        "message": _value(record.getMessage()),
+        "message": _value(headline(record)),
         "fields": {key: _value(value) for key, value in _fields(record).items()},
     }
 

@@ -64,9 +64,18 @@ def set_level(level: str) -> None:
 
 
 def log_event(logger: logging.Logger, level: int, event: str, **fields: object) -> None:
-    """Log an event with a name and fields, for programs to match on."""
+    """Log an event with a name and fields, for programs to match on. The message has both, for a plain formatter."""
     if logger.isEnabledFor(level):
-        logger.log(level, "%s", event, extra={FIELDS: {"event": event, **fields}})
+        logger.log(level, "%s%s", event, _format_fields(fields), extra={FIELDS: {"event": event, **fields}})
+
+
+def headline(record: logging.LogRecord) -> str:
+    """Return a record's message without its fields, for a formatter that writes those itself."""
+    return getattr(record, FIELDS, {}).get("event") or record.getMessage()
+
+
+def _format_fields(fields: dict[str, object]) -> str:
+    return "".join(f" {key}={quote(str(value))}" for key, value in fields.items() if key != "event")
 
 
 def log_change(change: Change, find_name: FindName = lambda _: "") -> None:
@@ -135,10 +144,7 @@ class _TextFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         """Return time, level, event or message, and fields as key=value."""
         fields: dict[str, object] = getattr(record, FIELDS, {})
-        text = f"{_time(record)} {record.levelname:7} {escape(record.getMessage())}"
-        for key, value in fields.items():
-            if key != "event":
-                text += f" {key}={quote(str(value))}"
+        text = f"{_time(record)} {record.levelname:7} {escape(headline(record))}{_format_fields(fields)}"
         if record.exc_info:
             trace = self.formatException(record.exc_info).split("\n")
             text += "".join(f"\n{TRACE_MARGIN}{escape(line)}" for line in trace)
