@@ -1,13 +1,15 @@
 """Validates PEM certificates and keys before OpenSSL reads them, because its errors don't name the file."""
 
+import logging
 import os
 import re
+from contextlib import suppress
 from pathlib import Path
 
 from shoal.node.process.regular_file import open_file
 from shoal.node.runtime.decoding import EncodingError, decode_text
 from shoal.node.storage.error import describe_os_error
-from shoal.node.storage.file_access import explain_exposure
+from shoal.node.storage.file_access import explain_exposure, explain_owner
 
 CHAIN_SIZE_MAX = 1_048_576
 """A chain is a few certificates of 2 KB each, so anything larger is the wrong file."""
@@ -47,6 +49,15 @@ def read_private_key(path: Path) -> str:
         raise BadPem(f"the key in {path} has a passphrase: use an unencrypted key")
     if exposure := explain_exposure(path, status):
         raise BadPem(exposure)
+    return pem
+
+
+def read_own_key(path: Path) -> str:
+    """Like `read_private_key`, with a warning if another user owns the file. A tool that renews it may have to."""
+    pem = read_private_key(path)
+    with suppress(OSError):
+        if exposure := explain_owner(path, path.stat()):
+            logging.getLogger("shoal.tls").warning("%s", exposure)
     return pem
 
 

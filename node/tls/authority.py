@@ -10,7 +10,7 @@ from shoal.node.config.config import Config
 from shoal.node.config.parse import reported_at
 from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.file_access import CREDENTIALS_VARIABLE
-from shoal.node.storage.pem_file import BadPem, first_certificate, read_certificates, read_private_key
+from shoal.node.storage.pem_file import BadPem, first_certificate, read_certificates, read_own_key
 from shoal.protocol.error import InvalidRequest
 
 if TYPE_CHECKING:
@@ -79,7 +79,7 @@ def load_issuer(certificate: str, key_file: Path) -> "Issuer":
     from shoal.node.tls.x509 import Issuer
 
     try:
-        return Issuer(certificate, read_private_key(locate_secret(key_file)))
+        return Issuer(certificate, read_own_key(locate_secret(key_file)))
     except (InvalidRequest, BadPem) as error:
         raise InvalidRequest(f"this host cannot sign certificates with {key_file}: {error}") from None
 

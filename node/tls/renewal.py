@@ -28,6 +28,7 @@ from shoal.node.process.regular_file import read_start
 from shoal.node.runtime.host import new_rng, run_in_thread, wall_time
 from shoal.node.storage.error import describe_os_error
 from shoal.node.storage.file import replace_file
+from shoal.node.storage.file_access import explain_exposure, explain_owner
 from shoal.node.storage.new_files import HOST_CERTIFICATE_FILE_NAME
 from shoal.node.tls.authority import NO_SIGNER
 from shoal.node.tls.request import LISTENERS_MAX, QUERY_NAME, decode_response, encode_request, is_certifiable
@@ -179,8 +180,12 @@ class Renewal:
     # --- storage --------------------------------------------------------------------------------
 
     def _load(self) -> HostCertificate | None:
-        """Return the stored certificate. A missing or damaged one is simply replaced."""
+        """Return the stored certificate. One that is missing, damaged or exposed to other users is replaced."""
         try:
+            status = self.path.stat()
+            if explain_exposure(self.path, status) or explain_owner(self.path, status):
+                _log.warning("other users could access the key in %s, so it is replaced", self.path)
+                return None
             return HostCertificate(read_start(self.path, FILE_SIZE_MAX).decode())
         except (OSError, ValueError):
             return None

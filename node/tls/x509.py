@@ -32,7 +32,8 @@ SUBJECT_LENGTH_MAX: Final = 64
 """RFC 5280's limit for the common name and the organizational unit."""
 DNS_NAME_LENGTH_MAX: Final = 253
 
-_DNS_NAME: Final = re.compile(r"(?:(?!-)[a-z0-9_-]{1,63}\.)*[a-z0-9_-]{1,63}")
+_DNS_NAME: Final = re.compile(r"(?:(?!-)[a-z0-9-]{1,63}(?<!-)(?:\.|\Z))+")
+"""The host name syntax that RFC 5280 requires. Strict verifiers reject a whole certificate for one other name."""
 _NEVER: Final = 253_402_300_799.0
 """The end of the year 9999, which RFC 5280 defines as no expiry."""
 _PEM: Final = serialization.Encoding.PEM
@@ -283,7 +284,7 @@ def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
 
 
 def _node_names(subject: Subject, domains: Iterable[str]) -> Iterator[str]:
-    """Yield the names under which the agent's DNS finds a node. Go rejects a certificate with a malformed name."""
+    """Yield the names under which the agent's DNS finds a node. Those that are not host names are left out."""
     node = f"{subject.name}.node".lower()
     for domain in domains:
         for name in (f"{node}.{domain}", f"{node}.{subject.datacenter.lower()}.{domain}"):

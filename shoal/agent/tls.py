@@ -14,7 +14,7 @@ from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError, reported_at
 from shoal.node.runtime.scheduler import cancel_when
 from shoal.node.storage.credential import locate_secret
-from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, first_certificate, read_certificates, read_private_key
+from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, first_certificate, read_certificates, read_own_key
 from shoal.node.tls.authority import read_ca_certificate
 from shoal.protocol.address import Address
 
@@ -114,7 +114,7 @@ def open_tls(config: Config) -> ssl.SSLContext | None:
         read_certificates(certificate)
     with reported_at("http_tls_key"):
         key = locate_secret(key)
-        read_private_key(key)
+        read_own_key(key)
     return _load_context(config, certificate, key)
 
 

@@ -256,6 +256,19 @@ def test_a_damaged_certificate_is_replaced(tmp_path, damage):
     run(script, tmp_path, others=1)
 
 
+def test_a_key_that_others_could_read_is_replaced(tmp_path):
+    async def script(site, n1, n2):
+        exposed = site.leaf(n2).public_key()
+        await site.stop(n2)
+        (n2.data_dir / "https.pem").chmod(0o644)
+        await site.start(n2)
+        await site.until_all_verify()
+        assert site.leaf(n2).public_key() != exposed
+        assert not (n2.data_dir / "https.pem").stat().st_mode & 0o077
+
+    run(script, tmp_path, others=1)
+
+
 def test_a_signer_with_a_wrong_clock_does_not_replace_a_valid_certificate(tmp_path):
     async def script(site, n1, n2):
         serial = site.leaf(n2).serial_number
