@@ -98,6 +98,7 @@ class Ledger:
         """Record the end of a pause, during which the node's timers did not fire."""
         member.state = State.RUNNING
         self.nodes[member].run.gone_since.clear()
+        self.nodes[member].run.kept_since.clear()
         self.nodes[member].run.up_to_date.clear()  # gossip stops for a member that seems dead
         self._before_step.pop(member, None)
         self.losses[member].required = None

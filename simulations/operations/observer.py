@@ -48,6 +48,8 @@ class Run:
     live_since: dict[Member, float] = field(default_factory=dict)
     gone_since: dict[Member, tuple[str, float]] = field(default_factory=dict)
     """The members that it lists as failed or left: which of the two, and since when."""
+    kept_since: dict[tuple[Member, str, int], float] = field(default_factory=dict)
+    """The same by status and incarnation. A newer incarnation shows that the member failed later than it seemed."""
     outages: dict[Member, Outage] = field(default_factory=dict)
     reachable_since: dict[Member, float] = field(default_factory=dict)
     must_know: dict[Member, Deadline] = field(default_factory=dict)
@@ -223,6 +225,8 @@ class Observer:
             else:
                 earlier_status, since = gone_before.get(member, (status, now))
                 run.gone_since[member] = (status, since if status == earlier_status else now)
+        kept = [(member, statuses[member], view.members[member.id].incarnation) for member in run.gone_since]
+        run.kept_since = {key: run.kept_since.get(key, now) for key in kept}
         for member in self.may_fail | self.may_see_left:
             is_reaped = member not in statuses and member.id not in view.missing
             if is_reaped or statuses.get(member) == "left":

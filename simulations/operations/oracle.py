@@ -319,7 +319,7 @@ class Oracle:
                 yield "dead/live", f"{state}, although no path has led to it for over {bound_s:g} s"
             if since == truth.now and self._is_long_dead(node, member):
                 yield "dead/ghost", f"{state}, although it is down and the other nodes declared it failed long ago"
-        for member, (status, since) in node.run.gone_since.items():
+        for (member, status, _), since in node.run.kept_since.items():
             if truth.now > self._after(since, bounds.REAP + bounds.LATE):
                 yield "dead/unreaped", f"{member.name} has been listed as {status} since {since:.1f} s"
 

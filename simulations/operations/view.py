@@ -24,6 +24,7 @@ class Listed(NamedTuple):
     status: str
     host: str
     tag: str
+    incarnation: int
 
 
 class Instance(NamedTuple):
@@ -118,7 +119,9 @@ def host_of(address: str) -> str:
 def listed_members(native: Any) -> dict[str, Listed]:
     """Return the members in a response of the native API, by ID."""
     return {
-        one["id"]: Listed(one["name"], one["status"], host_of(one["address"]), one["tags"].get(TAG, ""))
+        one["id"]: Listed(
+            one["name"], one["status"], host_of(one["address"]), one["tags"].get(TAG, ""), one["incarnation"]
+        )
         for one in native["members"]
     }
 
