@@ -92,10 +92,14 @@ def _format(reading: Reading | None, key: str, unit: str) -> str:
 
 def _name_winner(row: Comparison, ours: Reading, other: str, theirs: Reading) -> str:
     lower, higher = sorted((ours.median, theirs.median))
-    if higher <= lower * LEVEL_RATIO:
+    if higher <= lower * LEVEL_RATIO or (row.key == HEAL_KEY and _ranges_overlap(ours, theirs)):
         return "Level"
     best = higher if row.is_higher_better else lower
     return "Shoal" if ours.median == best else other
+
+
+def _ranges_overlap(*readings: Reading) -> bool:
+    return max(one.low or one.median for one in readings) <= min(one.high or one.median for one in readings)
 
 
 def render_headlines(results: Results) -> str:
