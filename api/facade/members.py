@@ -180,7 +180,7 @@ class Members:
             is_local=member.id == node.membership.own_id,
             since=node.unix_time(entry.since),
             first_seen=node.unix_time(member.first_seen),
-            rtt_s=node.engine.round_trip_s(member.id),
+            rtt_s=node.engine.round_trip_s(member.id) if entry.serf_status is Status.ALIVE else None,
             created_at=ulid_time_ms(member.id),
             coordinate=node.catalog.of(member.id).coordinate,
             restarting_until=None if back_by is None else node.unix_time(back_by),

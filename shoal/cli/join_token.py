@@ -14,6 +14,12 @@ from shoal.protocol.error import MalformedMessage
 from shoal.protocol.escape import escape
 
 JOIN_TOKENS_PATH = "/v1/cluster/join-tokens"
+SHORT_LIFE_S = 3600.0
+"""A token that lasts longer is probably going to be stored somewhere."""
+DEPENDS_ON_ISSUER = (
+    "shoal: warning: this token works only while this agent is running, and is lost if its host is replaced. "
+    "For a launch template, use the cluster's key file instead."
+)
 
 
 @click.group("join-token", cls=CommandGroup)
@@ -46,6 +52,8 @@ def create(session: Session, uses: int, expires: float, address: str | None) -> 
     body = {"uses": uses, "expires_in": f"{round(expires * 1000)}ms", "address": address or ""}
     response = session.client.request("POST", JOIN_TOKENS_PATH, body=body, answer=JsonObject)
     token = convert(response.get("token"), str, "token")
+    if expires > SHORT_LIFE_S:
+        print_text(DEPENDS_ON_ISSUER, err=True)
     if session.as_json:
         print_json(response)
         return

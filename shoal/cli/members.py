@@ -109,7 +109,7 @@ def _describe(row: MemberAnswer, now: float) -> dict[str, str]:
     """Return a member's cells by their headings."""
     changed_at = read_time(row.get("changed_at"))
     back_at = read_time(row.get("restarting_until"))
-    rtt_s = row.get("rtt_s")
+    rtt_s = None if row["status"] in ("failed", "left") else row.get("rtt_s")  # older agents report the last one
     maintenance = row.get("maintenance")
     return {
         "Name": f"{row['name']} *" if row.get("is_local") else row["name"],

@@ -32,6 +32,11 @@ async def test_create_use_list_and_revoke(tmp_path):
         listed = await run("join-token", "list", "--json", *agent)
         assert '"revoked"' in listed.stdout
         assert token not in listed.stdout
+        assert "is replaced" not in " ".join(created.stderr.split())
+        for form in ((), ("--json",)):
+            lasting = await run("join-token", "create", "--expires", "30d", *form, *agent)
+            assert "is replaced" in " ".join(lasting.stderr.split())
+            assert "replaced" not in lasting.stdout
         for wrong in (("revoke", "00000000"), ("create", "--uses", "1001"), ("create", "--expires", "400d")):
             assert (await run("join-token", *wrong, *agent)).exit_code == 1
 

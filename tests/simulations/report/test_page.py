@@ -229,17 +229,29 @@ def test_traffic_axis_is_logarithmic_with_a_flooder(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "bare",
+    ("bare", "missing"),
     [
-        {"detections": (), "views": (), "traffic": (), "timeline": (), "counts": {}},
-        {"virtual_s": 0.0, "wall_s": 0.0},
-        {"views": (), "timeline": (Moment(0.0, "n0", "member-join", "", "n1"),)},
-        {"timeline": (Moment(5.0, "", "fault", "loss"),), "traffic": ()},
+        (
+            {"detections": (), "views": (), "traffic": (), "timeline": (), "counts": {}},
+            {"detections", "views", "traffic", "timeline"},
+        ),
+        ({"virtual_s": 0.0, "wall_s": 0.0}, {"traffic", "speed"}),
+        ({"views": (), "timeline": (Moment(0.0, "n0", "member-join", "", "n1"),)}, {"views"}),
+        ({"timeline": (Moment(5.0, "", "fault", "loss"),), "traffic": ()}, {"traffic"}),
     ],
     ids=["nothing", "no time", "one moment", "no node"],
 )
-def test_page_of_an_empty_run_says_what_is_missing(tmp_path: Path, bare: dict[str, object]) -> None:
-    read(write(tmp_path, [replace(invent_result("crash", 1), **bare)]))  # type: ignore[arg-type]
+def test_page_of_an_empty_run_says_what_is_missing(tmp_path: Path, bare: dict[str, object], missing: set[str]) -> None:
+    notices = {
+        "detections": "No failures of dead members",
+        "views": "did not record its views",
+        "traffic": "No run measured its traffic",
+        "timeline": "recorded no timeline",
+        "speed": ">unknown<",
+    }
+    page = write(tmp_path, [replace(invent_result("crash", 1), **bare)])  # type: ignore[arg-type]
+    read(page)
+    assert {name for name, notice in notices.items() if notice in page} == missing
 
 
 def test_report_without_results_is_rejected(tmp_path: Path) -> None:
