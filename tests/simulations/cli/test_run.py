@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from shoal.simulations.agent_settings import ENGINE_FIELDS
 from shoal.simulations.plan import decode_plan, encode_plan
 from shoal.simulations.scenarios import SCENARIOS
 from tests.simulations.cli.invocation import break_engine, digest, invoke, replayed
@@ -86,7 +87,10 @@ def test_run_of_a_broken_engine_prints_the_violations_and_fails(monkeypatch: pyt
         ("run crsh", "unknown scenario 'crsh'; did you mean 'crash'? (see `list`)"),
         ("run crash --nodes 0", "a run must have 1 to 20000 nodes, not 0"),
         ("run crash --nodes 20001", "a run must have 1 to 20000 nodes, not 20001"),
-        ("run steady --set lasts=3", "steady has no option 'lasts'; available options: lasts_s"),
+        (
+            "run steady --set lasts=3",
+            f"steady has no option 'lasts'; available options: lasts_s, {', '.join(ENGINE_FIELDS)}",
+        ),
         ("run steady --set lasts_s=soon", "lasts_s must be a number, not 'soon'"),
         ("run steady --set lasts_s", "--set takes name=value, not 'lasts_s'"),
         ("run crash --duration nan", "the duration must be 0 or more virtual seconds, not nan"),

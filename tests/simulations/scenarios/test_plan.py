@@ -7,6 +7,7 @@ import pytest
 
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.settings import suspicion_shortest_s
+from shoal.simulations.agent_settings import ENGINE_FIELDS
 from shoal.simulations.faults import Lose
 from shoal.simulations.plan import decode_plan, encode_plan
 from shoal.simulations.run import Run, profile_settings
@@ -102,7 +103,7 @@ def test_digest_does_not_depend_on_the_hash_seed(encode: bool) -> None:
         ("lossy_links", 6, {"loss": "1.5"}, "loss must be a fraction of at most 1, not '1.5'"),
         ("steady", 6, {"lasts_s": "inf"}, "lasts_s must be a number above 0, not 'inf'"),
         ("flip_flop", 6, {"off_s": "-1"}, "off_s must be a number above 0, not '-1'"),
-        ("crash", 6, {"speed": "1"}, "crash has no option 'speed'; available options: none"),
+        ("crash", 6, {"speed": "1"}, f"crash has no option 'speed'; available options: {', '.join(ENGINE_FIELDS)}"),
         ("crash", 1, {}, "crash needs at least 2 nodes, not 1"),
         ("crash", 0, {}, "a run needs at least 1 node, not 0"),
         ("key_rotation", 1, {}, "key_rotation needs at least 2 nodes, not 1"),
