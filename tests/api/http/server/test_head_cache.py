@@ -130,6 +130,7 @@ async def test_replay_sends_the_same_bytes_as_the_route(name: str, acl: bool, mo
     rng = random.Random(f"{SEED}{name}{acl}")
     heads = [make_head(name, rng, acl) for _ in range(ROUNDS)]
     monkeypatch.setattr(time, "time", partial(float, time.time()))  # some responses include the time
+    monkeypatch.setattr("shoal.api.consul.catalog.query.shuffle", list.reverse)  # and this one is in random order
     view = await make_view()
     got: dict[bool, dict[bytes, set[bytes]]] = {}
     for is_on in (True, False):
