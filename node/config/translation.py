@@ -12,7 +12,7 @@ from typing import Any
 
 import tomli_w
 
-from shoal.node.config.config import BY_KEY
+from shoal.node.config.config import BY_KEY, Definitions
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.seed_source import parse_source, split_seeds
 from shoal.protocol.address import split_host_port
@@ -32,6 +32,8 @@ class Translation:
         """What was not carried over, and what to do about it. Each note starts with the other product's key."""
         self.tables: list[str] = []
         """Services and checks in TOML."""
+        self.definitions = Definitions()
+        """What an agent reads from those."""
 
     def as_toml(self) -> str:
         """Return the settings, the pending ones and the notes as comments, and then the tables."""

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -26,6 +26,9 @@ from shoal.node.config.schema import show_value
 from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
+
+if TYPE_CHECKING:
+    from shoal.node.config.translation import Translation
 
 
 @click.group(cls=CommandGroup)
@@ -111,7 +114,7 @@ def import_config(files: tuple[Path, ...]) -> None:
         translation, warnings = import_files(files)
     except InvalidRequest as error:
         raise BadSetting(str(error)) from None
-    if obstacle := _find_obstacle(translation.settings):
+    if obstacle := _find_obstacle(translation):
         translation.notes.append(f"before the agent can start on this machine: {obstacle}")
     click.echo(translation.as_toml().encode(), nl=False)  # TOML is UTF-8 in every locale
     if not (sys.stdout.isatty() and sys.stderr.isatty()):  # a terminal already shows the notes as comments
@@ -120,15 +123,16 @@ def import_config(files: tuple[Path, ...]) -> None:
         print_text(f"shoal: warning: {escape(warning)}", err=True)
 
 
-def _find_obstacle(settings: Mapping[str, Any]) -> str:
+def _find_obstacle(translation: "Translation") -> str:
     """Return why `config check` would reject imported settings, such as an address of another machine, if it would."""
     from tempfile import TemporaryDirectory
 
     from shoal.agent import dry_run
 
     try:
-        with TemporaryDirectory() as directory:  # the real one may need the agent's user
-            imported = Config.from_values({**settings, "data_dir": directory}, "the new file")
+        with suppress(OSError), TemporaryDirectory() as directory:  # the real one may need the agent's user
+            imported = Config.from_values({**translation.settings, "data_dir": directory}, "the new file")
+            imported = replace(imported, definitions=translation.definitions)
             dry_run.check_start(imported)
             dry_run.check_on_this_machine(imported)
     except (InvalidRequest, StoreError) as error:

@@ -1,7 +1,7 @@
 """This machine's addresses, with the properties by which go-sockaddr selects and sorts them."""
 
 from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv6Address, ip_address
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from pathlib import Path
 from socket import AF_INET, AF_INET6
 
@@ -9,6 +9,7 @@ import psutil
 
 ROUTES = Path("/proc/net/route")
 _ANY = "00000000"
+_DOCUMENTATION = tuple(map(ip_network, ("192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/24", "2001:db8::/32")))
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +25,12 @@ class HostAddress:
     @property
     def is_forwardable(self) -> bool:
         """Whether a router may pass it on."""
-        return not (self.ip.is_loopback or self.ip.is_unspecified)
+        return not (self.ip.is_loopback or any(self.ip in network for network in _DOCUMENTATION))
+
+    def is_within(self, text: str) -> bool:
+        """Return whether a network contains the whole of this address's own."""
+        network = ip_network(text, strict=False)
+        return self.ip in network and self.prefix_length >= network.prefixlen
 
 
 def list_addresses() -> list[HostAddress]:

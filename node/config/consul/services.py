@@ -73,6 +73,8 @@ def _add_tables(tables: list[tuple[str, Definitions]], incomplete: set[str], res
             result.tables.append(as_comment(table))
         else:
             result.tables.append(table)
+            earlier = result.definitions
+            result.definitions = Definitions(earlier.services + defined.services, earlier.checks + defined.checks)
 
     if forbidden:
         result.notes.append(

@@ -5,7 +5,7 @@ A template is a source of addresses, followed by filters and sorts. It ends by t
 
 import re
 from collections.abc import Callable
-from ipaddress import ip_network
+from contextlib import suppress
 from typing import Any
 
 from shoal.node.config.consul.host_addresses import HostAddress, default_interface, list_addresses
@@ -31,7 +31,13 @@ _SORT_KEYS: dict[str, Callable[[HostAddress], Any]] = {
 def find_interface(text: str) -> str | None:
     """Return the name in `{{ GetInterfaceIP "eth0" }}`, or None for any other text."""
     found = _INTERFACE_IP.fullmatch(text)
-    return found[1] if found else None
+    if found is None:
+        return None
+    with suppress(ValueError):
+        names = {one.interface for one in list_addresses() if _has_name(one, found[1])}
+        if names and found[1] not in names:  # it is a pattern, such as "eth"
+            return None
+    return found[1]
 
 
 def expand(text: str) -> list[str]:
@@ -43,6 +49,8 @@ def expand(text: str) -> list[str]:
     expanded = TEMPLATE.sub(lambda found: _evaluate(found[1]), text)
     if "{{" in expanded:
         raise ValueError(_UNSUPPORTED)
+    if text.strip() and not expanded.strip():
+        raise ValueError("its template matches no address of this machine")
     return expanded.split()
 
 
@@ -51,8 +59,6 @@ def _evaluate(pipeline: str) -> str:
     found = _read_source(source)
     for stage in stages:
         found = _apply(stage, found)
-    if not found:
-        raise ValueError("its template matches no address of this machine")
     return " ".join(str(one.ip) for one in found)
 
 
@@ -76,6 +82,7 @@ def _read_source(words: list[str]) -> list[HostAddress]:
             return [one for one in everything if one.interface == default_interface()]
         case ["GetInterfaceIP" | "GetInterfaceIPs" as function, pattern]:
             named = _sort([one for one in everything if _has_name(one, pattern)], "type,size")
+            named = [one for one in named if one.is_forwardable] or named
             return named[:1] if function == "GetInterfaceIP" else named
         case [function] if parts := re.fullmatch(r"Get(Private|Public)(IP|IPs|Interfaces)", function):
             found = [one for one in everything if one.is_forwardable and one.ip.is_global == (parts[1] == "Public")]
@@ -109,7 +116,12 @@ def _sort(found: list[HostAddress], keys: str) -> list[HostAddress]:
     """Sort by keys such as "default,-size", where a minus reverses the order."""
     if len(found) <= 1:
         return found
-    for key in reversed(keys.lower().replace(" ", "").split(",")):
+    ordered_keys = keys.lower().replace(" ", "").split(",")
+    names = (key.lstrip("+-") for key in ordered_keys)
+    first_by_address = next((name for name in names if name not in ("default", "name")), "type")
+    if first_by_address != "type" and len({one.ip.version for one in found}) > 1:
+        raise ValueError(_UNSUPPORTED)  # go-sockaddr defines no such order between IPv4 and IPv6
+    for key in reversed(ordered_keys):
         if key.lstrip("+-") not in _SORT_KEYS:
             raise ValueError(_UNSUPPORTED)
         found = sorted(found, key=_SORT_KEYS[key.lstrip("+-")], reverse=key.startswith("-"))
@@ -124,7 +136,7 @@ def _matches(address: HostAddress, selector: str, wanted: str) -> bool:
         case "type" if choices <= {"ip", "ipv4", "ipv6"}:
             return bool(choices & {"ip", f"ipv{address.ip.version}"})
         case "network" if all(re.fullmatch(r"[0-9a-f.:]+/\d+", one) for one in choices):
-            return any(address.ip in ip_network(one, strict=False) for one in choices)
+            return any(map(address.is_within, choices))
         case "rfc" | "rfcs" if choices <= _RFC_NETWORKS.keys():
             return any(_matches(address, "network", _RFC_NETWORKS[one]) for one in choices)
         case "flag" | "flags" if choices <= _INTERFACE_FLAGS | _FORWARDABLE_FLAGS:
@@ -136,6 +148,8 @@ def _matches(address: HostAddress, selector: str, wanted: str) -> bool:
 
 
 def _has_name(address: HostAddress, pattern: str) -> bool:
+    if "[:" in pattern:  # a POSIX class, which Python would read as something else
+        raise ValueError(_UNSUPPORTED)
     try:
         return re.search(pattern, address.interface) is not None
     except re.error:

@@ -222,7 +222,8 @@ def test_http_is_off_if_its_protection_cannot_be_kept(convert, consul):
 def test_a_template_never_widens_the_bind_address(run, monkeypatch, template, host):
     hosts = {"lo": "127.0.0.1", "eth0": "10.0.0.1", "eth1": "8.0.0.1", "docker0": "172.17.0.1"}
     interfaces = {
-        name: [SimpleNamespace(family=AF_INET, address=address, netmask=None)] for name, address in hosts.items()
+        name: [SimpleNamespace(family=AF_INET, address=address, netmask="255.255.255.0")]
+        for name, address in hosts.items()
     }
     monkeypatch.setattr("psutil.net_if_addrs", lambda: interfaces)
     monkeypatch.setattr("psutil.net_if_stats", lambda: dict.fromkeys(hosts, SimpleNamespace(flags="up")))

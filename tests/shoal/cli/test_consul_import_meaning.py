@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from shoal.node.config.consul import host_addresses
-from shoal.node.config.consul.sockaddr import expand
+from shoal.node.config.consul.sockaddr import expand, find_interface
 from shoal.node.config.load import load
 
 INTERFACES = {
@@ -60,8 +60,8 @@ def empty_directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
-@pytest.mark.parametrize("template", CONSULS_RESULTS)
-def test_template_selects_what_consul_selects(monkeypatch, template):
+@pytest.fixture
+def host(monkeypatch):
     def entry(text):
         one = ip_interface(text)
         return SimpleNamespace(
@@ -74,7 +74,27 @@ def test_template_selects_what_consul_selects(monkeypatch, template):
     monkeypatch.setattr("psutil.net_if_stats", lambda: {name: SimpleNamespace(flags=flags[name]) for name in flags})
     monkeypatch.setattr(host_addresses, "ROUTES", Path("routes"))
     Path("routes").write_text(ROUTES)
+
+
+@pytest.mark.parametrize("template", CONSULS_RESULTS)
+def test_template_selects_what_consul_selects(host, template):
     assert expand("{{ " + template + " }}") == CONSULS_RESULTS[template].split()
+
+
+@pytest.mark.parametrize(
+    "stage", ['exclude "name" "^eth[[:digit:]]"', 'sort "-size"', 'include "network" "192.168.1.0/25"']
+)
+def test_template_selects_no_address_that_consul_would_not(host, stage):
+    with pytest.raises(ValueError, match="template"):
+        expand("{{ GetAllInterfaces | " + stage + ALL + " }}")
+
+
+def test_template_without_a_match_keeps_the_other_addresses(host):
+    assert expand('127.0.0.1 {{ GetInterfaceIP "absent9" }}') == ["127.0.0.1"]
+
+
+def test_pattern_is_not_taken_for_the_name_of_an_interface(host):
+    assert find_interface('{{ GetInterfaceIP "eth" }}') is None
 
 
 def convert(run, consul):
@@ -154,6 +174,7 @@ def test_import_is_valid_and_keeps_the_meaning(run, consul):
         {"client_addr": "192.0.2.77"},
         {"bind_addr": '{{ GetInterfaceIP "absent9" }}'},
         {"ports": {"http": 8600}},
+        {"services": [{"name": f"s{number}"} for number in range(2_049)]},
         {"ports": {"https": 8501}, "cert_file": "/absent/a.pem", "key_file": "/absent/a.key"},
     ],
 )
