@@ -13,7 +13,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from shoal.api.dns.records import Labels
+from shoal.protocol.catalog.dns import AGENT_SERVICE
+from shoal.protocol.catalog.registration import OWN_SERVICE
 
+_OWN_SERVICES: Final = (OWN_SERVICE, AGENT_SERVICE)
+"""Their names have no further reading, or `_consul._tcp.service` would find a service `_tcp` with the tag `_consul`."""
 _HEX: Final = re.compile(r"[0-9a-f]{8}|[0-9a-f]{32}")
 
 
@@ -66,7 +70,10 @@ def read_name(labels: Labels, own_datacenter: str, datacenters: Collection[str])
     if len(labels) > 1 and labels[-1] == "dc":
         splits.append((labels[:-2], labels[-2]))
     readings = list(_read_splits(splits, datacenters))
-    yield from readings
+    for reading in readings:
+        yield reading
+        if isinstance(reading, ServiceName) and reading.service in _OWN_SERVICES:
+            return
     if labels == ("dc",):
         yield Branch()
     if all(isinstance(one, Branch) for one in readings):
@@ -90,6 +97,8 @@ def _read_query(labels: Labels, datacenter: str) -> Iterator[Reading]:
     match labels:
         case (service, tag) if service.startswith("_") and tag.startswith("_"):
             yield ServiceName(service[1:], "" if tag == "_tcp" else tag[1:], datacenter, fails_over=True)
+            if service[1:] in _OWN_SERVICES:
+                return
         case (tag,) if tag.startswith("_"):
             yield Branch()
     yield ServiceName(".".join(labels), "", datacenter, fails_over=True) if labels else Branch()

@@ -196,20 +196,21 @@ class CatalogView:
         return [held[id] for id in sorted(held)]
 
     def instances(self, service: str) -> Iterator[Offer]:
-        """Yield the nodes that offer a service, in name order, each with its instances. Case-insensitive."""
+        """Yield the nodes that offer a service, in name order, each with its instances. Case-insensitive.
+
+        Whatever is registered as `consul` is left out, because clients send their tokens to that service.
+        """
+        if service.lower() == OWN_SERVICE:
+            return
         for id in self._catalog.shown_ids(service):
             if (offer := self.offer(service, id)) is not None:
                 yield offer
 
     def offers(self, service: str) -> Iterator[Offer]:
-        """Like `instances`, except that `consul` means the members, and nothing that is registered under that name.
-
-        Clients send their tokens to that service, and a token with `service:write` must not be able to collect them.
-        """
+        """Like `instances`, but including the `consul` service, which every member offers without registering it."""
         if service.lower() == OWN_SERVICE:
             yield from ((node, [own_service(node)]) for node in self.members())
-        else:
-            yield from self.instances(service)
+        yield from self.instances(service)
 
     def offer(self, service: str, id: MemberId) -> Offer | None:
         """Return a node with its instances of a service, or None if the node is gone."""

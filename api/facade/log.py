@@ -1,6 +1,6 @@
 """Follow the node's log, in the line format of Consul and Nomad (hclog): as text or as one JSON object per line.
 
-An event such as `member-join` is a log record whose message is the event's name and whose `fields` attribute holds the
+An event such as `member-join` is a log record whose `fields` attribute holds the event's name and its
 details. Unprintable characters are escaped, so every record is one line. A follower sees nothing below the node's own
 log level. If it reads too slowly, lines are dropped and a warning says how many.
 """

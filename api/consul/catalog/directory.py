@@ -109,10 +109,9 @@ class Directory:
     def _offers(self, name: str) -> Iterator[Offer]:
         """Yield the nodes of a service. Unselected ones come without instances, so that each still ends a step."""
         wants = self._options.wants
-        if name.lower() == OWN_SERVICE:  # only the members, as in `CatalogView.offers`
+        if name.lower() == OWN_SERVICE:
             for node in self._catalog.nodes():
                 yield node, (own_service(node),) if wants(node) and not node.is_external else ()
-            return
         for node, services in self._catalog.instances(name):
             yield node, services if wants(node) else ()
 

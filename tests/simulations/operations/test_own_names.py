@@ -27,3 +27,17 @@ async def test_registration_as_consul_succeeds_and_is_not_listed(cluster):
             body = (await machine.consul(f"/v1/{path}")).body.decode()
             assert n2.address in body
             assert OTHER not in body
+        for path in ("cluster/services/consul", "service/consul", "cluster/targets?service=consul"):
+            reply = await machine.http(f"/v1/{path}")
+            assert (reply.status, OTHER.encode() in reply.body) == (200, False)
+
+
+@pytest.mark.slow
+@simulated(nodes=1)
+async def test_no_tag_or_service_name_spells_an_agents_name(cluster):
+    (n1,) = cluster.machines
+    for name in ("_http", "_consul._http"):
+        await n1.node.register(name, 80, address=OTHER, tags=["_consul", "_shoal", "_other"])
+    assert (await n1.dig("_other._http.service.consul")).records == [OTHER]
+    for name in ("_consul._http.service", "_shoal._http.service", "_consul._http.query"):
+        assert (await n1.dig(f"{name}.consul")).records == []
