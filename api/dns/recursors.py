@@ -42,6 +42,7 @@ class Recursors:
 
     async def resolve(self, query: DnsQuery, is_tcp: bool) -> bytes:
         """Return a recursor's reply, with the query's ID and spelling of the name; or nothing after a failure."""
+        await trio.lowlevel.checkpoint_if_cancelled()  # when the server is canceled, `run` may be the first to end
         key = (query.name, query.type, query.record_class, query.flags, query.edns, is_tcp)
         if self._waiting >= WAITING_MAX:
             _log.warning("%d DNS queries are waiting for a recursor: further ones get SERVFAIL", WAITING_MAX)
@@ -78,6 +79,7 @@ class Recursors:
             return first.reply
         if first.answered_by is None:
             return b""
+        await trio.lowlevel.checkpoint_if_cancelled()  # as in `resolve`
         own = Lookup(query, is_tcp, [first.answered_by])  # other EDNS options, such as a cookie, need their own reply
         await own.run(self._nursery)
         return own.reply
