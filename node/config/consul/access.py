@@ -10,6 +10,7 @@ from shoal.node.config.translation import Translation
 from shoal.protocol.address import PORT_MAX, Address, canonical_host, is_loopback
 
 _DEFAULT_PORTS = {"http": DEFAULT_CONSUL_PORT, "https": -1, "dns": DEFAULT_DNS_PORT}
+_LOOPBACK = "127.0.0.1"
 _RESTRICTIONS = ("http_config.block_endpoints", "http_config.allow_write_http_from")
 
 
@@ -120,18 +121,22 @@ def _find_listeners(values: Mapping[str, Any], protocol: str, result: Translatio
         return []
     source = f"addresses.{protocol}" if values.get(f"addresses.{protocol}") else "client_addr"
     left_out = f"{source} was left out for {protocol.upper()}"
+    text = values.get(source, _LOOPBACK)
     try:
-        hosts = expand(values.get(source, "127.0.0.1"))
+        hosts = expand(text)
     except ValueError as error:
-        result.notes.append(f"{left_out}: {error}.")
-        return []
+        # Any other address might be part of the template, such as one branch of a condition.
+        has_loopback = _LOOPBACK in text.split()
+        exception = f", except for {_LOOPBACK}" if has_loopback else ""
+        result.notes.append(f"{left_out}{exception}: {error}.")
+        return [Address(_LOOPBACK, port)] if has_loopback else []
     listeners = []
     for number, host in enumerate(hosts, 1):
         try:
             listeners.append(Address(canonical_host(host.strip("[]")), port))
         except ValueError:
             result.notes.append(f"{left_out}: entry {number} is not an IP address. Shoal has no Unix sockets.")
-    if "{{" in values.get(source, ""):
+    if "{{" in text:
         result.notes.append(f"{source}: for {protocol.upper()}, its template was evaluated on this machine.")
     if Address("0.0.0.0", port) in listeners:  # it covers the other IPv4 addresses
         listeners = [one for one in listeners if one.host == "0.0.0.0" or ":" in one.host]

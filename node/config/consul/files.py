@@ -23,6 +23,7 @@ _TYPE_NAMES = {
 _NORMALIZED: dict[str, Callable[[str], str]] = {"datacenter": str.lower, "node_name": str.strip}
 """What Consul does to these values."""
 _QUOTED_SCALAR = re.compile(r"true|false|-?[0-9]{1,9}")
+_STRING_OR_TRAILING_COMMA = re.compile(r'("(?:\\.|[^"\\]++)*+"?)|,(?=\s*+[]}])')
 
 
 @dataclass(slots=True)
@@ -62,6 +63,8 @@ def _parse(text: str, file: Path) -> dict[str, Any]:
         except ValueError as error:
             line = str(error).partition(":")[0]  # the rest quotes the file, perhaps at a secret
             raise ConfigError(f"in {file}: invalid HCL on {line}: `consul validate` shows the details") from None
+    if file.suffix == ".hcl":  # HCL's parser of JSON allows a trailing comma
+        text = _STRING_OR_TRAILING_COMMA.sub(lambda found: found[1] or " ", text)
     try:
         return read_consul_file(text, file)
     except RecursionError:
@@ -80,8 +83,16 @@ def _merge_block(config: ConsulConfig, block: Mapping[str, Any], prefix: str, fi
         elif path in TRANSLATED:
             for value in occurrences(given):
                 _merge_value(config.values, path, value, file)
-        elif any(value not in (None, "") for value in occurrences(given)):
+        elif not _is_blank(path, given):
             config.others.append(path)
+
+
+def _is_blank(path: str, given: Any) -> bool:
+    """Return whether a key sets nothing. Templates write out `acl.tokens` even for a cluster without ACLs."""
+    values = occurrences(given)
+    if path == "acl.tokens" and (blocks := find_blocks(values)) is not None:
+        values = [token for block in blocks for token in block.values()]
+    return all(value in (None, "") for value in values)
 
 
 def _read_blocks(path: str, given: Any, file: Path) -> list[dict[str, Any]]:

@@ -25,7 +25,8 @@ class HostAddress:
     @property
     def is_forwardable(self) -> bool:
         """Whether a router may pass it on."""
-        return not (self.ip.is_loopback or any(self.ip in network for network in _DOCUMENTATION))
+        is_local = self.ip.is_loopback or self.ip.is_link_local
+        return not (is_local or any(self.ip in network for network in _DOCUMENTATION))
 
     def is_within(self, text: str) -> bool:
         """Return whether a network contains the whole of this address's own."""
@@ -34,7 +35,7 @@ class HostAddress:
 
 
 def list_addresses() -> list[HostAddress]:
-    """Return the addresses in the order of their interfaces, except link-local ones, which need a zone.
+    """Return the addresses in the order of their interfaces, except link-local IPv6 ones, which need a zone.
 
     Raises:
         ValueError: the interfaces cannot be listed.
@@ -48,7 +49,7 @@ def list_addresses() -> list[HostAddress]:
     for label, addresses in interfaces.items():
         name = label.partition(":")[0]  # "eth0:1" is a second address of eth0
         for one in addresses:
-            if one.family in (AF_INET, AF_INET6) and not ip_address(one.address).is_link_local:
+            if one.family == AF_INET or (one.family == AF_INET6 and not ip_address(one.address).is_link_local):
                 prefix_length = int(ip_address(one.netmask or 0)).bit_count()
                 found.append(HostAddress(name, ip_address(one.address), prefix_length, flags.get(name, frozenset())))
     return found

@@ -80,10 +80,11 @@ def _read_source(words: list[str]) -> list[HostAddress]:
             return everything
         case ["GetDefaultInterfaces"]:
             return [one for one in everything if one.interface == default_interface()]
-        case ["GetInterfaceIP" | "GetInterfaceIPs" as function, pattern]:
-            named = _sort([one for one in everything if _has_name(one, pattern)], "type,size")
-            named = [one for one in named if one.is_forwardable] or named
-            return named[:1] if function == "GetInterfaceIP" else named
+        case ["GetInterfaceIPs", pattern]:
+            return _sort([one for one in everything if _has_name(one, pattern)], "type,size")
+        case ["GetInterfaceIP", pattern]:
+            named = [one for one in _read_source(["GetInterfaceIPs", pattern]) if not one.ip.is_link_local]
+            return ([one for one in named if one.is_forwardable] or named)[:1]
         case [function] if parts := re.fullmatch(r"Get(Private|Public)(IP|IPs|Interfaces)", function):
             found = [one for one in everything if one.is_forwardable and one.ip.is_global == (parts[1] == "Public")]
             if parts[2] == "IPs":

@@ -7,6 +7,7 @@ from pathlib import Path
 from socket import AF_INET, AF_INET6
 from types import SimpleNamespace
 
+import psutil
 import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
@@ -93,6 +94,18 @@ def test_template_without_a_match_keeps_the_other_addresses(host):
     assert expand('127.0.0.1 {{ GetInterfaceIP "absent9" }}') == ["127.0.0.1"]
 
 
+def test_link_local_address_is_selected_but_is_not_forwardable(host):
+    """Containers often reach their host's agent at such an address, on a dummy interface."""
+    psutil.net_if_addrs()["dummy0"] = [SimpleNamespace(family=AF_INET, address="169.254.1.1", netmask="255.255.0.0")]
+    assert expand('{{ GetAllInterfaces | include "name" "dummy0" | attr "address" }}') == ["169.254.1.1"]
+    assert expand('127.0.0.1 {{ GetInterfaceIP "dummy0" }}') == ["127.0.0.1"]
+    assert "169.254.1.1" not in expand("{{ GetPrivateIPs }}")
+
+
+def test_all_addresses_of_an_interface_include_loopback(host):
+    assert expand('{{ GetInterfaceIPs "lo|docker0" }}') == ["127.0.0.1", "172.17.0.1", "::1"]
+
+
 def test_pattern_is_not_taken_for_the_name_of_an_interface(host):
     assert find_interface('{{ GetInterfaceIP "eth" }}') is None
 
@@ -103,6 +116,35 @@ def convert(run, consul):
     assert imported.exit_code == 0, imported.output
     Path("shoal.toml").write_text(imported.stdout)
     return imported, run("config", "check", "--config", "shoal.toml", "--data-dir", "data")
+
+
+@pytest.mark.slow
+def test_unsupported_template_keeps_the_loopback_address_beside_it(run):
+    imported, checked = convert(run, {"client_addr": "127.0.0.1 {{ if false }} 0.0.0.0 {{ end }}"})
+    assert checked.exit_code == 0, checked.output
+    written = tomllib.loads(imported.stdout)
+    assert (written.get("consul_http"), written.get("dns")) == ("127.0.0.1:8500", "127.0.0.1:8600")
+    assert "cannot evaluate" in imported.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("tokens", "has_acls"),
+    [({}, False), ({"agent": None, "default": ""}, False), ([{"agent": ""}], False), ({"agent": "a"}, True)],
+)
+def test_block_of_empty_tokens_does_not_turn_acls_on(run, tokens, has_acls):
+    imported, _ = convert(run, {"acl": {"tokens": tokens}})
+    assert ("acl" in tomllib.loads(imported.stdout)) == has_acls
+
+
+@pytest.mark.slow
+def test_json_in_an_hcl_file_may_have_trailing_commas(run):
+    for name, exit_code in (("consul.json", 2), ("consul.hcl", 0)):  # as in Consul
+        Path(name).write_text('{"retry_join": ["127.0.0.5",], "node_meta": {"a": "\\",}",\n},}')
+        imported = run("config", "import", name)
+        assert imported.exit_code == exit_code, imported.output
+    written = tomllib.loads(imported.stdout)
+    assert (written["join"], written["tags"]) == (["127.0.0.5:8301"], {"a": '",}'})
 
 
 def some(**fields):
