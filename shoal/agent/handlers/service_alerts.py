@@ -49,14 +49,15 @@ class ServiceOutages:
             yield from self._update(now)
         return [key for key in self.reported if self._facade.catalog_metrics.can_judge(key.datacenter)]
 
+    def _selects(self, datacenter: str) -> bool:
+        """Return whether the handler's tags match a datacenter, given in lowercase. It has no tag but `dc`."""
+        return all(key == "dc" and value.lower() == datacenter for key, value in self._spec.tags)
+
     def _update(self, now: float) -> Steps[None]:
         """Compare the outages with the catalog. A datacenter in doubt neither raises nor resolves any."""
         self._scanned_at = now
         judge = self._facade.catalog_metrics
-        selected = {
-            name.lower() for name in self._facade.catalog.datacenters() if self._spec.accepts_tags({"dc": name})
-        }
-        health = yield from judge.read_health(lambda name: name in selected or not self._spec.tags)
+        health = yield from judge.read_health(self._selects)
 
         down = {}
         for key, tally in health.tallies.items():

@@ -463,3 +463,16 @@ async def test_only_a_lasting_and_certain_outage_is_reported(receiver, mock_cloc
         if case == "cut off" and not node.catalog.sync.is_isolated:
             lose(node, 2, 3)
     assert list(outages.reported) == ([("db", "dc1")] if case == "lasting" else [])
+
+
+async def test_a_datacenter_that_died_before_the_agent_started_is_still_selected(receiver, monkeypatch):
+    monkeypatch.setattr(service_alerts, "PENDING_S", 0)
+    node = MemoryNode()
+    node.change_member(3, datacenter="dc2")
+    node.set_status(3, Status.FAILED)
+    # The catalog lacks the members that failed before a start. The journal has their services.
+    monkeypatch.setattr(node.catalog, "datacenters", lambda: ("dc1",))
+    node.node.history.earlier_services = {"n3": ["db"]}
+    outages = service_alerts.ServiceOutages(replace(receiver.spec, tags=(("dc", "dc2"),)), node)
+    list(outages.scan())
+    assert list(outages.reported) == [("db", "dc2")]
