@@ -106,7 +106,7 @@ class ClusterStatus:
         findings = yield from gather(map(services.add_consequences, findings))
         findings = [fit_advice(self._node, one, can_reload=self._facade.can_reload) for one in condense(findings)]
 
-        notes = list(self._notes(live, by_name, services))
+        notes = [*self._notes(live, by_name, services), *self._failover_notes(members)]
         if not with_services:
             notes.append(SERVICES_HIDDEN)
         statuses = Counter(member.status for member in members)
@@ -185,6 +185,12 @@ class ClusterStatus:
         # Each member announces its own stop grace period, so a difference does no harm.
         periods = {name: f"{report.stop_grace_s:g} s" for name, report in reports.items()}
         yield from (one.summary for one in compare(Kind.GRACE_PERIODS_DIFFER, "Stop grace periods", periods))
+
+    def _failover_notes(self, members: Sequence[MemberView]) -> Iterator[str]:
+        """Point out a mistyped or retired datacenter, which would otherwise go unnoticed until an outage."""
+        known = {member.datacenter.lower() for member in members if member.status is not Status.LEFT}
+        if unknown := {name for name in self._node.config.failover_datacenters if name.lower() not in known}:
+            yield f"This node's failover_datacenters lists {list_names(unknown)}, where it knows no member."
 
     def measure(self) -> Metric:
         """Return the findings that need no survey as a metric."""

@@ -256,3 +256,16 @@ async def test_service_that_is_down_in_one_datacenter_is_critical(view, kind):
     status = (await fetch(view, "GET", PATH)).json
     assert "web in dc1" in status["findings"][0]["summary"]
     assert status["services"] == {"passing": 0, "degraded": 0, "down": 1, "maintenance": 0}
+
+
+@pytest.mark.parametrize(("status", "is_noted"), [(Status.ALIVE, False), (Status.FAILED, False), (Status.LEFT, True)])
+async def test_failover_datacenter_without_members_is_noted(status, is_noted):
+    view = MemoryNode(3, failover_datacenters=["dc1,DC2,mistyped"])
+    view.remote_responders = dict.fromkeys((2, 3), reporting())
+    view.change_member(3, datacenter="dc2")
+    if status is not Status.ALIVE:
+        view.set_status(3, status)
+    [note] = (await fetch(view, "GET", PATH)).json["notes"]
+    assert "mistyped" in note
+    assert "dc1" not in note
+    assert ("DC2" in note) is is_noted
