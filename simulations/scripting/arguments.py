@@ -3,13 +3,16 @@
 import re
 from collections.abc import Mapping
 from math import isfinite
-from os import PathLike, fspath
+from os import PathLike
+from pathlib import Path
 from typing import Any
 
 from shoal.node.arguments import invalid
 from shoal.node.config.config import Config, read_values
-from shoal.node.config.load import load
+from shoal.node.config.definitions import KEYS as DEFINITION_KEYS
+from shoal.node.config.files import _read_tables, read_config_text
 from shoal.node.config.parse import ConfigError, parse_duration
+from shoal.node.config.toml import read_toml
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.operations.network import PathQuality
 
@@ -29,16 +32,23 @@ SIMULATED_SETTINGS = frozenset({
     "dns_domains", "dns_node_ttl", "dns_service_ttls", "dns_negative_ttl", "dns_only_passing", "dns_a_record_limit",
     "dns_truncate", "journal_max_age", "journal_max_size", "enable_script_checks", "lha_probe", "lha_suspicion",
     "buddy", "stream_fallback", "coordinates", "final_probe", "corroborate", "piggyback_probe", "watch_connections",
+    "revocation_operator_key",
 })  # fmt: skip
 """The others concern a real host: its name, files, listeners, seeds, logs and programs."""
+UNREAD_KEYS = frozenset({"bind", "advertise", "handler", *DEFINITION_KEYS})
+"""A file is not checked for these, which may be valid only with its own host's network interfaces and flags."""
 
 
 def read_config_file(path: str | PathLike[str] | None) -> dict[str, Any]:
     """Return the simulated settings of an agent's configuration file."""
     if path is None:
         return {}
-    config = load({"config": fspath(path)}, {}).config
-    return {key: getattr(config, key) for key in sorted(config.given & SIMULATED_SETTINGS)}
+    if not isinstance(path, str | PathLike):
+        raise invalid("config", "the path of a shoal.toml", path)
+    file = Path(path).expanduser()
+    values = read_toml(read_config_text(file), file)
+    settings = _read_tables({key: value for key, value in values.items() if key not in UNREAD_KEYS}, f"in {file}")
+    return {key: value for key, value in settings.items() if key in SIMULATED_SETTINGS}
 
 
 def read_settings(base: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:

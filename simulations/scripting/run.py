@@ -76,6 +76,8 @@ def simulate(
     zones = name_machines(machines)
     shared = read_settings(read_config_file(config), settings)
     by_zone = dict.fromkeys(zones.values(), shared)
+    if not isinstance(zone_settings, Mapping | None):
+        raise invalid("zone_settings", "a dict with the settings of each zone", zone_settings)
     for zone, own in (zone_settings or {}).items():
         if zone not in by_zone:
             raise InvalidRequest(f"zone_settings: {describe_unknown('zone', str(zone), by_zone)}")

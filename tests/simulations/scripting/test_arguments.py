@@ -1,10 +1,13 @@
 """What `simulate` accepts, and its errors."""
 
+import sys
+
 import pytest
 import trio
 
 import shoal
 from shoal.testing import simulate
+from tests.support.programs import run
 
 
 async def configs(sim):
@@ -31,6 +34,8 @@ async def configs(sim):
         ({"loss": 2}, "0.02"),
         ({"seed": "1"}, "seed"),
         ({"config": "no-such.toml"}, "no-such.toml"),
+        ({"config": {"host_timeout": 10}}, "path"),
+        ({"zone_settings": ["n"]}, "zone_settings"),
         ({"zone_settings": {"x": {}}}, "unknown zone"),
         ({"zone_settings": {"n": "dc2"}}, "zone_settings"),
     ],
@@ -58,15 +63,20 @@ def test_production_file_gives_its_settings_and_nothing_of_its_host(tmp_path):
         name = "db1"
         data_dir = "{tmp_path}/data"
         key_file = "{tmp_path}/missing.key"
+        bind = "bond7"
+        advertise = "bond7:7000"
         join = ["seed.invalid"]
         event_handlers = ["touch {tmp_path}/ran"]
         profile = "wan"
         host_timeout = "12s"
         restart_grace = "7s"
+        [dns]
+        node_ttl = "9s"
         [tags]
         role = "db"
         [[service]]
         name = "db"
+        check = {{ args = ["true"], interval = "5s" }}
     """)
 
     async def script(sim):
@@ -80,8 +90,26 @@ def test_production_file_gives_its_settings_and_nothing_of_its_host(tmp_path):
     assert {name: config.datacenter for name, config in found.items()} == {"a1": "dc1", "dc2-1": "dc2"}
     for config in found.values():
         assert (config.profile, config.host_timeout, config.restart_grace) == ("wan", 12, 1)
-        assert config.tags == {"role": "db"}
+        assert (config.tags, config.dns_node_ttl) == ({"role": "db"}, 9)
     assert [path.name for path in tmp_path.iterdir()] == ["shoal.toml"]
+
+
+@pytest.mark.end_to_end
+@pytest.mark.parametrize("flags", [[], ["--tls"]])
+def test_file_from_shoal_init_is_accepted(tmp_path, flags):
+    assert run(sys.executable, "-m", "shoal", "init", *flags, str(tmp_path)).returncode == 0
+
+    async def script(sim):
+        await sim["n1"].node.register("web", 80)
+        await sim.wait_until(lambda: sim["n2"].node.instances("web"))
+
+    simulate(script, 2, config=tmp_path / "shoal.toml")
+
+
+def test_misspelled_setting_in_a_file_is_named(tmp_path):
+    (tmp_path / "shoal.toml").write_text('host_timout = "10s"')
+    with pytest.raises(shoal.InvalidRequest, match="did you mean 'host_timeout'"):
+        simulate(configs, config=tmp_path / "shoal.toml")
 
 
 @pytest.mark.slow
