@@ -5,8 +5,9 @@ import fcntl
 import os
 import signal
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
+from functools import partial
 from itertools import count, permutations
 from typing import Generic, TypeVar, Unpack
 
@@ -141,19 +142,33 @@ class _BaseNodes(Generic[N]):
         name = self._name_of(node)
         if port := self._live_ports().get(name):
             config = port.node.config
-            port.end("the test crashed this node")
+            end = partial(port.end, "the test crashed this node")
         elif name in self._configs and (pid := _other_process_of(self._configs[name])):
             config = self._configs[name]
-            os.kill(pid, signal.SIGKILL)
+            end = partial(os.kill, pid, signal.SIGKILL)
         else:
             raise self._not_live("crash")
+        yield from self._poll_known([name])
+        end()
 
         def obstacle() -> str:
             if port is not None and self._switch.ports.get(name) is port:
                 return f"{name} has not stopped"
             return self._still_listed(lambda _, subject: subject == name)
 
-        return _poll(obstacle, TIMEOUT_S + (config.restart_grace or 0))
+        yield from _poll(obstacle, TIMEOUT_S + (config.restart_grace or 0))
+
+    def _poll_known(self, names: Collection[str]) -> Iterator[float]:
+        """Wait for nodes that are still joining, because nobody would declare them failed."""
+
+        def obstacle() -> str:
+            for name, port in self._live_ports().items():
+                for peer in names:
+                    if port.statuses.get(peer) not in LIVE and not self._switch.separates(name, peer):
+                        return f"{name} does not list {peer} as alive"
+            return ""
+
+        return _poll(obstacle, TIMEOUT_S)
 
     def _live_ports(self) -> dict[str, Port]:
         ports = self._switch.ports.copy()
@@ -180,9 +195,10 @@ class _BaseNodes(Generic[N]):
             raise self._not_live("be cut off")
         if not names or names == ports.keys():
             raise InvalidRequest("partition takes the nodes of one side: at least one, and not all")
+        yield from self._poll_known(ports)
         self._switch.sides.append(names)
         host_timeout_s = max(port.node.config.host_timeout or 0 for port in ports.values())
-        return _poll(lambda: self._still_listed(self._switch.separates), PARTITION_TIMEOUT_S + host_timeout_s)
+        yield from _poll(lambda: self._still_listed(self._switch.separates), PARTITION_TIMEOUT_S + host_timeout_s)
 
     def _heal(self) -> Iterator[float]:
         self._switch.sides = []
@@ -241,7 +257,7 @@ class Nodes(_BaseNodes[blocking.Cluster]):
         """Stop a node without any announcement, and wait until all live nodes have declared it failed.
 
         It may be one that your program started from `config`. Its methods, or its `open_node` block, then raise
-        `NodeEnded`. If it runs in another process, that process is killed.
+        `NodeEnded`. If it runs in another process, that process is killed. If it is still joining, it may finish first.
 
         Raises:
             InvalidRequest: if the node is not live.
@@ -260,7 +276,8 @@ class Nodes(_BaseNodes[blocking.Cluster]):
     def partition(self, *side: AnyNode) -> None:
         """Cut some nodes off from the rest, and wait until each side has declared the other failed.
 
-        Nodes that your program started from `config` take part. Another call splits the cluster further.
+        Nodes that your program started from `config` take part, once they have joined. Another call splits the cluster
+        further.
 
         Raises:
             InvalidRequest: if a node is not live, a side would be empty, or a member runs in another process.

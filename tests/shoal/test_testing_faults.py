@@ -5,8 +5,10 @@ import multiprocessing
 import pickle
 import signal
 import time
+from contextlib import suppress
 
 import pytest
+import trio
 
 import shoal
 from shoal import aio, blocking, testing
@@ -51,6 +53,24 @@ def test_programs_node_can_crash(is_temporary):
         assert [member.name for node in nodes for member in node.members("failed")] == [name, name]
         with pytest.raises(shoal.NodeEnded):
             mine.set_tags({"a": "b"})
+
+
+async def test_crash_waits_for_the_programs_node_to_join(nursery):
+    async def program(config, task_status):
+        with suppress(shoal.NodeEnded):
+            async with shoal.open_node(config) as node:
+                task_status.started(node)
+                await trio.sleep_forever()
+
+    async with testing.trio_cluster(2) as nodes:
+        await nodes.crash(await nursery.start(program, nodes.config(name="mine")))
+        assert [member.name for node in nodes for member in node.members("failed")] == ["mine", "mine"]
+
+
+async def test_partition_waits_for_the_programs_node_to_join():
+    async with testing.trio_cluster(1, lha_suspicion=False) as nodes, shoal.open_node(nodes.config()) as mine:
+        await nodes.partition(mine)
+        assert [member.name for node in (mine, *nodes) for member in node.members("failed")] == ["n1", "n2"]
 
 
 async def test_crash_ends_the_block_of_a_trio_program(nursery):
