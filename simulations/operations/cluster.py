@@ -119,6 +119,7 @@ def simulate(
                     result = await script(cluster)
                 finally:
                     for machine in cluster.machines:
+                        machine.end_programs()
                         machine.resume()
                 nursery.cancel_scope.cancel()
         return result

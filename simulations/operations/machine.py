@@ -65,6 +65,8 @@ class _Process:
     scope: trio.CancelScope
     exited: trio.Event
     pause: Pause | None = None
+    programs: trio.CancelScope | None = None
+    """Set if it runs programs. Canceling it ends them first, and then the node."""
 
 
 class Machine:
@@ -177,23 +179,36 @@ class Machine:
 
     def spawn(self, program: Callable[[Node], Awaitable[object]]) -> None:
         """Run a function in the node's process. It is paused and canceled with the node."""
-        if (nursery := self.node._nursery) is not None:  # else the process is exiting
-            nursery.start_soon(program, self.node)
+        process = self._running
+        if (nursery := process.node._nursery) is not None:  # else the process is exiting
+            # A program's cleanup may wait for its node, as `leave` does, so the node must outlive it.
+            process.scope.shield = True
+            process.programs = nursery.cancel_scope
+            nursery.start_soon(program, process.node)
+
+    def end_programs(self) -> None:
+        """End the process if it runs programs, which shield it from the cancellation of the cluster."""
+        if self._process is not None and self._process.programs is not None:
+            self._process.programs.cancel()
 
     async def stop(self) -> None:
         """Announce a restart and exit, as on SIGTERM."""
         process = self._responsive
-        with running_on(process.host):
-            await process.node.announce_restart()
-        process.node.ending.set()
+        try:
+            with running_on(process.host):
+                await process.node.announce_restart()
+        finally:
+            process.node.ending.set()
         await process.exited.wait()
 
     async def leave(self) -> None:
         """Leave the cluster and exit, as on SIGINT."""
         process = self._responsive
-        with running_on(process.host):
-            await process.node.leave_on_signal("SIGINT")
-        process.node.ending.set()
+        try:
+            with running_on(process.host):
+                await process.node.leave_on_signal("SIGINT")
+        finally:
+            process.node.ending.set()
         await process.exited.wait()
 
     async def crash(self) -> None:
@@ -202,7 +217,7 @@ class Machine:
         # The tasks write as they unwind, so the next process gets a copy of the directory as it is now.
         self.data_dir = shutil.copytree(self.data_dir, next(self._directories))
         process.host.disconnect()
-        process.scope.cancel()
+        (process.programs or process.scope).cancel()
         self.resume()
         self._process = None
         await trio.lowlevel.checkpoint()

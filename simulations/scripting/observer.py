@@ -2,7 +2,8 @@
 
 Faults overlap, so effects are attributed by *pair*: a node, and a machine that it has an opinion on. A fault changes
 whether the one can reach the other, and owns that pair until the next fault changes it again. Effects that no such
-change explains, as under packet loss, count toward the latest fault.
+change explains, as under packet loss, count toward the latest fault. A lookup fails because of its node's own
+situation, so it counts toward the latest fault that affected that node.
 """
 
 from collections.abc import Collection
@@ -85,6 +86,8 @@ class Observer:
         self._tallies = [_Tally(0.0, "before the first fault")]
         self._lost_by: dict[Pair, _Tally] = {}
         self._changed_by: dict[Pair, _Tally] = {}
+        self._affected_by = dict.fromkeys(self._machines, self._tallies[0])
+        """By node, the latest fault that changed its paths or the machines that it can reach."""
         self._unaware: set[Pair] = set()
         self._unsettled: set[Pair] = set()
         """The pairs whose lookups have not been right since they changed."""
@@ -104,11 +107,17 @@ class Observer:
 
     # --- faults ---------------------------------------------------------------------------------
 
-    def record(self, description: str, *, down: Collection[str] = (), up: Collection[str] = ()) -> None:
-        """Begin a fault. Call this after changing the links, and before stopping or starting machines."""
+    def record(
+        self, description: str, *, down: Collection[str] = (), up: Collection[str] = (), linked: Collection[str] = ()
+    ) -> None:
+        """Begin a fault. Call this after changing the links, and before stopping or starting machines.
+
+        `linked` names the machines whose latency or loss has changed.
+        """
         self._count_traffic()
         tally = _Tally(self.now, description)
         self._tallies.append(tally)
+        self._affected_by |= dict.fromkeys(linked, tally)
         names = [*down, *up]
         self._add_moment(Moment(self.now, names[0] if len(names) == 1 else "", "fault", description))
 
@@ -126,6 +135,7 @@ class Observer:
         name, subject = pair
         is_reachable = subject in self._reach[name]
         self._changed_by[pair] = tally
+        self._affected_by[name] = tally
         self._unsettled.add(pair)
         self._unaware.discard(pair)
         if not is_reachable:
@@ -140,7 +150,13 @@ class Observer:
     # --- verdicts -------------------------------------------------------------------------------
 
     def _subscribe(self, machine: Machine) -> None:
-        machine.node.event_log.subscribe(partial(self._on_change, machine.name))
+        node = machine.node
+
+        def on_change(change: Change) -> None:
+            if machine.is_running and machine.node is node:  # a crashed node lingers while its program unwinds
+                self._on_change(machine.name, change)
+
+        node.event_log.subscribe(on_change)
 
     def _on_change(self, name: str, change: Change) -> None:
         if name not in self._reach or change.name == name:
@@ -175,18 +191,18 @@ class Observer:
     async def run(self) -> None:
         """Sample the lookups until canceled."""
         stale: set[_Tally] = set()
-        is_failing = False
+        failing: set[_Tally] = set()
         while True:
             await trio.sleep(SAMPLE_S)
             running = [machine for machine in map(self._machines.__getitem__, self._reach) if machine.is_running]
             if self._lookups.update({machine.name: machine.node for machine in running}, self._reach):
                 stale = self._find_stale()
-                is_failing = any(answers.is_failing for answers in self._lookups.answers.values())
+                failing = {self._affected_by[name] for name, one in self._lookups.answers.items() if one.is_failing}
             is_overdue = self.now - next(iter(self._wrong_since.values()), inf) > IN_FLIGHT_S
             for tally in stale | {self._tallies[-1]} if is_overdue else stale:
                 tally.stale_s += SAMPLE_S
-            if is_failing:
-                self._tallies[-1].failing_s += SAMPLE_S
+            for tally in failing:
+                tally.failing_s += SAMPLE_S
 
     def _find_stale(self) -> set[_Tally]:
         """Return the faults that some node's lookups have not caught up with."""

@@ -4,13 +4,16 @@ import inspect
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
 from itertools import product
+from math import inf
 from random import Random
 
 import trio
 
 from shoal.embedding.trio_node import Node
 from shoal.node.arguments import invalid
+from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.suggestion import describe_unknown
+from shoal.node.node import NodeEnded
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations import operations
 from shoal.simulations.operations.front_ends import DnsReply
@@ -113,10 +116,23 @@ class Simulation:
         """
         require_async("program", program)
         for host in self._hosts(*targets):
-            spawn = partial(host.spawn, partial(_run_program, program))
+            spawn = partial(host.spawn, partial(self._run_program, program, host))
             host.on_start.append(spawn)
             if host.is_running:
                 spawn()
+
+    async def _run_program(
+        self, program: Callable[[Node], Awaitable[object]], host: operations.Machine, node: Node
+    ) -> None:
+        try:
+            await program(node)
+        except Exception as error:
+            error.add_note(f"This happened in the program on {host.name}.")
+            if not isinstance(error, NodeEnded | JoinRefused):
+                raise
+            is_stopping = trio.current_effective_deadline() == -inf or node.ending.is_set()
+            if not is_stopping:
+                self._steps.fail(error)
 
     async def wait_until(self, condition: Callable[[], object], timeout: Duration = 120) -> float:  # noqa: ASYNC109
         """Wait until a function, which may be async, returns a true value. Return the seconds that it took.
@@ -193,7 +209,8 @@ class Simulation:
     async def _start_those(self, targets: tuple[Target, ...], applies: "_Filter") -> None:
         hosts = self._bring_up("start", targets, applies)
         seeds = list(filter(_is_running, self._cluster.machines)) or hosts
-        await _each(hosts, lambda host: host.start(seeds[:SEED_COUNT]))
+        with trio.CancelScope(shield=True):  # the result already counts the machines as up
+            await _each(hosts, lambda host: host.start(seeds[:SEED_COUNT]))
 
     async def _restart(self, targets: tuple[Target, ...]) -> None:
         hosts = self._select("restart", targets, _is_running)
@@ -248,7 +265,8 @@ class Simulation:
         for source, target, path in paths:
             source.interface.paths[target.address] = path
             target.interface.paths[source.address] = path
-        self._observer.record(f"{_name_of(one)} <-> {_name_of(other)}: {', '.join(changes)}")
+        linked = [host.name for host in self._hosts(one, other)]
+        self._observer.record(f"{_name_of(one)} <-> {_name_of(other)}: {', '.join(changes)}", linked=linked)
 
     async def heal(self) -> None:
         """End all splits and cuts. What `link` has set stays."""
@@ -296,14 +314,6 @@ def require_async(what: str, function: object) -> None:
     )
     if not callable(function) or (is_plain_def and not inspect.iscoroutinefunction(function)):
         raise invalid(what, "an async function, which is passed without calling it", function)
-
-
-async def _run_program(program: Callable[[Node], Awaitable[object]], node: Node) -> None:
-    try:
-        await program(node)
-    except Exception as error:
-        error.add_note(f"This happened in the program on {node.config.name}.")
-        raise
 
 
 async def _each(hosts: list[operations.Machine], action: Callable[[operations.Machine], Awaitable[None]]) -> None:

@@ -40,12 +40,21 @@ class Steps:
         if refusals:
             raise refusals[0]
 
+    def fail(self, error: Exception) -> None:
+        """End the run with an error that a machine would take for the exit of its node."""
+
+        async def raise_outside() -> None:
+            raise error
+
+        self._nursery.start_soon(raise_outside)
+
     async def _run_in_turn(self, names: Collection[str], step: Step) -> None:
         while earlier := [self._busy[name] for name in names if name in self._busy]:
             await earlier[0].wait()
         done = trio.Event()
         self._busy |= dict.fromkeys(names, done)
         try:
+            await trio.lowlevel.checkpoint_if_cancelled()  # before the step adds its row
             await step()
         finally:
             for name in names:

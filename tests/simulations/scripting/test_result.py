@@ -82,6 +82,33 @@ def test_overlapping_faults_get_their_own_effects():
         assert fault.stale_lookups == pytest.approx(fault.last_noticed, abs=STEP_S)
 
 
+def test_failed_lookups_count_toward_the_fault_that_cut_the_node_off():
+    async def script(sim):
+        await sim["a1"].node.register("db", 5432)
+        await trio.sleep(2)
+        await sim.split("b")
+        await trio.sleep(2)
+        await sim.crash("a2")
+        await sim.link("a1", "a3", latency="2ms")
+        return await time_while(lambda reply: reply.rcode == "SERVFAIL", sim.machines("b"), "db.service.consul", 50)
+
+    result = simulate(script, {"a": 4, "b": 2})
+    assert result.value > 10
+    assert [fault.failed_lookups for fault in result.faults] == pytest.approx([result.value, 0, 0], abs=2 * STEP_S)
+
+
+def test_failed_lookups_count_toward_packet_loss_rather_than_an_earlier_fault():
+    async def script(sim):
+        await sim["a1"].node.register("db", 5432)
+        await sim.crash("a2")
+        await trio.sleep(10)
+        await sim.link("a", "b", loss=0.999)
+        await trio.sleep(50)
+
+    crash, loss = simulate(script, {"a": 4, "b": 2}).faults
+    assert loss.failed_lookups > crash.failed_lookups == 0
+
+
 def test_later_registrations_do_not_count_as_stale_time_of_a_fault():
     async def script(sim):
         await offer_web(sim)

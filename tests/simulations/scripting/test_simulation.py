@@ -2,10 +2,12 @@
 
 import os
 import sys
+from contextlib import nullcontext
 
 import pytest
 import trio
 
+from shoal import NodeEnded
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.scripting import progress
 from shoal.testing import simulate
@@ -183,6 +185,101 @@ def test_failure_propagates_with_its_seed(in_program):
 
     with pytest.raises(ZeroDivisionError, match="seed=7"):
         simulate(script if in_program else fail, seed=7)
+
+
+def test_program_that_keeps_the_node_of_an_earlier_start_fails_the_run():
+    nodes = []
+
+    async def program(node):
+        nodes.append(node)
+        nodes[0].snapshots()
+
+    async def script(sim):
+        sim.run(program, "n1")
+        await trio.sleep(1)
+        await sim.restart("n1")
+        await trio.sleep(1)
+
+    with pytest.raises(NodeEnded, match="program on n1"):
+        simulate(script, 2)
+
+
+@pytest.mark.parametrize("step", ["crash", "stop"])
+def test_program_may_find_its_node_ended_as_it_unwinds(step):
+    async def program(node):
+        try:
+            await trio.sleep_forever()
+        finally:
+            node.snapshots()
+
+    async def script(sim):
+        sim.run(program, "n1")
+        await trio.sleep(1)
+        await getattr(sim, step)("n1")
+        await trio.sleep(1)
+
+    simulate(script, 2)
+
+
+@pytest.mark.parametrize("ending", ["return", "raise", "crash", "pause", "program"])
+def test_program_may_leave_as_it_unwinds(ending):
+    left = []
+
+    async def program(node):
+        try:
+            await trio.sleep_forever()
+        finally:
+            with trio.CancelScope(shield=True):
+                await node.leave()
+            left.append(node.config.name)
+
+    async def fail(_):
+        raise ZeroDivisionError
+
+    async def script(sim):
+        sim.run(program, "n1")
+        await trio.sleep(1)
+        if ending == "raise":
+            await fail(sim)
+        elif ending == "program":
+            sim.run(fail, "n2")
+        elif ending != "return":
+            await getattr(sim, ending)("n1")
+        await trio.sleep(1)
+        assert not sim["n2"].node.members("left")
+
+    with pytest.raises(ZeroDivisionError) if ending in ("raise", "program") else nullcontext():
+        simulate(script, 2)
+    assert left == ["n1"]
+
+
+@pytest.mark.parametrize(("step", "is_running"), [("start", True), ("stop", False), ("leave", False)])
+def test_canceled_step_still_takes_effect(step, is_running):
+    async def script(sim):
+        if step == "start":
+            await sim.crash("n1")
+        with trio.move_on_after(0.0001):
+            await getattr(sim, step)("n1")
+        await trio.sleep(20)
+        assert sim["n1"].is_running == is_running
+
+    assert simulate(script).false_verdicts == 0
+
+
+@pytest.mark.parametrize("step", ["restart", "leave"])
+@pytest.mark.parametrize("delay_s", [0, 0.01, 0.1])
+def test_failure_during_a_step_ends_the_run(step, delay_s):
+    async def fail(_):
+        await trio.sleep(delay_s)
+        raise ZeroDivisionError
+
+    async def script(sim):
+        sim.run(fail, "n2")
+        await getattr(sim, step)("n1")
+        await trio.sleep(1)
+
+    with pytest.raises(ZeroDivisionError):
+        simulate(script, latency="20ms")
 
 
 def test_long_run_shows_progress(monkeypatch, capsys):
