@@ -212,7 +212,7 @@ class Presence:
     async def _resolve_seed(self, seed: str) -> list[Address]:
         """Resolve a seed. Stored seeds come from the API, so only configured ones may name a file or SRV records."""
         if seed in self._configured_seeds and (source := parse_source(seed)) is not None:
-            return await resolve_source(source, self._dialer.resolve, has_joined=self.seeds.answered)
+            return await resolve_source(source, self._dialer.resolve, has_joined=self.seeds.joined)
         return await self._dialer.resolve(seed)
 
     def _on_first(self) -> None:

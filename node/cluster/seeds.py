@@ -330,7 +330,7 @@ class Seeds:
         return False
 
     def _log_absence(self, seed: str, reason: str) -> None:
-        if not self.answered:
+        if not self.joined:
             _warn(seed, reason)
         elif seed not in self._absent:
             self._absent.add(seed)

@@ -487,3 +487,12 @@ async def test_a_member_still_warns_of_a_rejection_or_a_broken_resolver(autojump
     world.seeds.replace(["rejecting", "unresolved"])
     await _run_for(world, 1)
     assert {record.args[0] for record in caplog.records if record.levelname == "WARNING"} == set(world.seeds.seeds)
+
+
+async def test_a_restarted_member_does_not_warn_of_a_departed_seed(autojump_clock, world, caplog):
+    caplog.set_level("INFO", "shoal.join")
+    world.add("gone", 1)
+    world.live_count = 2  # its stored list has the seed, although no join has succeeded since the restart
+    world.seeds.replace(["gone"])
+    await _run_for(world, 300)
+    assert [record.levelname for record in caplog.records] == ["INFO"]
