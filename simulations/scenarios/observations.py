@@ -66,9 +66,11 @@ def first_detection_longest_s(run: Run, nodes: int) -> float:
     """Return the worst-case time until the first observer declares a dead member failed, given no other faults.
 
     Every observer probes it within 2n - 1 probe intervals (SWIM 4.3), and the probe takes one more. By then all
-    possible confirmations exist, so a suspicion lasts only the minimum timeout plus the gossip delay.
+    possible confirmations exist, so a suspicion lasts only the minimum timeout plus the gossip delay. A host timeout or
+    restart grace period that was set explicitly may raise that minimum.
     """
     settings = run.settings
     gossip_s = (ceil(log2(max(2, nodes))) + 1) * settings.gossip_interval_s
     asked_s = 2 * nodes * settings.probe_interval_s
-    return (asked_s + shortest_suspicion_s(run, nodes) + gossip_s) * (1.0 + run.plan.drift)
+    suspicion_s = max(shortest_suspicion_s(run, nodes), settings.host_timeout_s or 0.0, settings.restart_grace_s or 0.0)
+    return (asked_s + suspicion_s + gossip_s) * (1.0 + run.plan.drift)

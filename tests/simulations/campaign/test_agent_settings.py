@@ -31,3 +31,11 @@ def test_profile_is_a_setting_too():
 def test_unusable_setting_is_explained(name, value, message):
     with pytest.raises(InvalidRequest, match=message):
         find_scenario("crash").plan(1, 5, {name: value})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scenario", ["crash", "process_exit"])
+def test_a_longer_timeout_is_no_violation(scenario):
+    settings = ["--set", "host_timeout=30s", "--set", "restart_grace=20s"]
+    done = CliRunner().invoke(simulations, ["run", scenario, "--nodes", "6", *settings])
+    assert done.exit_code == 0, done.output
