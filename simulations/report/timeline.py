@@ -25,7 +25,8 @@ TITLE_CHARS_MAX = 600
 TEXT_CHARS_MAX = 200
 NAME_CHARS_MAX = 18
 ROW_HEIGHT = 26
-TOP = 30
+TOP = 46
+"""Leaves space for the times, which are repeated here because the bottom of a large cluster is off the screen."""
 NETWORK_Y = TOP - 14
 """The row of the flags that concern the whole network."""
 RIGHT = 968
