@@ -7,7 +7,7 @@ from shoal.protocol.budget import Budget
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.effects import ChangeKind, FactDropped, FactMerged, FactsTruncated
-from shoal.protocol.swim.members.fact_digest import digest_term
+from shoal.protocol.swim.members.fact_digest import digest_term, index_by_id
 from shoal.protocol.swim.members.fact_store import (
     FACTS_MAX,
     FACTS_SIZE_MAX,
@@ -247,8 +247,7 @@ class FactPublisher:
             return False
         digest = replace(facts.digest(fact.owner))
         covered = [held for held in facts.of(fact.owner).values() if held.value and held.version <= fact.version]
-        for held in covered:
-            digest.discard(fact_id(held.owner, held.key), held)
+        digest.discard(index_by_id(covered))
         return bool(covered) and digest.signed not in (None, digest.stored)
 
     def allows_synced(self, now: float, fact: Fact) -> bool:

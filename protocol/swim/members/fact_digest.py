@@ -11,10 +11,11 @@ Tombstones add nothing, so a compaction does not depend on them. Neither do the 
 during a partition, which would otherwise make every copy outdated when it heals.
 """
 
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from shoal.protocol.wire.fact import WATERMARK_KEY, Fact, FactId
+from shoal.protocol.wire.fact import WATERMARK_KEY, Fact, FactId, fact_id
 
 COUNT_KEY: Final = b"\x00count"
 IN_DOUBT_KEY: Final = b"i"
@@ -29,6 +30,11 @@ def digest_term(id: FactId, key: bytes, version: int, value: bytes) -> int:
     if not value or key in UNCOVERED_KEYS:
         return 0
     return (int.from_bytes(id[:8]) | 1) * version
+
+
+def index_by_id(facts: Iterable[Fact]) -> dict[FactId, Fact]:
+    """Return facts by their IDs, each of which costs a hash."""
+    return {fact_id(fact.owner, fact.key): fact for fact in facts}
 
 
 @dataclass(slots=True)
@@ -58,9 +64,10 @@ class FactDigest:
         if new.version > self.changed_version and new.key not in UNCOVERED_KEYS:
             self.changed_version = new.version
 
-    def discard(self, id: FactId, fact: Fact) -> None:
-        """Record that a fact was dropped without a tombstone. Its owner may still publish it."""
-        stored = self.replacing(id, fact, 0)
+    def discard(self, facts: Mapping[FactId, Fact]) -> None:
+        """Record that facts were dropped without a tombstone. Their owner may still publish them."""
+        terms = sum(digest_term(id, fact.key, fact.version, fact.value) for id, fact in facts.items())
+        stored = (self.stored - terms) % _MODULUS
         if stored != self.stored:
             self.stored = stored
             self.verified_version = 0

@@ -20,7 +20,7 @@ from heapq import heappop, heappush
 from math import inf
 
 from shoal.protocol.status import Status
-from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY, FactDigest
+from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY, FactDigest, index_by_id
 from shoal.protocol.swim.members.fact_overflow import KnownS, OverflowStore
 from shoal.protocol.swim.members.fact_shares import Shares, StatusOf
 from shoal.protocol.swim.members.view_hash import BUCKET_COUNT, DIGEST_SIZE, NO_FINGERPRINT, ViewHash
@@ -268,7 +268,8 @@ class Facts:
         self._put(owned, watermark)
         covered = [old for old in owned.facts.values() if old.version <= watermark.version and old is not watermark]
         self._remove_all(watermark.owner, covered)
-        self._report_dropped(covered + self.overflow.end(watermark.owner, watermark.version))
+        self._dropped += covered
+        self._report_dropped(self.overflow.end(watermark.owner, watermark.version))
         self._verify(watermark.owner)
 
     def _enforce_quota(self, owned: _Owned) -> None:
@@ -317,7 +318,7 @@ class Facts:
         self._dropped += facts
         for fact in facts:
             if fact.value:
-                self._owned[fact.owner].digest.discard(fact_id(fact.owner, fact.key), fact)
+                self._owned[fact.owner].digest.discard(index_by_id([fact]))
 
     def pop_dropped(self) -> list[Fact]:
         """Remove and return the facts that were dropped without a tombstone, by a watermark or an eviction."""
@@ -336,7 +337,9 @@ class Facts:
         self._mismatched.discard(owner)
         owned = self._owned.pop(owner, None)
         if owned is not None:
-            self._unlist(owner, owned.facts.values())
+            self._unlist(owner, index_by_id(owned.facts.values()))
+            watermark_id = fact_id(owner, WATERMARK_KEY)
+            self._watermarks[watermark_id[-1]].discard(watermark_id)
 
     def summaries(self, bucket: int, topic: Topic) -> list[Summary]:
         """List the facts in a bucket, or, with Topic.WATERMARK, the watermarks, in order of ids."""
@@ -382,25 +385,24 @@ class Facts:
         return mark
 
     def _remove_all(self, owner: MemberId, facts: Sequence[Fact]) -> None:
-        """Remove many facts in one pass."""
+        """Remove many facts other than the watermark in one pass, from their owner's digest too."""
         owned = self._owned[owner]
         for fact in facts:
             del owned.facts[fact.key]
             owned.size -= len(fact.raw)
-        self._unlist(owner, facts)
+        removed = index_by_id(facts)
+        owned.digest.discard(removed)
+        self._unlist(owner, removed)
 
-    def _unlist(self, owner: MemberId, facts: Collection[Fact]) -> None:
+    def _unlist(self, owner: MemberId, facts: Mapping[FactId, Fact]) -> None:
         """Remove facts from the buckets, visiting each bucket of the view hash once."""
         marks: defaultdict[int, set[bytes]] = defaultdict(set)
         by_id = self._by_id
-        for fact in facts:
-            id = fact_id(fact.owner, fact.key)
+        for id in facts:
             marks[id[-1]].add(by_id[id[-1]].pop(id)[1])
-            if fact.key == WATERMARK_KEY:
-                self._watermarks[id[-1]].discard(id)
         self._count -= len(facts)
-        self._values.add(owner, -sum(_weigh(fact) for fact in facts if fact.value))
-        self._tombstones.add(owner, -sum(_weigh(fact) for fact in facts if not fact.value))
+        self._values.add(owner, -sum(_weigh(fact) for fact in facts.values() if fact.value))
+        self._tombstones.add(owner, -sum(_weigh(fact) for fact in facts.values() if not fact.value))
         self._check_space()
         self._hash.remove(marks)
 
