@@ -13,6 +13,8 @@ import trio
 
 TIMEOUT = "20s"
 """Slower requests are left out of the latencies. wrk's default of 2 s is too short on a busy machine."""
+LAST_CHUNK = b"\r\n0\r\n\r\n"
+"""Ends a chunked response. The bodies are JSON, which cannot contain it."""
 _UNITS = {"us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0}
 
 
@@ -112,7 +114,7 @@ async def _ask(port: int, request: bytes, latencies: list[float]) -> None:
 
 
 async def _read_answer(stream: trio.SocketStream) -> None:
-    """Read one answer with a Content-Length.
+    """Read one response, which is chunked or has a Content-Length.
 
     Raises:
         RuntimeError: it is not 200, or the connection ended.
@@ -122,8 +124,13 @@ async def _read_answer(stream: trio.SocketStream) -> None:
         held += await _receive(stream)
     head = held[:end].lower()
     found = re.search(rb"\r\ncontent-length: (\d+)", head)
-    if not head.startswith(b"http/1.1 200") or found is None:
+    is_chunked = b"\r\ntransfer-encoding: chunked" in head
+    if not head.startswith(b"http/1.1 200") or not (found or is_chunked):
         raise RuntimeError(f"an answer that begins {head[:80]!r}")
+    if found is None:
+        while not held.endswith(LAST_CHUNK):
+            held = held[-len(LAST_CHUNK) :] + await _receive(stream)
+        return
     missing = int(found[1]) - (len(held) - end - 4)
     while missing > 0:
         missing -= len(await _receive(stream))

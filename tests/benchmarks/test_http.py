@@ -3,7 +3,9 @@
 import json
 import subprocess
 import sys
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from threading import Thread
 from unittest.mock import Mock
 
 import pytest
@@ -183,3 +185,19 @@ def test_http_runs_without_wrk(capsys: pytest.CaptureFixture[str], monkeypatch: 
     assert report["client"] == "client"
     assert report["alarm"] == []
     assert all(one["node"]["p50_ms"] > 0 for one in report["routes"])
+
+
+@pytest.mark.slow
+def test_built_in_client_reads_chunked_responses():
+    """Consul sends its larger responses in chunks."""
+
+    class Handler(BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
+        def do_GET(self):
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n[]\r\n0\r")
+            self.wfile.write(b"\n\r\n")
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        Thread(target=server.handle_request).start()
+        assert load_with_client(server.server_port, "/", 1, 1.0).answers >= 2
