@@ -1,6 +1,7 @@
 """What it costs to change the catalog, and to load it.
 
 Reading order: `agents` starts Shoal and Consul clusters that serve the same API. `changes` registers instances and
-changes their status in either. `load` restarts an agent beside a large catalog. `hosts` gives each agent its own
-network, where `propagation` times changes until `watchers` have them. `command` runs them in turn.
+changes their status in either. `load` restarts an agent beside a large catalog, and `scrape` reads its metrics.
+`hosts` gives each agent its own network, where `propagation` times changes until `watchers` have them. `command` runs
+them in turn.
 """

@@ -98,9 +98,9 @@ def total_cpu_s(agents: Iterable[Agent]) -> float:
     return sum(read_cpu_s(agent.pid) for agent in agents)
 
 
-def service_name(number: int) -> str:
+def service_name(number: int, service_count: int = SERVICE_NAME_COUNT) -> str:
     """Return the service of an agent's instance with this number."""
-    return f"web{number % SERVICE_NAME_COUNT}"
+    return f"web{number % service_count}"
 
 
 def check_id(number: int, position: int = 0) -> str:

@@ -18,6 +18,7 @@ from shoal.benchmarks.discovery.changes import Samples, Sizes, measure_changes
 from shoal.benchmarks.discovery.hosts import running_hosts
 from shoal.benchmarks.discovery.load import Catalog, fill, measure_newcomer, measure_restart
 from shoal.benchmarks.discovery.propagation import WORKLOADS, Plan, measure_propagation
+from shoal.benchmarks.discovery.scrape import measure_scrapes
 from shoal.benchmarks.dns.servers import consul_version
 from shoal.benchmarks.figure import Figure, figure, format_figures
 from shoal.benchmarks.progress import Progress
@@ -29,9 +30,9 @@ from shoal.simulations.processes.agent_process import ExpectationFailed
 from shoal.simulations.processes.child import signals_interrupt
 
 RELEASE = "0.3.0"
-PARTS = ("changes", "load", "limit", "propagation")
-PROPAGATION_RELEASE = "0.4.0"
-PRODUCTS = {"shoal": "Shoal", PROPAGATION_RELEASE: "Shoal 0.4.0", "consul": "Consul"}
+PARTS = ("changes", "load", "limit", "scrape", "propagation")
+PREVIOUS_RELEASE = "0.4.0"
+PRODUCTS = {"shoal": "Shoal", PREVIOUS_RELEASE: "Shoal 0.4.0", "consul": "Consul"}
 
 SIZES = Sizes(agent_count=20, instance_count=200, rest_s=10, change_count=200, watch_count=20, read_s=2)
 TINY_SIZES = Sizes(agent_count=5, instance_count=5, rest_s=0.5, change_count=5, watch_count=2, read_s=1)
@@ -39,6 +40,8 @@ LARGE_CATALOG = Catalog(agent_count=8, instance_count=2_000)
 FULL_CATALOG = Catalog(agent_count=11, instance_count=1_980, checks_per_instance=2)
 """65,340 entries. The agents' own few bring that close to the limit of 65,536."""
 TINY_CATALOG = Catalog(agent_count=3, instance_count=20)
+SCRAPED_SERVICE_COUNTS = (20, 2_000)
+"""The series follow the number of services, so the same instances are scraped as few services and as many."""
 
 # Each row is the key of a figure, its label and its unit.
 CHANGE_ROWS = (
@@ -61,6 +64,16 @@ LIMIT_ROWS = (
     ("limit restart", "11 agents with 65,340 entries: a restart, until it serves them all", "s"),
     ("limit restart wrong", "Incomplete responses", ""),
     ("limit restart suspicions", "Suspicions", ""),
+)
+SCRAPE_ROWS = tuple(
+    (f"{count} services {key}", f"{count:,} services: {label}", unit)
+    for count in SCRAPED_SERVICE_COUNTS
+    for key, label, unit in (
+        ("largest time", "time to scrape an exporter", "ms"),
+        ("largest size", "size of its response", "kB"),
+        ("smallest time", "time to scrape another agent", "ms"),
+        ("smallest size", "size of that response", "kB"),
+    )
 )
 PROPAGATION_ROWS = (
     ("lone", "A lone status change (median)", "s"),
@@ -113,7 +126,7 @@ def command(
     """Measure changes to the catalog beside Consul, and loading it beside release 0.3.0.
 
     Each part takes three to five minutes, and `changes` needs Consul (`make clients`). `limit` restarts an agent
-    beside the largest catalog that is supported.
+    beside the largest catalog that is supported. `scrape` reads /metrics with a large catalog, beside release 0.4.0.
 
     `propagation` times changes until watchers on other hosts have them, beside Consul and release 0.4.0. It needs root.
     --agents, --product, --row and --loss apply to that part, and select it. `report --from` publishes its JSON.
@@ -136,16 +149,7 @@ def command(
         versions = {"consul": consul_version()} if needs_consul else {}
         with signals_interrupt(), TemporaryDirectory(prefix="shoal-") as name:
             directory = Path(name)
-            if "changes" in parts:
-                samples = _measure_changes(directory, TINY_SIZES if is_tiny else SIZES, with_consul=not is_alone)
-                figures += _summarize(samples, CHANGE_ROWS, "consul")
-            if "load" in parts:
-                trees = {"shoal": ROOT} if is_alone else trees_with_release(RELEASE, directory)
-                samples = _measure_load(directory, trees, TINY_CATALOG if is_tiny else LARGE_CATALOG)
-                figures += _summarize(samples, LOAD_ROWS, RELEASE)
-            if "limit" in parts:
-                samples = _measure_limit(directory, TINY_CATALOG if is_tiny else FULL_CATALOG)
-                figures += _summarize(samples, LIMIT_ROWS, RELEASE)
+            figures += _measure_catalogs(directory, parts, is_alone=is_alone, is_tiny=is_tiny)
             if "propagation" in parts:
                 samples, failures = _measure_products(directory, products, agents, plan)
                 figures += _summarize(samples, PROPAGATION_ROWS, "consul")
@@ -163,11 +167,29 @@ def command(
     return 0
 
 
+def _measure_catalogs(directory: Path, parts: set[str], *, is_alone: bool, is_tiny: bool) -> Iterator[Figure]:
+    """Run the parts whose agents share the loopback interface."""
+    if "changes" in parts:
+        samples = _measure_changes(directory, TINY_SIZES if is_tiny else SIZES, with_consul=not is_alone)
+        yield from _summarize(samples, CHANGE_ROWS, "consul")
+    if "load" in parts:
+        trees = {"shoal": ROOT} if is_alone else trees_with_release(RELEASE, directory)
+        samples = _measure_load(directory, trees, TINY_CATALOG if is_tiny else LARGE_CATALOG)
+        yield from _summarize(samples, LOAD_ROWS, RELEASE)
+    if "limit" in parts:
+        samples = _measure_limit(directory, TINY_CATALOG if is_tiny else FULL_CATALOG)
+        yield from _summarize(samples, LIMIT_ROWS, RELEASE)
+    if "scrape" in parts:
+        trees = {"shoal": ROOT} if is_alone else trees_with_release(PREVIOUS_RELEASE, directory)
+        samples = _measure_scrapes(directory, trees, TINY_CATALOG if is_tiny else LARGE_CATALOG)
+        yield from _summarize(samples, SCRAPE_ROWS, PREVIOUS_RELEASE)
+
+
 def _measure_products(
     directory: Path, products: Sequence[str], agent_count: int, plan: Plan
 ) -> tuple[dict[str, Samples], list[str]]:
     """Return the samples and the failures. A product that fails keeps its finished rows, and the others still run."""
-    trees = trees_with_release(PROPAGATION_RELEASE, directory) if PROPAGATION_RELEASE in products else {"shoal": ROOT}
+    trees = trees_with_release(PREVIOUS_RELEASE, directory) if PREVIOUS_RELEASE in products else {"shoal": ROOT}
     samples: dict[str, Samples] = {name: {} for name in products if name in (*trees, "consul")}
     failures = []
     for name, own in samples.items():
@@ -217,6 +239,17 @@ def _measure_limit(directory: Path, catalog: Catalog) -> dict[str, Samples]:
     with open_shoal(directory / "limit", ROOT) as shoal:
         fill(shoal, catalog)
         return {"shoal": {f"limit {key}": values for key, values in measure_restart(shoal, catalog).items()}}
+
+
+def _measure_scrapes(directory: Path, trees: Mapping[str, Path], catalog: Catalog) -> dict[str, Samples]:
+    samples: dict[str, Samples] = {name: {} for name in trees}
+    for count in SCRAPED_SERVICE_COUNTS:
+        for name, tree in trees.items():
+            Progress("discovery").report(f"scraping {count:,} services with {name}")
+            with open_shoal(directory / f"scrape-{count}-{name}", tree) as shoal:
+                fill(shoal, replace(catalog, service_count=count))
+                samples[name] |= {f"{count} services {key}": one for key, one in measure_scrapes(shoal).items()}
+    return samples
 
 
 def _summarize(samples: Mapping[str, Samples], rows: Sequence[tuple[str, str, str]], baseline: str) -> Iterator[Figure]:

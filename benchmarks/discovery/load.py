@@ -7,7 +7,15 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass
 
-from shoal.benchmarks.discovery.agents import Agent, Api, ShoalAgents, define_instance, service_name, total_cpu_s
+from shoal.benchmarks.discovery.agents import (
+    SERVICE_NAME_COUNT,
+    Agent,
+    Api,
+    ShoalAgents,
+    define_instance,
+    service_name,
+    total_cpu_s,
+)
 from shoal.benchmarks.discovery.changes import VISIBLE_MAX_S, Samples, wait_for_count
 from shoal.benchmarks.process_cost import read_cpu_s
 from shoal.simulations.processes.agent_process import AgentProcess, ExpectationFailed
@@ -28,6 +36,7 @@ class Catalog:
     instance_count: int
     """Per agent."""
     checks_per_instance: int = 1
+    service_count: int = SERVICE_NAME_COUNT
 
     @property
     def check_count(self) -> int:
@@ -39,7 +48,10 @@ def fill(shoal: ShoalAgents, catalog: Catalog) -> list[Agent]:
     """Start a cluster whose agents define their instances in a file, and wait until it has converged."""
     definitions = shoal.cluster.directory / "conf.d"
     definitions.mkdir()
-    instances = [define_instance(number, catalog.checks_per_instance) for number in range(catalog.instance_count)]
+    instances = [
+        define_instance(number, catalog.checks_per_instance, service_name(number, catalog.service_count))
+        for number in range(catalog.instance_count)
+    ]
     for start in range(0, len(instances), 500):  # a definition file is limited in size
         (definitions / f"{start}.json").write_text(json.dumps({"services": instances[start : start + 500]}))
     for _ in range(catalog.agent_count):

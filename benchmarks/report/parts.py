@@ -189,6 +189,7 @@ PARTS = {
     "routes": Part("http --only routes", "--rounds 1 --connections 16 --connections 256", _read_routes),
     "load": Part("http --only alarm", "--alarm-s 10", _read_alarms),
     "discovery": Part("discovery --only changes --only load", "", _read_figures, is_optional=True),
+    "scrape": Part("discovery --only scrape", "", _read_figures, is_optional=True),
     "limit": Part("discovery --only limit", "", _read_figures, is_optional=True),
     **{
         name: Part("discovery --only propagation", f"--agents {count}", _read_figures, is_optional=True)

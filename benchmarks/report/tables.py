@@ -289,6 +289,7 @@ def build_tables(results: Results) -> dict[str, Table]:
         "routes": _routes,
         "load": lambda part: _by_group(part, {key: LOADS[key] for key in part.groups()}, LOAD),
         "discovery": partial(_discovery, rows=(*discovery.CHANGE_ROWS, *discovery.LOAD_ROWS)),
+        "scrape": partial(_discovery, rows=discovery.SCRAPE_ROWS),
         "limit": partial(_discovery, rows=discovery.LIMIT_ROWS),
         **dict.fromkeys(PROPAGATION_PARTS.values(), partial(_discovery, rows=discovery.PROPAGATION_ROWS)),
         "dns": _dns,

@@ -3,7 +3,7 @@
 import pytest
 
 from shoal.benchmarks.compare.network import why_no_switch
-from shoal.benchmarks.discovery.command import PRODUCTS, PROPAGATION_ROWS
+from shoal.benchmarks.discovery.command import PRODUCTS, PROPAGATION_ROWS, SCRAPE_ROWS
 from shoal.benchmarks.report.pages import render_blocks
 from shoal.benchmarks.report.parts import PARTS
 from shoal.benchmarks.report.results import read_results
@@ -23,6 +23,12 @@ def test_tiny_run_fills_the_table():
     assert readings["shoal: restart"].at_most == pytest.approx(0.35 * readings["0.3.0: restart"].median, rel=0.001)
     assert readings["shoal: restart wrong"].median == readings["shoal: newcomer wrong"].median == 0
     assert "|  | Shoal | Consul |\n" in render_blocks(read_results(ROOT) | {"discovery": part})["discovery"]
+
+
+def test_scrape_measures_both_releases():
+    readings = PARTS["scrape"].measure(this_machine(), is_tiny=True).readings
+    assert set(readings) == {f"{name}: {key}" for name in ("shoal", "0.4.0") for key, _, _ in SCRAPE_ROWS}
+    assert readings["shoal: 20 services largest size"].median > readings["0.4.0: 20 services largest size"].median
 
 
 def test_propagation_measures_every_row_of_every_product():
