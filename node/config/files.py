@@ -117,7 +117,7 @@ class ConfigFiles:
             self.handlers += read_tables(values.pop("handler"), file)
         if isinstance(tags := values.get("tags"), dict) and _TAGS_HEADER.search(text):
             self._check_tags_table(tags, values, file)
-        for key, value in read_tables(values, f"in {file}").items():
+        for key, value in read_file_settings(values, f"in {file}").items():
             self._put(key, value, file)
 
     def _check_tags_table(self, tags: Mapping[str, Any], values: Mapping[str, Any], file: Path) -> None:
@@ -195,7 +195,7 @@ def read_config_text(file: Path) -> str:
         raise UnreadableFile(f"the config file {file} is {error}") from None
 
 
-def read_tables(values: Mapping[str, Any], where: str) -> dict[str, Any]:
+def read_file_settings(values: Mapping[str, Any], where: str) -> dict[str, Any]:
     """Validate a file's settings. Tables only abbreviate keys: `[http] allow_open` means `http_allow_open`."""
     read: dict[str, Any] = {}
     for path, value in _leaves(values):

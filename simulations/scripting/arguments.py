@@ -10,7 +10,7 @@ from typing import Any
 from shoal.node.arguments import invalid
 from shoal.node.config.config import Config, read_values
 from shoal.node.config.definitions import KEYS as DEFINITION_KEYS
-from shoal.node.config.files import read_config_text, read_tables
+from shoal.node.config.files import read_config_text, read_file_settings
 from shoal.node.config.parse import ConfigError, parse_duration
 from shoal.node.config.toml import read_toml
 from shoal.protocol.error import InvalidRequest
@@ -47,7 +47,7 @@ def read_config_file(path: str | PathLike[str] | None) -> dict[str, Any]:
         raise invalid("config", "the path of a shoal.toml", path)
     file = Path(path).expanduser()
     values = read_toml(read_config_text(file), file)
-    settings = read_tables({key: value for key, value in values.items() if key not in UNREAD_KEYS}, f"in {file}")
+    settings = read_file_settings({key: value for key, value in values.items() if key not in UNREAD_KEYS}, f"in {file}")
     return {key: value for key, value in settings.items() if key in SIMULATED_SETTINGS}
 
 
