@@ -13,7 +13,7 @@ from shoal.benchmarks.command import main
 @pytest.mark.long
 @pytest.mark.skipif(sys.platform != "linux", reason="CPU time is read from Linux's /proc")
 def test_release_that_git_does_not_have_is_left_out(capsys, monkeypatch):
-    monkeypatch.setattr(startup, "RELEASE", "0" * 40)
+    monkeypatch.setattr("shoal.benchmarks.release.commit_of", lambda _: "0" * 40)
     assert main(["startup", "--tiny", "--json"]) == 0
     figures = json.loads(capsys.readouterr().out)["figures"]
     assert [one["name"] for one in figures] == [f"shoal: {key}" for key, _, _ in startup.ROWS]
