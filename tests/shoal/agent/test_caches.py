@@ -66,7 +66,7 @@ QUERIES = (
     "filter=Meta.rack==r1",
 )
 TAKES_QUERIES = re.compile(r"/v1/(catalog|health|coordinate|service|status|agent/members|cluster/members)")
-MEASUREMENTS = re.compile(rb'"(view_hash|goroutines|\w+_queue)":"\w*"|"coordinate":(null|{[^}]*})')
+MEASUREMENTS = re.compile(rb'"(view_hash|goroutines|syncs|\w+_queue)":"\w*"|"coordinate":(null|{[^}]*})')
 """They change all the time, so /v1/agent/self may show them 0.1 s late, and /v1/cluster/members 1 s late."""
 STATE_METRICS = re.compile(r"^shoal[._](members|services|checks|revocations)\b")
 
