@@ -23,7 +23,7 @@
 # make docs     build the manual; open site/index.html
 # make pictures regenerate the manual's pictures
 # make deb      build dist/shoal_VERSION_ARCH.deb; see deploy/README.md
-# make release  run every test, a campaign and the benchmark limits, then build dist/; takes about an hour
+# make release  run every test, a campaign and the benchmark limits, then build dist/; takes about 90 minutes
 #
 # `make up`, `make test` and `make test-slow` need only make and Python 3.11 or later with venv. PYTHON=/path/to/python
 # selects the interpreter.
@@ -108,8 +108,10 @@ PROCESS_TESTS := -n $(PROCESS_WORKERS) --dist loadfile --no-loadscope-reorder -m
 
 test test-slow coverage: export DOCS_PYTHON_API = false
 
-# A test that hangs fails under its own name after five minutes. Long tests may need more than that.
+# A test that hangs fails under its own name after five minutes.
 PYTEST_NO_HANGS := $(PYTEST) -o faulthandler_exit_on_timeout=true --max-worker-restart 0
+# Some long tests need more than that. Dumping the stack of one that is still running can crash the interpreter.
+PYTEST_LONG := $(PYTEST_NO_HANGS) -o faulthandler_timeout=1800
 
 test: lint python-clients
 	$(PYTEST_NO_HANGS) $(DEFAULT_TESTS)
@@ -162,7 +164,7 @@ test-host: setup
 test-long: export SHOAL_PACKAGES = 1
 test-long: export SHOAL_EXAMPLES ?= 3
 test-long: python-clients
-	$(PYTEST) -n $(WORKERS) --dist loadfile --durations 10 -m "long or hypothesis"
+	$(PYTEST_LONG) -n $(WORKERS) --dist loadfile --durations 10 -m "long or hypothesis"
 
 test-packages: export SHOAL_PACKAGES = 1
 test-packages: setup
