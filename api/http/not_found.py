@@ -112,6 +112,8 @@ ABSENT: Final = {
 
 DEPTH_MAX: Final = 12
 """Path segments that are searched: twice as many as any route has."""
+LONG_LISTING_LENGTH: Final = 250
+"""A longer list of names leaves no room to quote the path, because the command line cuts off long messages."""
 
 
 class UnknownPaths:
@@ -154,7 +156,10 @@ class UnknownPaths:
         if not parent:
             parent = "/v1"
             names = self._names_under("/v1")
-        return f"no such path {quote_input(path or '/')}: the paths under {parent} are {', '.join(names)}"
+        listing = f"the paths under {parent} are {', '.join(names)}"
+        if len(listing) > LONG_LISTING_LENGTH:
+            return f"no such path: {listing}"
+        return f"no such path {quote_input(path or '/')}: {listing}"
 
     def _names_under(self, parent: str) -> Sequence[str]:
         start = f"{parent}/"

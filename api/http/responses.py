@@ -79,7 +79,10 @@ def encode_headers(headers: Iterable[tuple[str, str]]) -> list[tuple[bytes, byte
 
 def quote_input(text: str) -> str:
     """Quote part of a request for an error message: printable, short and on one line."""
-    return ascii(text if len(text) <= QUOTED_LENGTH_MAX else text[:QUOTED_LENGTH_MAX] + "...")
+    shown = text[:QUOTED_LENGTH_MAX]
+    while len(shown.encode("unicode_escape")) > QUOTED_LENGTH_MAX:  # an escape takes up to ten characters
+        shown = shown[:-1]
+    return ascii(text if shown == text else shown + "...")
 
 
 def empty_response() -> Response:

@@ -115,6 +115,17 @@ async def test_unknown_path_is_answered_with_existing_names(
         assert part in sentence
 
 
+@pytest.mark.parametrize("listener", ListenerKind)
+@pytest.mark.parametrize("character", ["x", "%5C", "%00", "%C3%A9", "%F0%9F%90%9F"])
+async def test_clients_can_show_the_whole_message(listener: ListenerKind, character: str) -> None:
+    """No unknown path makes the message so long that the command line would cut it off."""
+    parents = {rule.partition("<")[0].rpartition("/")[0] for rule in _rules(listener)}
+    for parent in sorted(parents):
+        answer = await fetch_app(_app(listener), "GET", f"{parent}/{character * 100}/no/such/path")
+        if "no such path" in answer.text:
+            assert len(answer.text) <= ERROR_TEXT_LENGTH_MAX, answer.text
+
+
 async def test_unknown_path_on_the_consul_port_keeps_the_index() -> None:
     """On Consul's listener a 404 has the index that clients read."""
     for path in ("/v1/agent/foo", "/v1/jobs", "/v1/operator/raft", "/foo"):
