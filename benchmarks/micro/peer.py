@@ -26,6 +26,9 @@ class PlayedMember:
         """Send to `target` from a bound, non-blocking socket whose address is in the author's record."""
         self.author = author
         self.record = author.record()
+        self.sent_count = 0
+        self.ack_count = 0
+        """Acks that were read for pings with `PING_NUMBER`."""
         self._socket = connection
         self._target = target
         self._address = target.address
@@ -44,6 +47,7 @@ class PlayedMember:
     def send(self, datagram: bytes) -> None:
         """Send to the node."""
         self._socket.sendto(datagram, self._address)
+        self.sent_count += 1
 
     def ping(self) -> None:
         """Send a ping."""
@@ -62,6 +66,7 @@ class PlayedMember:
             if not isinstance(opened, Opened):
                 continue
             packet = decode_packet(opened.payload, self._verifier.open_statement)
+            self.ack_count += sum(isinstance(m, Ack) and m.number == PING_NUMBER for m in packet.messages)
             acks = tuple(Ack(m.number, view_hash) for m in packet.messages if isinstance(m, Ping))
             if acks:
                 self.send(self.seal(Packet(acks)))

@@ -3,11 +3,13 @@
 import json
 
 import pytest
+import trio
 
 from shoal.benchmarks.command import main
 from shoal.benchmarks.figure import Figure, figure, format_figures
 from shoal.benchmarks.micro.material import make_authors, make_keyring
 from shoal.benchmarks.micro.subject import SUBJECTS
+from shoal.benchmarks.micro.subjects import receive
 from shoal.benchmarks.micro.subjects.merge import measure_memory
 from shoal.simulations.machine import this_machine
 from tests.support.effort import long_cases, long_except
@@ -57,6 +59,21 @@ def _check(figures: list[dict[str, object]]) -> None:
 @pytest.mark.parametrize("name", [*(name for name in IN_MEMORY if name != "turn"), *long_cases("turn")])
 def test_in_process_subjects_return_positive_figures(capsys: pytest.CaptureFixture[str], name: str) -> None:
     _check(_run(capsys, name))
+
+
+@pytest.mark.slow
+def test_receive_ignores_what_the_node_sends_on_its_own(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """On a busy machine, the node's timers send gossip and pings between two batches."""
+    time_batch = receive._time_batch
+
+    async def time_batch_late(*arguments):
+        await trio.sleep(0.1)
+        return await time_batch(*arguments)
+
+    monkeypatch.setattr(receive, "_time_batch", time_batch_late)
+    _check(_run(capsys, "receive"))
 
 
 @pytest.mark.slow

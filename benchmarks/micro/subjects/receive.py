@@ -131,13 +131,22 @@ async def _measure_case(node: Node, peer: PlayedMember, case: ReceiveCase, batch
 
 
 async def _time_batch(node: Node, peer: PlayedMember, datagrams: list[bytes]) -> tuple[float, int]:
-    """Return the CPU microseconds per datagram, and the number of responses."""
-    traffic = node.driver.datagrams.traffic
+    """Return the CPU microseconds per datagram, and the number of acks that they got.
+
+    The node also sends gossip and pings of its own. Neither those nor the peer's responses belong to the batch.
+    """
+    await _wait_until_handled(node, peer)
+    acks_before = peer.ack_count
     for datagram in datagrams:
         peer.send(datagram)
-    wanted = traffic.datagrams_in + len(datagrams)
     began = thread_time()
-    while traffic.datagrams_in < wanted:
-        await trio.lowlevel.checkpoint()
+    await _wait_until_handled(node, peer)
     taken_s = thread_time() - began
-    return taken_s / len(datagrams) * 1e6, peer.answer_waiting()
+    peer.answer_waiting()
+    return taken_s / len(datagrams) * 1e6, peer.ack_count - acks_before
+
+
+async def _wait_until_handled(node: Node, peer: PlayedMember) -> None:
+    traffic = node.driver.datagrams.traffic
+    while traffic.datagrams_in < peer.sent_count:
+        await trio.lowlevel.checkpoint()
