@@ -29,7 +29,9 @@ def start(node: Components, now: float, contacts: Sequence[Contact], *, left: bo
         node.anti_entropy.arm_slow_sync(now)
     node.reconnector.waits = left and not node.local.has_left
     node.reconnector.restore(contacts)
-    if not left and (contacts or node.membership.live_count > 1):
+    if left:
+        node.membership.admission.record_return()
+    elif contacts or node.membership.live_count > 1:
         node.membership.admission.record_restart()
     node.keys.restore(contacts)
     if contacts and not node.context.silent and not left:

@@ -2,8 +2,8 @@
 
 This happens when they join through different members, each of which sees a free seat. The lower ID wins. A member that
 lists both sends the loser a `NoSeat` message, with the records of the rivals that beat it. The loser leaves only if its
-own state confirms the conflict: it joined recently and for the first time, the winner is alive, and there are more
-members than seats.
+own state confirms the conflict: it joined recently, for the first time or after a leave, the winner is alive, and there
+are more members than seats.
 
 A node that is still joining, or has just joined, cannot tell who was there first. It never sends `NoSeat` to a lower
 ID.

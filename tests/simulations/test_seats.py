@@ -50,6 +50,33 @@ def test_race_for_the_last_seat_has_one_winner(count: int, seed: int) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("restarts", [False, True])
+def test_node_that_returns_through_its_address_book_can_lose_the_last_seat(restarts: bool) -> None:
+    """Its join never completes, because its seed is down."""
+    world, nodes = full_cluster(3, free=1)
+    winner, loser = sorted((world.add(), world.add()), key=lambda node: node.id)
+    dead_seed = world.add()
+    world.crash(dead_seed)
+    world.join(loser, nodes[1])
+    world.run(2.0)
+    world.leave(loser)
+    world.run(60.0)
+    if restarts:
+        world.crash(loser)
+        world.restart(loser)
+    world.network.cut([nodes[0], winner], [nodes[1], loser])
+    world.join(winner, nodes[0])
+    world.join(loser, dead_seed)
+    world.run(0.3)
+    assert status(nodes[0], winner) is status(nodes[1], loser) is Status.ALIVE
+    world.network.heal()
+    world.run(60.0)
+    assert all_alive([*nodes, winner])
+    assert gave_way(loser)
+    assert all_see([*nodes, winner], loser, Status.LEFT)
+
+
+@pytest.mark.slow
 def test_failed_member_keeps_its_seat_until_force_leave() -> None:
     world, nodes = full_cluster()
     world.crash(nodes[4])

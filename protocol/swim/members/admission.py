@@ -64,6 +64,7 @@ class Admission:
         self._promised: OrderedDict[MemberId, float] = OrderedDict()
         self._healed_at = float("-inf")
         self._joined_at = float("-inf")
+        """When this node's probation began. inf while it is returning after a leave and has met no member."""
         self._member_since = inf
         """When this run first had other members, reset by a leave. -inf once one of its joins has completed."""
         self._was_member = False
@@ -81,13 +82,19 @@ class Admission:
     def record_in_cluster(self, now: float) -> None:
         """Record that this node has other members. Only the first call counts."""
         self._member_since = min(self._member_since, now)
+        self._joined_at = min(self._joined_at, now)
 
     def record_restart(self) -> None:
         """Remember that this node was a member when it last ran."""
         self._was_member = True
 
     def record_return(self) -> None:
-        """Record that this node is returning after a leave, which gave up its seat."""
+        """Record that this node is returning after a leave, which gave up its seat.
+
+        Its probation begins with the first member that it meets, because its address book may bring it back without a
+        join.
+        """
+        self._joined_at = inf
         self._member_since = inf
         self._was_member = False
 

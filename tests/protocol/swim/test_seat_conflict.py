@@ -247,6 +247,27 @@ def test_member_that_joins_again_keeps_its_seat(past: str, obeyed: tuple[Author,
     assert engine.membership.admission.excess == 1 or sender in obeyed
 
 
+@pytest.mark.parametrize("restarted", [False, True])
+@pytest.mark.parametrize(("delay_s", "steps_down"), [(1.0, True), (RACE_S + 1, False)])
+def test_return_without_a_join_starts_a_probation(restarted: bool, delay_s: float, steps_down: bool) -> None:
+    """A node that left can come back through its address book, long after its seed has rejected it or timed out."""
+    engine = make_engine(Z, Settings.lan(seats=2))
+    engine.start(0.0, [Contact.of(PEER.record(FIRST), 0.0)], left=True)
+    if not restarted:
+        join(engine, 0.0)
+        engine.leave(0.0)
+        while (due := engine.next_deadline()) is not None and not only(LeaveEnded, engine.handle_timer(due)):
+            pass
+    stream, _ = engine.join(LATE, PEER.record(FIRST).address)
+    engine.handle_stream_closed(LATE, stream)
+    met_at = LATE + 2 * RACE_S
+    engine.context.timers.postpone(met_at + delay_s, 0.0)
+    deliver_claim(engine, met_at, PEER.record(FIRST))
+    engine.membership.admission.record_heal(met_at)  # the rival is listed beyond the seats in either case
+    effects = no_seat(engine, X, now=met_at + delay_s)
+    assert bool(only(SteppedDown, effects)) is steps_down
+
+
 def test_slow_join_starts_no_second_probation() -> None:
     """A newcomer joins through two seeds, and one of them takes a minute to end its sync."""
     engine = make_engine(Z, Settings.lan(seats=2))
