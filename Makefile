@@ -49,7 +49,7 @@ PY_PEER := kinship==0.4.0
 export PYTHONDONTWRITEBYTECODE =
 
 .PHONY: setup up test test-slow test-interop test-programs test-host test-long test-packages coverage style lint
-.PHONY: format docs pictures release python-clients clients go-api peers deb clean
+.PHONY: format docs pictures check-costs release python-clients clients go-api peers deb clean
 
 # $(call install,LOCK): install a lock file, with a progress line on a terminal.
 define install
@@ -191,9 +191,12 @@ docs: setup
 	@$(BIN)/python -m mkdocs build
 	@echo "the site is in site/: open site/index.html"
 
-release: test test-slow test-long docs
-	$(BIN)/python -m simulations campaign --seeds 1..10
+check-costs: setup
 	$(BIN)/python -m benchmarks check
+
+# The quick steps come first, so that a run that is going to fail does so early.
+release: docs check-costs test test-slow test-long
+	$(BIN)/python -m simulations campaign --seeds 1..10
 	rm -rf build dist && mkdir dist
 	$(PIP) wheel --quiet --no-deps --no-build-isolation --wheel-dir dist .
 	$(BIN)/python -c "from setuptools.build_meta import build_sdist; build_sdist('dist')"
