@@ -189,19 +189,22 @@ def _check_race(cluster: Cluster, rivals: list[AgentProcess]) -> None:
             for agent in cluster.agents
         ]
 
+    def has_one_winner() -> bool:
+        members = [*cluster.agents, *(rival for rival in rivals if rival.name in won)]
+        return won in outcomes and views() == [won, won] and [seats_taken(agent) for agent in members] == [3, 3, 3]
+
     def is_settled() -> bool:
         """A rival may be listed alone for a moment while the other's join is still in progress."""
         nonlocal won
         won = views()[0]
         with suppress(ExpectationFailed):
-            hold_for(SETTLED_FOR_S, "the members stay the same", lambda: won in outcomes and views() == [won, won])
+            hold_for(SETTLED_FOR_S, "the members stay the same", has_one_winner)
             return True
         return False
 
     outcomes, won = [sorted(["n1", "n2", rival.name]) for rival in rivals], []
     wait_until("one has won", is_settled)
-    winner, loser = sorted(rivals, key=lambda rival: rival.name not in won)
-    assert [seats_taken(agent) for agent in (*cluster.agents, winner)] == [3, 3, 3]
+    (loser,) = (rival for rival in rivals if rival.name not in won)
     smaller = min(rivals, key=lambda rival: rival.id)  # as text, ids sort in the order of their bytes
     assert not _times_stepped_down(smaller), "of two that were let in the larger id steps down"
     logged = loser.messages()
