@@ -23,6 +23,8 @@
 # make docs     build the manual; open site/index.html
 # make pictures regenerate the manual's pictures
 # make deb      build dist/shoal_VERSION_ARCH.deb; see deploy/README.md
+# make check-costs
+#               compare instruction and call counts with benchmarks/baseline.json
 # make release  run every test, a campaign and the benchmark limits, then build dist/; takes about 90 minutes
 #
 # `make up`, `make test` and `make test-slow` need only make and Python 3.11 or later with venv. PYTHON=/path/to/python

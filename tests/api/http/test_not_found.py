@@ -120,10 +120,11 @@ async def test_unknown_path_is_answered_with_existing_names(
 async def test_clients_can_show_the_whole_message(listener: ListenerKind, character: str) -> None:
     """No unknown path makes the message so long that the command line would cut it off."""
     parents = {rule.partition("<")[0].rpartition("/")[0] for rule in _rules(listener)}
-    for parent in sorted(parents):
-        answer = await fetch_app(_app(listener), "GET", f"{parent}/{character * 100}/no/such/path")
-        if "no such path" in answer.text:
-            assert len(answer.text) <= ERROR_TEXT_LENGTH_MAX, answer.text
+    paths = [f"{parent}/{character * 100}/a/b/c" for parent in sorted(parents)]
+    answers = [await fetch_app(_app(listener), "GET", path) for path in paths]
+    messages = [answer.text for answer in answers if "no such path" in answer.text]
+    assert any("under /v1/cluster are" in message for message in messages)
+    assert len(max(messages, key=len)) <= ERROR_TEXT_LENGTH_MAX
 
 
 async def test_unknown_path_on_the_consul_port_keeps_the_index() -> None:
