@@ -127,7 +127,9 @@ class Admission:
         if terms.seats != self.terms.seats:
             self._recent.clear()
             self._promised.clear()
-            self._joined_at = float("-inf")
+            is_returning = self._joined_at == inf
+            if not is_returning:  # a returning node has no seat to keep
+                self._joined_at = float("-inf")
         self.terms = terms
 
     def record_heal(self, now: float) -> None:

@@ -6,7 +6,7 @@ from shoal.protocol.refusal import Refusal
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Contact, Effect, LeaveEnded, PersistPresence, Send, SteppedDown
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.members.admission import RACE_EXCESS_MAX
+from shoal.protocol.swim.members.admission import RACE_EXCESS_MAX, Terms
 from shoal.protocol.swim.members.membership import MergeOutcome
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.message import Ack, Claim, JoinAnswer, NoSeat, Packet, Ping, SyncEnd
@@ -266,6 +266,21 @@ def test_return_without_a_join_starts_a_probation(restarted: bool, delay_s: floa
     engine.membership.admission.record_heal(met_at)  # the rival is listed beyond the seats in either case
     effects = no_seat(engine, X, now=met_at + delay_s)
     assert bool(only(SteppedDown, effects)) is steps_down
+
+
+@pytest.mark.parametrize("changes_first", [False, True])
+def test_new_seat_count_ends_only_a_probation_that_has_begun(changes_first: bool) -> None:
+    """A renewal removes no member, but a node that is still out when it is renewed has no seat to keep."""
+    engine = make_engine(Z, Settings.lan(seats=5))
+    engine.start(0.0, [Contact.of(PEER.record(FIRST), 0.0)], left=True)
+    if changes_first:
+        engine.change_terms(Terms(seats=2))
+    deliver_claim(engine, 1.0, PEER.record(FIRST))
+    if not changes_first:
+        engine.change_terms(Terms(seats=2))
+    engine.membership.admission.record_heal(1.0)  # the rival is listed beyond the seats
+    effects = no_seat(engine, X, now=2.0)
+    assert bool(only(SteppedDown, effects)) is changes_first
 
 
 def test_slow_join_starts_no_second_probation() -> None:
