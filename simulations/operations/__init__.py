@@ -14,7 +14,7 @@ virtual. A scripted test takes a cluster, and passes time with `trio.sleep` or `
 The machines are n1, n2, ... at 10.0.0.1, 10.0.0.2, ... Each one registers the services `web` and `svc-<name>`.
 
     cluster        add, create, until, converge, machines, cluster["n1"]
-    cluster.links  unplug, cut, split, block and heal, which take the names of machines; and loss
+    cluster.links  unplug, cut, split, block, slow, limit_mtu and heal, which take the names of machines; and loss
     a machine      start, stop, restart, leave, crash, lose, reboot, pause, resume, wipe, renumber, add_sidecar,
                    addresses, settings
     its users      dig, http, consul, members, statuses, status, is_ready, ring, journal, force_leave

@@ -1,7 +1,8 @@
-"""Which machines can exchange packets. Every fault drops packets silently."""
+"""Which machines can exchange packets, how fast and of what size. A fault that drops packets does so silently."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from math import inf
 from typing import Literal
 
 Transport = Literal["tcp", "udp"]
@@ -38,6 +39,18 @@ class _GroupCut:
         return self.sources | self.targets
 
 
+@dataclass(frozen=True, slots=True)
+class _Impairment:
+    """Makes all links of a machine worse, or the link between two, in both directions."""
+
+    names: frozenset[str]
+    delay_s: float = 0.0
+    datagram_size_max: float = inf
+
+    def applies(self, one: str, other: str) -> bool:
+        return one != other and self.names <= {one, other}
+
+
 class Links:
     """The network faults in force. Machines are given by name."""
 
@@ -45,6 +58,7 @@ class Links:
         self.loss = 0.0
         """The share of all packets that is lost at random. TCP retransmits them."""
         self._faults: list[_Fault | _GroupCut] = []
+        self._impairments: list[_Impairment] = []
 
     def unplug(self, name: str) -> None:
         """Cut a machine off from all others."""
@@ -66,12 +80,33 @@ class Links:
         """Drop a machine's TCP or UDP traffic."""
         self._faults.append(_Fault(frozenset({name}), None, transport))
 
+    def slow(self, one: str, other: str | None = None, *, delay_s: float) -> None:
+        """Delay a machine's packets, or only those between two machines. Each direction gets `delay_s`."""
+        self._impairments.append(_Impairment(frozenset({one, other or one}), delay_s=delay_s))
+
+    def limit_mtu(self, one: str, other: str | None = None, *, size: int) -> None:
+        """Drop the datagrams of a machine, or between two, whose payload exceeds `size` bytes.
+
+        TCP is not affected, as on a path that clamps the segment size.
+        """
+        self._impairments.append(_Impairment(frozenset({one, other or one}), datagram_size_max=size))
+
     def heal(self, *names: str) -> None:
         """End the faults that name any of these machines. Without names, end all faults and the packet loss."""
         if not names:
             self.loss = 0.0
         self._faults = [fault for fault in self._faults if names and fault.names.isdisjoint(names)]
+        self._impairments = [one for one in self._impairments if names and one.names.isdisjoint(names)]
 
     def passes(self, one: str, other: str, transport: Transport) -> bool:
         """Return whether packets of a transport get from one machine to the other."""
         return not any(fault.drops(one, other, transport) for fault in self._faults)
+
+    def delay_s(self, one: str, other: str) -> float:
+        """Return the one-way delay that slow links add between two machines."""
+        return sum(impairment.delay_s for impairment in self._impairments if impairment.applies(one, other))
+
+    def datagram_size_max(self, one: str, other: str) -> float:
+        """Return the largest UDP payload that gets from one machine to the other, or infinity."""
+        limits = (impairment.datagram_size_max for impairment in self._impairments if impairment.applies(one, other))
+        return min(limits, default=inf)

@@ -84,6 +84,11 @@ class Network:
 
     def delay_s(self, source: Interface, address: str) -> float:
         """Sample a one-way delay."""
+        target = self._find(address)
+        added_s = self.links.delay_s(source.name, target.name) if target else 0.0
+        return self._sample_latency_s(source, address) + added_s
+
+    def _sample_latency_s(self, source: Interface, address: str) -> float:
         if (path := source.paths.get(address)) is not None:
             return path.latency_s + self._rng.uniform(-path.jitter_s, path.jitter_s)
         return self._latency_s * self._rng.uniform(0.5, 1.5)

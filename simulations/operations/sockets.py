@@ -115,7 +115,8 @@ class UdpSocket(VirtualSocket):
         if not self.is_open:
             return
         self._interface.bytes_sent += len(datagram)
-        if target := self._network.route(self._interface, to[0], "udp"):
+        target = self._network.route(self._interface, to[0], "udp")
+        if target and len(datagram) <= self._network.links.datagram_size_max(self._interface.name, target.name):
             delay_s = self._network.delay_s(self._interface, to[0])
             self._network.call_later(delay_s, partial(self._arrive, target, to[1], datagram))
 
