@@ -103,7 +103,7 @@ def check_join_tokens_are_redeemed(agent, secrets):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["0.2.0", "0.3.0", "0.4.0"])
+@pytest.mark.parametrize("release", ["0.2.0", "0.3.0", "0.4.0", "0.5.0"])
 def test_agent_serves_what_the_released_member_stored(tmp_path, release, source):
     """Everything survives this start and the next. By the agent's clock, the archive is always a minute old."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
@@ -126,7 +126,7 @@ def test_agent_serves_what_the_released_member_stored(tmp_path, release, source)
 
 
 @pytest.mark.smoke
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0"])
 def test_spooled_entries_join_the_journal_once(tmp_path, release):
     """They follow the entries of the database, and a second start does not repeat them."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
@@ -146,7 +146,7 @@ def test_spooled_entries_join_the_journal_once(tmp_path, release):
             agent.kill()
 
 
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0"])
 def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
     """Without `state.db`, only `inherited.json` has the region and requires a token."""
     agent = AgentProcess("n1", tmp_path, (), bind=ADDRESSES["n1"])
@@ -164,7 +164,7 @@ def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0"])
 def test_peer_states_are_restored(tmp_path, release, source):
     agent = AgentProcess("n1", tmp_path, ())
     expected = unpack(f"{release}-member", source, agent, tmp_path)
@@ -190,7 +190,7 @@ def tls_cluster(tmp_path, release, source):
 
 
 @pytest.mark.parametrize("source", ["data directory"])
-@pytest.mark.parametrize("release", ["0.4.0"])
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0"])
 def test_stored_certificates_are_served(tls_cluster, tmp_path):
     """The host starts first, so it has no signer to ask."""
     signer, host, expected = tls_cluster
@@ -203,7 +203,7 @@ def test_stored_certificates_are_served(tls_cluster, tmp_path):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["0.4.0"])
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0"])
 def test_stored_ca_renews_the_certificates(tls_cluster, tmp_path):
     signer, host, expected = tls_cluster
 
