@@ -9,18 +9,23 @@ from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
-RELEASES = ("0.3.0", "0.4.0")
+MIXES = [("0.4.0", "0.5.0"), ("0.5.0",)]
+"""The releases in each cluster.
+
+0.4.0 has no relay tree and signs no digest. Its members gossip the changes that they receive, and the others publish
+fact counts for them. Either could hide a fault in the tree or the digests, so the second cluster has no such member.
+"""
 LARGE_TAGS = [f"traefik.http.routers.web-{number}.rule=Host(`app-{number}.apps.example.com`)" for number in range(200)]
 """About 14 KB, which is several facts."""
 
 
 @pytest.fixture
-def cluster(release_command, tmp_path):
+def cluster(releases, release_command, tmp_path):
     cluster = Cluster(tmp_path, ("--profile", "lan", *CONSUL))
     try:
         for name in ("current", "other"):
             cluster.make(name)
-        for version in RELEASES:
+        for version in releases:
             cluster.make(version).command = release_command(version)
         cluster.start_made()
         yield cluster
@@ -46,7 +51,8 @@ def instances(agent):
     return found
 
 
-def test_each_version_sends_and_receives_every_kind_of_change(cluster, release_command):
+@pytest.mark.parametrize("releases", MIXES, ids="+".join)
+def test_each_version_sends_and_receives_every_kind_of_change(releases, cluster, release_command):
     owners = list(cluster.agents)
 
     def wait_listed(what, **of_each_owner):
@@ -69,7 +75,7 @@ def test_each_version_sends_and_receives_every_kind_of_change(cluster, release_c
     wait_listed("the deregistrations", large=(LARGE_TAGS, ["warning"]))
 
     # A newcomer gets the catalog by a sync instead of gossip, so each joins through another version.
-    for version in RELEASES:
+    for version in releases:
         for name, command, seed in (("old", release_command(version), "current"), ("new", COMMAND, version)):
             newcomer = cluster.make(f"{name}-{version}")
             newcomer.command = command
