@@ -31,8 +31,10 @@ from shoal.simulations.processes.child import signals_interrupt
 
 RELEASE = "0.3.0"
 PARTS = ("changes", "load", "limit", "scrape", "propagation")
-PREVIOUS_RELEASE = "0.4.0"
-PRODUCTS = {"shoal": "Shoal", PREVIOUS_RELEASE: "Shoal 0.4.0", "consul": "Consul"}
+PREVIOUS_RELEASE = "0.5.0"
+RECENT_RELEASES = (PREVIOUS_RELEASE, "0.4.0")
+"""0.4.0 shows the effect of the relay tree and the cost of the instance counts, because it has neither."""
+PRODUCTS = {"shoal": "Shoal", **{version: f"Shoal {version}" for version in RECENT_RELEASES}, "consul": "Consul"}
 
 SIZES = Sizes(agent_count=20, instance_count=200, rest_s=10, change_count=200, watch_count=20, read_s=2)
 TINY_SIZES = Sizes(agent_count=5, instance_count=5, rest_s=0.5, change_count=5, watch_count=2, read_s=1)
@@ -126,9 +128,9 @@ def command(
     """Measure changes to the catalog beside Consul, and loading it beside release 0.3.0.
 
     Each part takes three to five minutes, and `changes` needs Consul (`make clients`). `limit` restarts an agent
-    beside the largest catalog that is supported. `scrape` reads /metrics with a large catalog, beside release 0.4.0.
+    beside the largest catalog that is supported. `scrape` reads /metrics with a large catalog, beside 0.4.0 and 0.5.0.
 
-    `propagation` times changes until watchers on other hosts have them, beside Consul and release 0.4.0. It needs root.
+    `propagation` times changes until watchers on other hosts have them, beside Consul, 0.4.0 and 0.5.0. It needs root.
     --agents, --product, --row and --loss apply to that part, and select it. `report --from` publishes its JSON.
     """
     machine = this_machine()
@@ -180,16 +182,24 @@ def _measure_catalogs(directory: Path, parts: set[str], *, is_alone: bool, is_ti
         samples = _measure_limit(directory, TINY_CATALOG if is_tiny else FULL_CATALOG)
         yield from _summarize(samples, LIMIT_ROWS, RELEASE)
     if "scrape" in parts:
-        trees = {"shoal": ROOT} if is_alone else trees_with_release(PREVIOUS_RELEASE, directory)
+        trees = _unpack_trees(() if is_alone else RECENT_RELEASES, directory)
         samples = _measure_scrapes(directory, trees, TINY_CATALOG if is_tiny else LARGE_CATALOG)
         yield from _summarize(samples, SCRAPE_ROWS, PREVIOUS_RELEASE)
+
+
+def _unpack_trees(versions: Sequence[str], directory: Path) -> dict[str, Path]:
+    """Return this tree, and each of the releases that the git history has."""
+    trees = {"shoal": ROOT}
+    for version in versions:
+        trees |= trees_with_release(version, directory)
+    return trees
 
 
 def _measure_products(
     directory: Path, products: Sequence[str], agent_count: int, plan: Plan
 ) -> tuple[dict[str, Samples], list[str]]:
     """Return the samples and the failures. A product that fails keeps its finished rows, and the others still run."""
-    trees = trees_with_release(PREVIOUS_RELEASE, directory) if PREVIOUS_RELEASE in products else {"shoal": ROOT}
+    trees = _unpack_trees([version for version in RECENT_RELEASES if version in products], directory)
     samples: dict[str, Samples] = {name: {} for name in products if name in (*trees, "consul")}
     failures = []
     for name, own in samples.items():
