@@ -1,40 +1,96 @@
-"""How overloaded this node and its peers are, which all links take into account.
+"""How soon the members of one datacenter should respond. A head is measured against this, not against its own past.
 
 A failover sends facts a second time. If a member was only slow, that makes it slower, and the next member too. Overload
-rarely affects one link alone, so a late ack on any link, or this node's own late timers, lengthen every timeout.
+must therefore lengthen the timeouts, while a single sick host or link must not. Overload rarely affects one member
+alone, so it takes late acks from two, or this node's own late timers.
 """
 
+from collections import OrderedDict
+from heapq import nlargest
+from itertools import islice
 from math import inf
+from statistics import median_low
+from typing import NamedTuple
 
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.relay.ring import Arc, Ring
+from shoal.protocol.ulid import MemberId
 
+LATE_SHARE = 0.5
+"""An ack is late if it takes this many gossip intervals longer than expected: 100 ms in the lan profile."""
 MEMORY_INTERVALS = 10
 """Probe intervals for which a late ack is remembered."""
+LATE_MEMBERS_MIN = 2
+"""This many members with late acks indicate overload."""
+LATE_MEMBERS_MAX = 8
+"""Members whose late acks are remembered."""
 LATENESS_FACTOR = 20
 """A relay has far more to do than the node that waits for it, so on a shared host it is that much further behind."""
 LATENESS_IDLE_S = 0.003
 """Timers are this late even on an idle host."""
 DELAY_MAX_INTERVALS = 2
+SAMPLED_MAX = 128
+"""Members that are searched for round-trip times, once per probe interval at most."""
+
+
+class _LateAck(NamedTuple):
+    delay_s: float
+    forgotten_at: float
 
 
 class Congestion:
-    """The queuing delay that acks are expected to have."""
+    """The round trip and the queuing delay that acks from one datacenter are expected to have."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, ring: Ring, datacenter: Arc) -> None:
         self._context = context
-        self._peak_s = 0.0
-        self._peak_until = -inf
+        self._ring = ring
+        self._datacenter = datacenter
+        self._late_s = LATE_SHARE * context.settings.gossip_interval_s
+        self._late_acks: OrderedDict[MemberId, _LateAck] = OrderedDict()
+        self._typical_s: float | None = None
+        self._sampled_at = -inf
 
-    def record_ack(self, now: float, delay_s: float) -> None:
-        """Record how much longer than the network's round trip an ack took."""
-        settings = self._context.settings
-        if delay_s > settings.gossip_interval_s:
-            self._peak_s = max(delay_s, self._peak_s if now < self._peak_until else 0.0)
-            self._peak_until = now + MEMORY_INTERVALS * settings.probe_interval_s
+    def typical_rtt_s(self, now: float) -> float | None:
+        """Return the median round trip of this node's probes to the datacenter, or None if it has measured none."""
+        context = self._context
+        if now - self._sampled_at >= context.settings.probe_interval_s:
+            self._sampled_at = now
+            members = (id for id in islice(context.times, SAMPLED_MAX) if self._ring.includes(self._datacenter, id))
+            samples = [rtt_s for rtt_s in map(context.times.rtt_s, members) if rtt_s is not None]
+            self._typical_s = median_low(samples) if samples else None
+        return self._typical_s
+
+    def record_ack(self, now: float, peer: MemberId, rtt_s: float, previous_s: float) -> None:
+        """Record how long an ack took, and the member's ack before it. A link that is always slow is not congested."""
+        if rtt_s <= self._late_s:
+            return
+        delay_s = rtt_s - max(previous_s, self.typical_rtt_s(now) or 0.0)
+        if delay_s <= self._late_s:
+            return
+        earlier = self._late_acks.get(peer)
+        if earlier is not None and now < earlier.forgotten_at:
+            delay_s = max(delay_s, earlier.delay_s)
+        forgotten_at = now + MEMORY_INTERVALS * self._context.settings.probe_interval_s
+        put_bounded(self._late_acks, peer, _LateAck(delay_s, forgotten_at), LATE_MEMBERS_MAX, refresh=True)
 
     def delay_s(self, now: float) -> float:
-        """Return the expected delay, which is 0 without overload."""
+        """Return the expected queuing delay, which is 0 without overload."""
         context = self._context
-        observed_s = self._peak_s if now < self._peak_until else 0.0
         local_s = LATENESS_FACTOR * (context.late_s - LATENESS_IDLE_S)
-        return min(max(observed_s, local_s), DELAY_MAX_INTERVALS * context.settings.probe_interval_s)
+        return min(max(self._shared_delay_s(now), local_s), DELAY_MAX_INTERVALS * context.settings.probe_interval_s)
+
+    def _shared_delay_s(self, now: float) -> float:
+        """Return the longest recent delay that several members have reached."""
+        if len(self._late_acks) < LATE_MEMBERS_MIN:
+            return 0.0
+        recent = [late.delay_s if now < late.forgotten_at else 0.0 for late in self._late_acks.values()]
+        return nlargest(LATE_MEMBERS_MIN, recent)[-1]
+
+    def is_outlier(self, now: float, rtt_s: float) -> bool:
+        """Return whether a round trip is too long to be explained by the datacenter's distance or by overload."""
+        if rtt_s <= self._late_s:
+            return False
+        typical_s = self.typical_rtt_s(now)
+        # The member with the longest delay must not look sick merely for being the busiest.
+        return typical_s is not None and rtt_s > typical_s + self._late_s + 2 * self.delay_s(now)

@@ -1,17 +1,18 @@
 """Acknowledged delivery of facts to one member.
 
-Batches are numbered, and an ack reports on the last 64. A timeout sends only an empty batch, a *poll*, and facts are
-sent again when an ack shows that they were lost. A member that is merely slow therefore gets nothing twice. It gets
-nothing new either until it responds, and then one large batch.
+Batches are numbered, and an ack reports on the last 64. A timeout (`round_trip`) sends only an empty batch, a *poll*,
+and doubles after each. Facts are sent again when an ack shows that they were lost. A member that is merely slow
+therefore gets nothing twice. It gets nothing new either until it responds, and then one large batch.
 
-    timeout = smoothed round trip + 4 * its deviation (RFC 6298), doubled after each poll
+Facts that keep getting lost while other batches arrive are *stuck*: the path drops large datagrams, or the member
+rejects them. They take another path too, and are retried one per datagram after everything else.
 
 An ack costs almost as much as a batch. During a stream of changes, a member that passes nothing on is therefore asked
 for one only once per probe interval. It reports a gap in the numbers at once, and a poll follows the end of the stream.
 """
 
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from enum import Enum, auto
 from itertools import islice
 from math import inf
@@ -25,6 +26,7 @@ from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.relay.congestion import Congestion
 from shoal.protocol.swim.relay.parcels import Load, Parcel, pop_load
 from shoal.protocol.swim.relay.ring import Arc
+from shoal.protocol.swim.relay.round_trip import TIMEOUT_MIN_S, RoundTrip
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
@@ -41,11 +43,18 @@ BATCH_SHARE = 0.4
 """How long the top of the tree may collect changes, in gossip intervals: 80 ms in the lan profile."""
 STREAM_SHARE = 1.25
 """Batches form a stream while they follow each other within this many gossip intervals."""
-TIMEOUT_MIN_S = 0.03
 REORDER_S = 0.02
 """A batch is lost if one that was sent this much later has arrived."""
 FAILOVER_TIMEOUTS = 4
 """A member is unresponsive after this many timeouts' worth of silence, and at least a gossip interval."""
+HEAD_TIMEOUT_RTTS = 1.5
+"""For a failover, a head's timeout is at most this many of the typical round trips to its datacenter."""
+STUCK_LOSSES = 3
+"""Facts are stuck once they have been lost this often. At 15% random loss, that happens to one batch in 300."""
+GIVE_UP_INTERVALS = 30
+"""Probe intervals after which stuck facts, or the queue of a live but silent member, are left to syncs."""
+DORMANT_BATCHES_MAX = 8
+"""The batches that a dormant link remembers, in case their acks are only late."""
 
 
 class Role(Enum):
@@ -64,6 +73,22 @@ class Lane(NamedTuple):
 
     arc: Arc
     role: Role
+    losses: int = 0
+    """How often they have been lost on this link, up to `STUCK_LOSSES`."""
+
+    @property
+    def is_stuck(self) -> bool:
+        """Whether they keep getting lost."""
+        return self.losses == STUCK_LOSSES
+
+    def as_last_resort(self) -> "Lane":
+        """Return the lane that they continue in once another path has them too."""
+        return self._replace(role=Role.LAST_RESORT)
+
+
+def _precedence(lane: Lane) -> tuple[bool, int]:
+    """Order lanes: retransmissions, which later facts wait for at the receiver, then new facts, then stuck ones."""
+    return lane.is_stuck, -lane.losses
 
 
 _POLL = Lane(Arc(0, 0), Role.LAST_RESORT)
@@ -92,6 +117,7 @@ class Link:
         self.is_unresponsive = False
         self.waiting_since = inf
         """Since when an ack has been expected, and none has shown progress."""
+        self.polled_at = -inf
         self._context = context
         self._gossip = gossip
         self._tunnels = tunnels
@@ -104,8 +130,9 @@ class Link:
         self._poll_count = 0
         self._sent_at = -inf
         self._acked_at = -inf
-        self._rtt_s = context.times.rtt_s(peer) or 0.0
-        self._deviation_s = self._rtt_s / 2
+        self._stuck_since = inf
+        self._retry_stuck_at = -inf
+        self._round_trip = RoundTrip(context.times.rtt_s(peer) or 0.0, context.settings.probe_interval_s)
 
     # --- sending --------------------------------------------------------------------------------
 
@@ -145,13 +172,20 @@ class Link:
         if self._context.paths.get(self._peer) is PathCondition.SMALL_MTU:
             capacity -= SMALL_MTU_RESERVE
         loads: list[tuple[Lane, Load]] = []
-        while self._queues and len(self._in_flight) + len(loads) < WINDOW:
-            lane, queue = next(iter(self._queues.items()))
-            count_before = len(queue)
-            load = pop_load(self._context, now, queue, capacity)
-            self.queued_count -= count_before - len(queue)
-            if load.parcels:
-                loads.append((lane, load))
+        may_retry_stuck = now >= self._retry_stuck_at
+        for lane in sorted(self._queues, key=_precedence):
+            if lane.is_stuck and not may_retry_stuck:
+                break
+            if lane.is_stuck:
+                self._retry_stuck_at = now + self._context.settings.gossip_interval_s
+                capacity = 0  # one parcel per datagram, so that a small fact does not share the fate of a large one
+            queue = self._queues[lane]
+            self.queued_count -= len(queue)
+            while queue and len(self._in_flight) + len(loads) < WINDOW:
+                load = pop_load(self._context, now, queue, capacity)
+                if load.parcels:
+                    loads.append((lane, load))
+            self.queued_count += len(queue)
             if not queue:
                 del self._queues[lane]
         return loads
@@ -184,17 +218,23 @@ class Link:
         else:
             self._gossip.challenge(now, self._peer)
             self._tunnels.carry(now, self._peer, Packet())  # without UDP, a tunnel's handshake proves it
+        self.polled_at = now
         self.waiting_since = min(self.waiting_since, now)
         backoff_s = self._timeout_s(now) * 2 ** max(0, self._poll_count - 1)
         self._arm(now, min(backoff_s, max(self._timeout_s(now), self._context.settings.probe_timeout_s)))
 
+    def recheck(self, now: float) -> None:
+        """Poll a member that was passed over as a head, once per probe interval. A timely ack reinstates it."""
+        if not self._is_waiting and now - self.polled_at >= self._context.settings.probe_interval_s:
+            self._poll(now)
+
     # --- acks -----------------------------------------------------------------------------------
 
     def handle_ack(self, now: float, ack: FactAck) -> None:
-        """Forget the batches that have arrived, and send the lost ones again."""
+        """Forget the batches that have arrived, and queue the lost ones again. Call `flush` afterward."""
         newest = self._in_flight.get(ack.number)
         if newest is not None and newest.wants_ack:
-            self._measure(now, max(0.0, now - newest.at - self._hold_s(newest.lane)))
+            self._measure(now, newest)
         arrived = []
         lost = []
         for number, sent in list(self._in_flight.items()):
@@ -207,13 +247,22 @@ class Link:
         if not arrived:
             return
         for sent in lost:
-            self.add(sent.lane, sent.parcels)
-        # A path with a small MTU delivers every poll, and no facts.
-        has_progress = any(sent.parcels for sent in arrived) or not any(sent.parcels for sent in lost)
-        if has_progress:
-            self._acked_at = now
-            self._resume(now, ack.number)
-        self.flush(now)
+            self._requeue(now, sent)
+        if self._stuck_since != inf and not any(lane.is_stuck for lane in self._lanes()):
+            self._stuck_since = inf
+        self._acked_at = now
+        self._resume(now, ack.number)
+        # The member responds, but for these facts it is as good as silent.
+        self.is_unresponsive = any(lane.is_stuck and lane.role is not Role.LAST_RESORT for lane in self._queues)
+
+    def _requeue(self, now: float, lost: _Sent) -> None:
+        lane = lost.lane._replace(losses=min(lost.lane.losses + 1, STUCK_LOSSES))
+        if lane.is_stuck and lost.parcels:
+            self._stuck_since = min(self._stuck_since, now)
+            if now - self._stuck_since >= GIVE_UP_INTERVALS * self._context.settings.probe_interval_s:
+                return
+            self._tunnels.doubt(now, self._peer)
+        self.add(lane, lost.parcels)
 
     def handle_proven(self, now: float) -> None:
         """Send what has waited for the member to prove its address."""
@@ -227,11 +276,10 @@ class Link:
         self._poll_count = 0
         self._expect_ack(now, acked_number)
 
-    def _measure(self, now: float, rtt_s: float) -> None:
-        self._congestion.record_ack(now, rtt_s - (self._context.times.rtt_s(self._peer) or 0.0))
-        rtt_s = min(rtt_s, self._context.settings.probe_interval_s)  # a pause says little about the next round trip
-        self._deviation_s += (abs(rtt_s - self._rtt_s) - self._deviation_s) / 4
-        self._rtt_s += (rtt_s - self._rtt_s) / 8
+    def _measure(self, now: float, sent: _Sent) -> None:
+        rtt_s = max(0.0, now - sent.at - self._hold_s(sent.lane))
+        self._congestion.record_ack(now, self._peer, rtt_s, self._round_trip.latest_s)
+        self._round_trip.record(now, sent.at, rtt_s)
 
     # --- timeouts -------------------------------------------------------------------------------
 
@@ -241,7 +289,7 @@ class Link:
         if (oldest := next(due, None)) is not None:
             self.waiting_since = now
             self._arm(now, self._timeout_s(now) + self._hold_s(oldest.lane))
-        elif self._in_flight:
+        elif self._in_flight or self._queues:
             self._arm(now, self._stream_gap_s)
         else:
             self._context.timers.disarm(Timer.FACT_LINK, self._peer)
@@ -261,21 +309,45 @@ class Link:
             self._tunnels.doubt(now, self._peer)
         self._poll(now)
 
+    def give_up(self) -> None:
+        """Leave the member's facts to syncs."""
+        self._queues.clear()
+        self._in_flight.clear()
+        self.queued_count = 0
+        self.become_dormant()
+
+    def become_dormant(self) -> None:
+        """Stop polling an unresponsive member that has no facts to get. It stays unresponsive until it sends an ack."""
+        self._context.timers.disarm(Timer.FACT_LINK, self._peer)
+        self.waiting_since = inf
+        self._poll_count = 0
+        for number in list(self._in_flight)[:-DORMANT_BATCHES_MAX]:
+            del self._in_flight[number]
+
     def pop_for_failover(self) -> dict[Lane, list[Fact]]:
         """Return the facts that another path could deliver. Those for the member itself stay on this link as well."""
         found: dict[Lane, list[Parcel]] = {}
         for number, sent in self._in_flight.items():
             if sent.lane.role is not Role.LAST_RESORT:
-                found.setdefault(sent.lane, []).extend(sent.parcels)
+                found.setdefault(sent.lane._replace(losses=0), []).extend(sent.parcels)
                 kept = sent.parcels if sent.lane.role is Role.LEAF else []
-                self._in_flight[number] = sent._replace(lane=Lane(sent.lane.arc, Role.LAST_RESORT), parcels=kept)
+                self._in_flight[number] = sent._replace(lane=sent.lane.as_last_resort(), parcels=kept)
         for lane in [lane for lane in self._queues if lane.role is not Role.LAST_RESORT]:
             queue = self._queues.pop(lane)
             self.queued_count -= len(queue)
-            found.setdefault(lane, []).extend(queue)
+            found.setdefault(lane._replace(losses=0), []).extend(queue)
             if lane.role is Role.LEAF:
-                self.add(Lane(lane.arc, Role.LAST_RESORT), queue)
+                self.add(lane.as_last_resort(), queue)
         return {lane: list(dict.fromkeys(parcel.fact for parcel in parcels)) for lane, parcels in found.items()}
+
+    def is_fit(self, now: float) -> bool:
+        """Return whether the member responds as promptly as a head should."""
+        return not self.is_unresponsive and not self._congestion.is_outlier(now, self._round_trip.latest_s)
+
+    def _lanes(self) -> Iterator[Lane]:
+        """Yield the lanes that have facts queued or in flight, some more than once."""
+        yield from self._queues
+        yield from (sent.lane for sent in self._in_flight.values() if sent.parcels)
 
     @property
     def has_facts(self) -> bool:
@@ -283,20 +355,31 @@ class Link:
         return bool(self._queues) or any(sent.parcels for sent in self._in_flight.values())
 
     @property
+    def has_queue_for_relay(self) -> bool:
+        """Whether facts that the member is to pass on have not been sent yet."""
+        return any(lane.role is Role.RELAY for lane in self._queues)
+
+    @property
     def _is_waiting(self) -> bool:
         return self.waiting_since != inf
 
     @property
     def _is_slow(self) -> bool:
-        return self._rtt_s > BATCH_SHARE * self._context.settings.gossip_interval_s
+        return self._round_trip.average_s > BATCH_SHARE * self._context.settings.gossip_interval_s
 
     def _timeout_s(self, now: float) -> float:
-        return max(TIMEOUT_MIN_S, self._rtt_s + 4 * self._deviation_s, self._congestion.delay_s(now))
+        return max(self._round_trip.timeout_s, self._congestion.delay_s(now))
 
     def _failover_at(self, now: float) -> float:
-        """A failover sends facts a second time, so a saturated host is slower to start one."""
+        """Return when the member counts as unresponsive. A head is replaced sooner than adapted to."""
+        timeout_s = self._round_trip.timeout_s
+        if timeout_s > TIMEOUT_MIN_S and any(lane.role is Role.RELAY for lane in self._lanes()):
+            typical_s = self._congestion.typical_rtt_s(now) or inf
+            timeout_s = min(timeout_s, max(TIMEOUT_MIN_S, HEAD_TIMEOUT_RTTS * typical_s))
+        # A failover sends facts a second time, so overloaded hosts are slower to start one.
+        timeout_s = max(timeout_s, self._congestion.delay_s(now))
         shortest_s = self._context.settings.gossip_interval_s * self._context.slowdown
-        return self.waiting_since + max(FAILOVER_TIMEOUTS * self._timeout_s(now), shortest_s)
+        return self.waiting_since + max(FAILOVER_TIMEOUTS * timeout_s, shortest_s)
 
     @property
     def _stream_gap_s(self) -> float:

@@ -47,6 +47,12 @@ def position_of(record: Record) -> int:
     return _first_position(datacenter) + int.from_bytes(record.id[-_ID_BYTES:])
 
 
+def datacenter_at(position: int) -> Arc:
+    """Return the whole datacenter that a position is in."""
+    first = position - position % _DATACENTER_SPAN
+    return Arc(first, first + _DATACENTER_SPAN - 1)
+
+
 @lru_cache(DATACENTERS_CACHED)
 def _first_position(datacenter: str) -> int:
     return int.from_bytes(blake2b(datacenter.encode(), digest_size=2).digest()) * _DATACENTER_SPAN
@@ -99,9 +105,16 @@ class Ring:
     def datacenter_of(self, arc: Arc) -> Arc:
         """Return the whole datacenter of an arc's first member."""
         indexes = self.indexes(arc)
-        position = self._sorted[indexes[0]][0] if indexes else arc.first
-        first = position - position % _DATACENTER_SPAN
-        return Arc(first, first + _DATACENTER_SPAN - 1)
+        return datacenter_at(self._sorted[indexes[0]][0] if indexes else arc.first)
+
+    def datacenters_between(self, start: Arc, end: Arc) -> Iterator[Arc]:
+        """Yield the datacenters between two, going around the ring. If the two are the same, yield all others."""
+
+        def distance(datacenter: Arc) -> int:
+            return (datacenter.first - start.first - 1) % (U64_MAX + 1)
+
+        datacenters = map(self.datacenter_of, self.by_datacenter(EVERYONE))
+        return (one for one in sorted(datacenters, key=distance) if distance(one) < distance(end))
 
     def neighbors(self, arc: Arc) -> Iterator[MemberId]:
         """Yield the members outside an arc, starting with those that follow it in its datacenter."""

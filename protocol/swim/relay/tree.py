@@ -7,24 +7,28 @@ datagrams, and nothing is elected.
     owner --> head of the datacenter --+--> head of an arc --+--> member
               (collects changes)       +--> ...              +--> ...
 
-The head is the arc's first member, or else its last. If neither responds, the sender cuts the arc itself. A member that
-does not respond keeps its queue until it fails, and a neighbor tries to reach it too, in case only one path is cut.
+The head is the arc's first member, or else its last. One that is silent or slow is passed over, and polled until it has
+recovered. If neither will do, a third datacenter bridges the way to another, and otherwise the sender cuts the arc
+itself. A member that does not respond keeps its queue until it fails, and a neighbor tries to reach it too, in case
+only one path is cut.
 """
 
+from collections import OrderedDict
 from collections.abc import Iterable
 from itertools import islice
 from math import inf
 
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.relay.congestion import Congestion
-from shoal.protocol.swim.relay.link import BATCH_SHARE, QUEUED_MAX, Lane, Link, Role
+from shoal.protocol.swim.relay.link import BATCH_SHARE, GIVE_UP_INTERVALS, QUEUED_MAX, Lane, Link, Role
 from shoal.protocol.swim.relay.older_releases import send_to_older
 from shoal.protocol.swim.relay.parcels import NEWCOMER_INTERVALS, Parcel, to_parcels
 from shoal.protocol.swim.relay.receipts import Receipts
-from shoal.protocol.swim.relay.ring import EVERYONE, FANOUT, Arc, Ring, position_of
+from shoal.protocol.swim.relay.ring import DATACENTERS_CACHED, EVERYONE, FANOUT, Arc, Ring, datacenter_at, position_of
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
@@ -40,8 +44,6 @@ COLLECTED_MAX = 1_024
 """It stops collecting at this many facts."""
 UNRESPONSIVE_MAX = 32
 """If this many members of a datacenter do not respond, this node is probably cut off from it, and tries no others."""
-GIVE_UP_INTERVALS = 30
-"""Probe intervals after which the queue of a live but silent member is left to syncs."""
 
 
 class FactTree:
@@ -56,14 +58,14 @@ class FactTree:
         self._context = context
         self._gossip = gossip
         self._tunnels = tunnels
-        self._congestion = Congestion(context)
+        self._congestion: OrderedDict[Arc, Congestion] = OrderedDict()
+        """By datacenter."""
         self._collected: dict[Arc, list[Fact]] = {}
         self._owed_acks: dict[MemberId, None] = {}
         """The senders of the collected facts."""
         self._batch_s = BATCH_SHARE * context.settings.gossip_interval_s
         self._paced_until = -inf
         """When the batches so far would have been sent, had each waited for its turn."""
-        self._unresponsive: set[MemberId] = set()
         self._joined_at = -inf
         """When this node last stopped being alone."""
 
@@ -75,7 +77,7 @@ class FactTree:
         if is_catching_up:  # the others have it already
             return
         is_repair = fact.owner != self._context.own_id and self._can_relay(fact.owner)
-        if is_repair and self._congestion.delay_s(now):  # a sync has probably just overtaken the tree
+        if is_repair and self.is_overloaded(now):  # a sync has probably just overtaken the tree
             return
         self.outbox.pop((fact.owner, fact.key), None)
         if len(self.outbox) < QUEUED_MAX:
@@ -117,6 +119,15 @@ class FactTree:
         can_send = bool(self.outbox) and self._context.membership.live_count > 1
         return not (can_send or self._collected or any(link.has_facts for link in self.links.values()))
 
+    @property
+    def is_backed_up(self) -> bool:
+        """Whether facts wait for the window of a head, so that more would delay the changes behind them."""
+        return any(link.has_queue_for_relay for link in self.links.values())
+
+    def is_overloaded(self, now: float) -> bool:
+        """Return whether this node, or several members of its datacenter, are behind."""
+        return self._congestion_at(self._context.own_id).delay_s(now) > 0
+
     def flush(self, now: float) -> None:
         """Send whatever waits, because this node is about to stop."""
         context = self._context
@@ -126,7 +137,7 @@ class FactTree:
         self.send_collected(now)
         # There is no time left to prove an address, but any member can serve any arc.
         proven = filter(self._gossip.is_proven, context.membership.live_ids())
-        proxy = next(filter(self._can_stand_in, proven), None)
+        proxy = next((id for id in proven if self._can_stand_in(now, id)), None)
         for peer, link in list(self.links.items()):
             if proxy is not None and not self._gossip.is_proven(peer):
                 for lane, facts in link.pop_for_failover().items():
@@ -194,7 +205,7 @@ class FactTree:
     def _hand(self, now: float, arc: Arc, parcels: list[Parcel], leaf_role: Role) -> None:
         indexes = self.ring.indexes(arc)
         heads = self._heads(indexes)
-        head = min(filter(self._is_fit, heads), key=lambda id: self._handicap(now, id), default=None)
+        head = self._choose_head(now, heads)
         if not heads:
             for index in indexes[:FANOUT]:  # their gossip reaches the rest
                 send_to_older(self._context, self._gossip, now, self.ring[index], parcels)
@@ -204,8 +215,12 @@ class FactTree:
                 self._detour(now, arc, parcels)
         elif len(indexes) == 1:
             self._hand_to_leaf(now, heads[0], Lane(arc, leaf_role), parcels)
-        elif head is not None or self._is_cut_off(arc):
-            self._send(now, head or heads[0], Lane(arc, Role.RELAY), parcels)
+        elif head is not None:
+            self._send(now, head, Lane(arc, Role.RELAY), parcels)
+        elif (bridge := self._find_bridge(now, arc, parcels)) is not None:
+            self._send(now, bridge, Lane(arc, Role.RELAY), parcels)
+        elif self._is_cut_off(now, arc):
+            self._send(now, heads[0], Lane(arc, Role.RELAY), parcels)
         else:
             self._cut(now, arc, parcels)
 
@@ -213,19 +228,39 @@ class FactTree:
         parcels = [parcel for parcel in parcels if parcel.fact.owner != leaf]
         if not parcels:
             return
-        if leaf in self._unresponsive and lane.role is Role.LEAF:
+        if self._link(leaf).is_unresponsive and lane.role is Role.LEAF:
             self._detour(now, lane.arc, parcels)
             lane = Lane(lane.arc, Role.LAST_RESORT)
         self._send(now, leaf, lane, parcels)
 
     def _detour(self, now: float, arc: Arc, parcels: list[Parcel]) -> None:
         """Ask a member outside an arc to serve it."""
-        if self._is_cut_off(arc):
-            return
-        for id in islice(self.ring.neighbors(arc), FANOUT):
-            if self._can_stand_in(id):
-                self._send(now, id, Lane(arc, Role.RELAY), parcels)
-                return
+        stand_in = self._find_bridge(now, arc, parcels)
+        if stand_in is None and not self._is_cut_off(now, arc):
+            neighbors = islice(self.ring.neighbors(arc), FANOUT)
+            stand_in = next((id for id in neighbors if self._can_stand_in(now, id)), None)
+        if stand_in is not None:
+            self._send(now, stand_in, Lane(arc, Role.RELAY), parcels)
+
+    def _find_bridge(self, now: float, arc: Arc, parcels: list[Parcel]) -> MemberId | None:
+        """Return the head of a third datacenter, which may reach one that this node cannot.
+
+        If it cannot either, it tries the next. The search ends before the owner's datacenter, so it never loops.
+        """
+        if not parcels or not arc.is_whole or self.ring.includes_self(arc):
+            return None
+        target = self.ring.datacenter_of(arc)
+        home = self._datacenter_of(self._context.own_id)
+        origin = self._datacenter_of(parcels[0].fact.owner)
+        for datacenter in self.ring.datacenters_between(home, origin):
+            heads = [] if datacenter == target else self._heads(self.ring.indexes(datacenter))
+            if (head := self._choose_head(now, heads)) is not None:
+                return head
+        return None
+
+    def _choose_head(self, now: float, heads: list[MemberId]) -> MemberId | None:
+        fit = (id for id in heads if self._check_fitness(now, id))
+        return min(fit, key=lambda id: self._handicap(now, id), default=None)
 
     def _heads(self, indexes: range) -> list[MemberId]:
         """Return the first and the last member of an arc, skipping those of older releases."""
@@ -234,15 +269,23 @@ class FactTree:
             heads += islice(filter(self._can_relay, map(self.ring.__getitem__, order)), 1)
         return heads
 
-    def _can_stand_in(self, id: MemberId) -> bool:
-        return id != self._context.own_id and self._can_relay(id) and self._is_fit(id)
+    def _can_stand_in(self, now: float, id: MemberId) -> bool:
+        return id != self._context.own_id and self._can_relay(id) and self._check_fitness(now, id)
 
     def _can_relay(self, id: MemberId) -> bool:
         return self._context.is_capable(id, RELAYS_FACTS)
 
-    def _is_fit(self, id: MemberId) -> bool:
+    def _check_fitness(self, now: float, id: MemberId) -> bool:
+        """Return whether a member may be a head. One that was silent or slow is polled, so that it can recover."""
         member = self._context.membership.get(id)
-        return member is not None and member.status is Status.ALIVE and id not in self._unresponsive
+        if member is None or member.status is not Status.ALIVE:
+            return False
+        link = self.links.get(id)
+        if link is None or link.is_fit(now):
+            return True
+        if not self._context.silent:
+            link.recheck(now)
+        return False
 
     def _handicap(self, now: float, id: MemberId) -> tuple[bool, ...]:
         """Rank a possible head. One that has just started or returned may not know all members of its arc yet."""
@@ -257,16 +300,30 @@ class FactTree:
     def _is_recent(self, now: float, at: float) -> bool:
         return now - at < NEWCOMER_INTERVALS * self._context.settings.probe_interval_s
 
-    def _is_cut_off(self, arc: Arc) -> bool:
+    def _is_cut_off(self, now: float, arc: Arc) -> bool:
         datacenter = self.ring.datacenter_of(arc)
-        return sum(self.ring.includes(datacenter, id) for id in self._unresponsive) >= UNRESPONSIVE_MAX
+        since = now - GIVE_UP_INTERVALS * self._context.settings.probe_interval_s
+        silent = (id for id, link in self.links.items() if link.is_unresponsive and link.polled_at > since)
+        return sum(self.ring.includes(datacenter, id) for id in silent) >= UNRESPONSIVE_MAX
+
+    def _datacenter_of(self, id: MemberId) -> Arc:
+        member = self._context.membership.get(id)
+        return datacenter_at(0 if member is None else position_of(member.record))
 
     # --- links ----------------------------------------------------------------------------------
 
     def _link(self, peer: MemberId) -> Link:
         if peer not in self.links:
-            self.links[peer] = Link(self._context, self._gossip, self._tunnels, self._congestion, peer, self._pop_ack)
+            congestion = self._congestion_at(peer)
+            self.links[peer] = Link(self._context, self._gossip, self._tunnels, congestion, peer, self._pop_ack)
         return self.links[peer]
+
+    def _congestion_at(self, id: MemberId) -> Congestion:
+        datacenter = self._datacenter_of(id)
+        if datacenter not in self._congestion:
+            congestion = Congestion(self._context, self.ring, datacenter)
+            put_bounded(self._congestion, datacenter, congestion, DATACENTERS_CACHED)
+        return self._congestion[datacenter]
 
     def _send(self, now: float, peer: MemberId, lane: Lane, parcels: list[Parcel]) -> None:
         if not self._context.silent:
@@ -279,14 +336,14 @@ class FactTree:
         link = self.links.get(sender)
         if link is not None and not self._context.silent:
             link.handle_ack(now, ack)
-            if not link.is_unresponsive:
-                self._unresponsive.discard(sender)
+            if link.is_unresponsive:
+                self._fail_over(now, link)
+            link.flush(now)
 
     def handle_proven(self, now: float, id: MemberId) -> None:
         """Handle a member's response to an address challenge."""
         link = self.links.get(id)
         if link is not None and self._gossip.is_proven(id) and not self._context.silent:
-            self._unresponsive.discard(id)
             link.handle_proven(now)
 
     def handle_link_timer(self, now: float, peer: MemberId) -> None:
@@ -294,13 +351,16 @@ class FactTree:
         context = self._context
         link = self.links[peer]
         is_hopeless = now - link.waiting_since >= GIVE_UP_INTERVALS * context.settings.probe_interval_s
-        if context.silent or is_hopeless or not context.membership.is_available(peer):
+        if context.silent or not context.membership.is_available(peer):
             self.forget(now, peer)
             return
         link.handle_timer(now)
         if link.is_unresponsive:
-            self._unresponsive.add(peer)
             self._fail_over(now, link)
+            if is_hopeless:
+                link.give_up()
+            elif not link.has_facts:
+                link.become_dormant()
 
     def forget(self, now: float, id: MemberId) -> None:
         """Drop the link to a member, and let others serve its arcs."""
@@ -308,7 +368,6 @@ class FactTree:
             self._fail_over(now, self.links[id])
             del self.links[id]
             self._context.timers.disarm(Timer.FACT_LINK, id)
-            self._unresponsive.discard(id)
 
     def _fail_over(self, now: float, link: Link) -> None:
         for lane, facts in link.pop_for_failover().items():
