@@ -249,6 +249,13 @@ groups:
         annotations:
           summary: "The catalog has reached 80% of its limit"
           runbook: "Deregister services or checks, or split the cluster. At the limit, nodes drop instances and return errors for unknown names."
+      - alert: ShoalChangesLate
+        expr: max by (job, cluster, kind) (shoal_finding{kind=~"changes-missing|changes-delayed"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Catalog changes reach some members late ({{ $labels.kind }})"
+          runbook: "Lookups may return instances that are gone or failing. `shoal status` names the member that made the changes, and the delay."
       - alert: ShoalTokenExpires
         expr: max by (job, cluster) (shoal_finding{kind="token-expiring"}) == 1
         for: 1h
@@ -260,7 +267,7 @@ groups:
         expr: >
           shoal_view_partial == 1
           unless on (job, cluster, instance) shoal_isolated == 1
-          unless on (job, cluster, instance) shoal_finding{kind=~"not-joined|catalog-full|address-.+"} == 1
+          unless on (job, cluster, instance) shoal_finding{kind=~"not-joined|catalog-full|changes-missing|address-.+"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -67,6 +67,7 @@ from shoal.protocol.swim.effects import (
     OthersDropped,
     PersistPresence,
 )
+from shoal.protocol.swim.facts.pacer import Priority
 from shoal.protocol.swim.members.large_values import require_large_values
 from shoal.protocol.ulid import MemberId
 
@@ -114,7 +115,7 @@ class Components:
         self.completeness = Completeness(driver, self.member_list, self._on_sync_state)
         self._split_facts = SplitFacts(membership, driver.publish, self.catalog.handle_fact)
         self._ordered_facts = OrderedFacts(membership, self._split_facts.handle_fact)
-        self.raw_values = RawValues(membership, driver.publish)
+        self.raw_values = RawValues(driver.engine.fact_pacer.has_value, driver.publish)
         self._connect()
 
         file = JournalFile(state.data_dir / JOURNAL_NAME, config.name, state.store.is_in_place)
@@ -130,6 +131,7 @@ class Components:
             new_rng(),
             scripts_enabled=config.enable_script_checks,
             publish=self._publish_entry,
+            publish_output=self._publish_output,
             aliases=Aliases(self.catalog, membership, self.completeness),
             require_large_values=require_large,
             require_unused_keys=self.raw_values.require_unused,
@@ -143,6 +145,7 @@ class Components:
             membership.own_id,
             require_large_values=require_large,
             require_unused_keys=self.raw_values.require_unused,
+            publish_output=self._publish_output,
         )
         warn = partial(warn_if_older, driver.engine, services.large_services, self.external.large_nodes)
         events.subscribe(warn, ChangeKind.JOIN, ChangeKind.RESTART)
@@ -275,6 +278,10 @@ class Components:
         if self._has_started:  # the services are restored first, and then published all at once
             self.raw_values.release(key)
             self._split_facts.publish(key, value, metadata)
+
+    def _publish_output(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
+        if self._has_started:  # a check is never split
+            self.driver.publish(key, value, metadata, Priority.OUTPUT)
 
     def _connect(self) -> None:
         on_effect = self.driver.subscribe

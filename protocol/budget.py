@@ -2,6 +2,7 @@
 
 from collections import OrderedDict
 from collections.abc import Hashable
+from math import floor
 
 ROUNDING_S = 1e-9
 """Tolerance for floating-point error, which could otherwise reject the last token of a burst."""
@@ -17,6 +18,7 @@ class Budget:
     """
 
     def __init__(self, period_s: float, burst: int) -> None:
+        self.burst = burst
         self._period_s = period_s
         self._full_s = burst * period_s
         self._full_at: OrderedDict[Hashable, float] = OrderedDict()
@@ -30,3 +32,12 @@ class Budget:
         while len(held) > HOLDERS_MAX or held[next(iter(held))] <= now:
             held.popitem(last=False)
         return allowed
+
+    def available(self, now: float) -> int:
+        """Return the tokens in a bucket that has no holder. The result is negative after `spend` has overdrawn it."""
+        spent_s = max(0.0, self._full_at.get(None, now) - now)
+        return floor((self._full_s - spent_s + ROUNDING_S) / self._period_s)
+
+    def spend(self, now: float, count: int = 1) -> None:
+        """Take tokens from a bucket that has no holder, even if that overdraws it."""
+        self._full_at[None] = max(now, self._full_at.get(None, now)) + count * self._period_s

@@ -75,7 +75,7 @@ KINDS: dict[type[Effect], int] = {
     effects.RestartAnnounced: 37,
     effects.PersistJoinTime: 38,
     effects.PathChanged: 39,
-    effects.FactsTruncated: 40,
+    effects.FactsMissing: 40,
 }
 """A stable number for each effect type, which survives renaming the class."""
 

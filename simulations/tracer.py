@@ -16,7 +16,7 @@ from shoal.protocol.swim.effects import (
     Expelled,
     FactDropped,
     FactMerged,
-    FactsTruncated,
+    FactsMissing,
     ForgetContact,
     JoinEnded,
     KeyChangeReceived,
@@ -273,7 +273,7 @@ class Tracer:
                     | PersistJoinTime()
                     | RevocationDropped()
                     | FactDropped()
-                    | FactsTruncated()
+                    | FactsMissing()
                     | ForgetContact()
                     | KeyChangeReceived()
                     | Traced()

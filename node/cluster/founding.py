@@ -20,6 +20,7 @@ from shoal.node.view.completeness import Completeness
 from shoal.node.view.fact_count import Doubt
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import FactMerged, Synced
+from shoal.protocol.swim.facts.pacer import Priority
 from shoal.protocol.swim.members.fact_digest import IN_DOUBT_KEY, REJECTED_KEY
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.peer_table import LIVE, PRESENT, FirstSync
@@ -67,7 +68,7 @@ class Founding:
         value = self._own_rejection().value
         if value != self._value(self._membership.own_id, REJECTED_KEY):
             with suppress(InvalidRequest):  # the quota of facts is used up, so peers go by their own seeds
-                self._driver.publish(REJECTED_KEY, value or None, b"")
+                self._driver.publish(REJECTED_KEY, value or None, priority=Priority.IMMEDIATE)
 
     def _own_rejection(self) -> _Rejection:
         if not self._peers.is_provisional:

@@ -21,6 +21,7 @@ from shoal.node.transport.driver import Driver
 from shoal.node.view.completeness import Completeness
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.cluster_token import TokenRecord
+from shoal.protocol.swim.facts.pacer import Priority
 from shoal.protocol.ulid import MemberId
 
 CARRIERS = 2
@@ -44,14 +45,14 @@ class TokenReplicas:
     def publish(self, record: TokenRecord) -> None:
         """Carry a record now, or raise InvalidRequest if this node's quota of facts is used up."""
         self.owners.add(self._membership.own_id)
-        self._driver.publish(record.key, record.encode())
+        self._driver.publish(record.key, record.encode(), priority=Priority.IMMEDIATE)
 
     def withdraw(self, record: TokenRecord) -> None:
         """Stop carrying a record, if this node does."""
         self._short_since.pop(record.key, None)
         fact = self._membership.facts.get(self._membership.own_id, record.key)
         if fact is not None and fact.value:
-            self._driver.publish(record.key, None)
+            self._driver.publish(record.key, None, priority=Priority.IMMEDIATE)
 
     async def reconcile(self, records: Iterable[TokenRecord]) -> float:
         """Publish and withdraw records as needed. Return the seconds until a record is due, or infinity."""

@@ -12,6 +12,7 @@ Each service is published with a manifest of all its known checks, whichever mem
 
 import logging
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 
 import trio
 
@@ -23,12 +24,14 @@ from shoal.node.services.publisher import Publish, try_publish
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.external import ExternalStore
 from shoal.protocol.catalog.bounds import FACT_SIZE_MAX
+from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
 from shoal.protocol.catalog.manifest import Manifest
 from shoal.protocol.catalog.parts import published_size
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.text import fold_name
 
 ENTRIES_MAX = 1_000
 """Per node. Together with tombstones, services and checks, this stays below the limit on a node's facts."""
@@ -60,8 +63,11 @@ class ExternalRegistry:
         unix_ms: Callable[[], int] = unix_ms,
         require_large_values: Callable[[str], None] = lambda _: None,
         require_unused_keys: Callable[[Iterable[bytes]], None] = lambda _: None,
+        publish_output: Publish | None = None,
     ) -> None:
         """Load the stored entries. `live_ids` returns all live members, including this one unless it has left.
+
+        `publish_output`, if given, is called instead of `publish` when only the output of a check has changed.
 
         Raises:
             StoreError: the database cannot be read.
@@ -73,6 +79,7 @@ class ExternalRegistry:
         self._store = store
         self._entries = entries
         self._publish = publish
+        self._publish_output = publish_output or publish
         self._live_ids = live_ids
         self._own_id = own_id
         self._unix_ms = unix_ms
@@ -100,7 +107,7 @@ class ExternalRegistry:
             StoreError: the write failed, and nothing changed.
         """
         async with self._lock:
-            edit = {key: self._next_entry(key, body) for key, body in bodies.items() if self._entries.body(key) != body}
+            edit = {key: self._next_entry(key, body) for key, body in bodies.items() if self._body(key) != body}
             for key, entry in edit.items():
                 if excess := _describe_excess(key, entry.body):
                     self._require_large_values(excess)
@@ -108,9 +115,26 @@ class ExternalRegistry:
             if edit:
                 await self._save(edit)
 
+    def _newest(self, key: ExternalKey) -> ExternalEntry | None:
+        """Return the newest entry of any member. This node's own may still be waiting to be published."""
+        listed = self._entries.newest(key)
+        own = self._own.get(key)
+        is_waiting = own is not None and (listed is None or own.written_at > listed.written_at)
+        return own if is_waiting else listed
+
+    def _body(self, key: ExternalKey) -> bytes:
+        newest = self._newest(key)
+        return b"" if newest is None else newest.body
+
+    def registered_keys(self, node: str) -> list[ExternalKey]:
+        """Return the keys that are registered for an external node, including those that are not published yet."""
+        name = fold_name(node)
+        own = (key for key in self._own if key.node == name)
+        return [key for key in dict.fromkeys((*self._entries.registered_keys(node), *own)) if self._body(key)]
+
     def _next_entry(self, key: ExternalKey, body: bytes) -> ExternalEntry:
         """Return an entry that is newer than all known ones."""
-        newest = self._entries.newest(key)
+        newest = self._newest(key)
         return ExternalEntry(max(self._unix_ms(), 0 if newest is None else newest.written_at + 1), body)
 
     async def _save(self, edit: Mapping[ExternalKey, ExternalEntry | None]) -> None:
@@ -120,12 +144,27 @@ class ExternalRegistry:
             await self._store.save(edit)
             for key, entry in edit.items():
                 await yield_if_busy()  # each is signed
+                is_only_output = self._changes_only_output(key, entry)
                 if entry is None:
                     self._own.pop(key, None)
                 else:
                     self._own[key] = entry
-                self._publish_entry(key, entry)
+                if entry is not None and is_only_output:
+                    try_publish(self._publish_output, key.encode(), entry.encode())
+                else:
+                    self._publish_entry(key, entry)
             await self._refresh_manifests()
+
+    def _changes_only_output(self, key: ExternalKey, entry: ExternalEntry | None) -> bool:
+        """Return whether an entry differs only in a check's output from the newest one, which this node holds."""
+        before = self._own.get(key)
+        if key.part is not Part.CHECK or entry is None or before is None or self._body(key) != before.body:
+            return False
+        try:
+            check = Check.decode(key.id, entry.body)
+            return replace(Check.decode(key.id, before.body), output=check.output) == check
+        except MalformedMessage:  # one of them is a deregistration
+            return False
 
     async def _refresh_manifests(self) -> None:
         """Republish the services whose checks have changed."""

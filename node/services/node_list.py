@@ -19,6 +19,7 @@ from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.external import ExternalNode, external_id
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
+from shoal.protocol.swim.members.coverage import coverage
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import MemberId
@@ -126,7 +127,7 @@ class NodeList:
         if not was_absent or member.id == self._membership.own_id:
             return False
         facts = self._listings.nodes.get(member.id)
-        return facts is not None and bool(facts.services) and not self._membership.facts.is_current(member.record)
+        return facts is not None and bool(facts.services) and coverage(self._membership.facts, member.record).is_stale
 
     def _replace_member(self, id: MemberId, before: ListedMember | None, now: ListedMember | None) -> None:
         """Store a change and touch the topics that show it."""

@@ -2,7 +2,8 @@
 
 A new check or status is published immediately. A change of output alone is published at most every 10 s, or a check
 that prints a timestamp would be sent on every run. Consul waits 5 minutes because each update is a Raft write;
-here it costs a few hundred bytes, and operators want current output.
+here it costs a few hundred bytes, and operators want current output. The engine also limits the output of all checks
+together (`protocol.swim.facts.pacer`).
 
 A service is published at the end of a change, with the manifest of its checks (`protocol.catalog.manifest`), and again
 whenever it gains or loses a check. A new status republishes only the check, unless it recovers while others still fail.
@@ -55,8 +56,12 @@ class _Published:
 class ServicePublisher:
     """Calls `publish` once for each change. Call `flush` after a batch of changes."""
 
-    def __init__(self, publish: Publish, unix_time: Callable[[], float] = wall_time) -> None:
+    def __init__(
+        self, publish: Publish, unix_time: Callable[[], float] = wall_time, publish_output: Publish | None = None
+    ) -> None:
+        """`publish_output`, if given, is called instead for a change of output alone."""
         self.publish = publish
+        self._publish_output = publish_output
         self._unix_time = unix_time
         self._services: dict[str, bytes] = {}
         self._checks: dict[str, _Published] = {}
@@ -109,7 +114,7 @@ class ServicePublisher:
         elif published.value == check.encode():
             self._forget_waiting(check.id)
         elif published.at + OUTPUT_EVERY_S <= trio.current_time():
-            self._publish_check(check)
+            self._publish_check(check, is_only_output=True)
         else:
             self._waiting[check.id] = check
             self._schedule.arm(check.id, published.at + OUTPUT_EVERY_S)
@@ -127,7 +132,7 @@ class ServicePublisher:
     async def run(self) -> None:
         """Publish deferred outputs until canceled."""
         while True:
-            self._publish_check(self._waiting[await self._schedule.next_due()])
+            self._publish_check(self._waiting[await self._schedule.next_due()], is_only_output=True)
 
     def _publish_status(self, check: Check, before: CheckStatus) -> None:
         """Publish a new status. A reader that missed the failure of another check must not act on a recovery alone."""
@@ -186,13 +191,14 @@ class ServicePublisher:
         self._outdated[check.service_id] = None
         self._publish_check(check, make_token(check.id, self._next_stamp()))
 
-    def _publish_check(self, check: Check, new_token: int | None = None) -> None:
+    def _publish_check(self, check: Check, new_token: int | None = None, *, is_only_output: bool = False) -> None:
         self._forget_waiting(check.id)
         value = check.encode()
         token = self._checks[check.id].token if new_token is None else new_token
         self._checks[check.id] = _Published(check, value, token, trio.current_time())
         self._digests.put(check.id, check, token)
-        try_publish(self.publish, check_key(check.id), value, encode_token(token))
+        publish = self._publish_output if is_only_output else None
+        try_publish(publish or self.publish, check_key(check.id), value, encode_token(token))
 
     def _forget_check(self, id: str) -> bool:
         """Remove a check from its scope, and return whether it was published."""

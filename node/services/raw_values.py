@@ -6,7 +6,7 @@ to whichever side uses it first, until that side deletes it. Only keys that the 
 """
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from shoal.node.services.publisher import Publish
 from shoal.protocol.catalog.check import CHECK_PREFIX
@@ -17,7 +17,6 @@ from shoal.protocol.catalog.service import SERVICE_PREFIX
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.cluster_token import ID_SIZE, RECORD_PREFIX
 from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY, COUNT_KEY, IN_DOUBT_KEY, REJECTED_KEY
-from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.members.tags import TAGS_KEY
 
 RESERVED_KEYS = {
@@ -41,8 +40,8 @@ _log = logging.getLogger("shoal.service")
 class RawValues:
     """Publishes raw values, and tracks which keys hold one."""
 
-    def __init__(self, membership: Membership, publish: Publish) -> None:
-        self._membership = membership
+    def __init__(self, has_value: Callable[[bytes], bool], publish: Publish) -> None:
+        self._has_value = has_value
         self._publish = publish
         self._keys: set[bytes] = set()
 
@@ -52,8 +51,7 @@ class RawValues:
         Raises:
             InvalidRequest: the node uses the key itself, or a limit is exceeded. Nothing is changed.
         """
-        held = self._membership.facts.get(self._membership.own_id, key)
-        is_taken = held is not None and bool(held.value) and key not in self._keys
+        is_taken = self._has_value(key) and key not in self._keys
         reserved_for = _reserved_for(key)
         if is_taken or (reserved_for and value is not None):
             use = reserved_for or _ENTRY_KINDS.get(key[:1], "a fact of its own")

@@ -66,6 +66,7 @@ class ServiceRegistry:
         unix_time: Callable[[], float] = wall_time,
         perform: Perform = perform,
         publish: Publish = lambda *_: None,
+        publish_output: Publish | None = None,
         aliases: Aliases | None = None,
         require_large_values: Callable[[str], None] = lambda _: None,
         require_unused_keys: Callable[[Iterable[bytes]], None] = lambda _: None,
@@ -84,7 +85,7 @@ class ServiceRegistry:
         """Called for each change, once it is stored."""
         self.store = store
         self._inventory = Inventory()
-        self._publisher = ServicePublisher(publish, unix_time)
+        self._publisher = ServicePublisher(publish, unix_time, publish_output)
         self._has_published = False
         self._ttls = Timers()
         self._states = CheckStates(store, unix_time)
@@ -276,11 +277,14 @@ class ServiceRegistry:
             if reason is not None:
                 yield partial(self.add_check, maintenance_check(service_id or None, reason), None)
         is_logged = edit.token_id != CONFIGURED  # configuration changes are logged by the caller
-        for id, service in edit.services.items():
-            if service is None:
-                yield partial(self._drop_service, id, is_logged=is_logged)
-            else:
-                yield partial(self._put_service, service, is_logged=is_logged)
+        added = list(filter(None, edit.services.values()))
+        removed = [id for id, service in edit.services.items() if service is None]
+        for service in added:
+            yield partial(self._put_service, service, is_logged=is_logged)
+        if added and removed:  # a reload may replace an instance, which must not leave its service empty meanwhile
+            yield from self._publisher.flush()
+        for id in removed:
+            yield partial(self._drop_service, id, is_logged=is_logged)
         dropped = [id for id, definition in edit.checks.items() if definition is None]
         ended = [maintenance_id(id or None) for id, reason in edit.maintenance.items() if reason is None]
         for id in dropped + ended:

@@ -30,6 +30,7 @@ from shoal.protocol.swim.effects import (
     StartRaised,
 )
 from shoal.protocol.swim.engine import Engine
+from shoal.protocol.swim.facts.pacer import Priority
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.packet import decode_packet, encode_packet
@@ -129,9 +130,11 @@ class Driver:
         for handler in self._handlers.get(type(effect), ()):
             handler(effect)
 
-    def publish(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
+    def publish(
+        self, key: bytes, value: bytes | None, metadata: bytes = b"", priority: Priority = Priority.CHANGE
+    ) -> None:
         """Publish one of this node's facts, or delete it if `value` is None."""
-        self.perform(self.engine.put_fact(self.clock(), unix_ms(), key, value, metadata))
+        self.perform(self.engine.put_fact(self.clock(), unix_ms(), key, value, metadata, priority))
 
     def _send(self, effect: Send) -> None:
         public_key = self.engine.public_key(effect.to)

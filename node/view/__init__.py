@@ -1,6 +1,6 @@
 """What this node knows of its cluster, and how far that can be trusted.
 
 Read `protocol.swim.peer_table` first: it is the model. `completeness` feeds it and reports its result, and `fact_count`
-tells it whose facts are all here. `member_list` stores the members with their states, and `entry` combines a stored
+publishes what peers need for theirs. `member_list` stores the members with their states, and `entry` combines a stored
 member with the engine's. `datacenters` narrows a partial view to the datacenters that it concerns.
 """

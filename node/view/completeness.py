@@ -23,12 +23,13 @@ from shoal.protocol.swim.effects import (
     ChangeKind,
     Dial,
     FactMerged,
-    FactsTruncated,
+    FactsMissing,
     JoinEnded,
     Refuted,
     RevocationMerged,
     Synced,
 )
+from shoal.protocol.swim.members.coverage import Coverage, coverage
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.peer_table import (
     ARRIVING,
@@ -87,7 +88,7 @@ class Completeness:
         driver.subscribe(self._on_dial, Dial)
         driver.subscribe(self._on_join_ended, JoinEnded)
         driver.subscribe(self._on_fact, FactMerged)
-        driver.subscribe(lambda effect: self._await_facts(effect.owner), FactsTruncated)
+        driver.subscribe(lambda effect: self._await_facts(effect.owner), FactsMissing)
         driver.subscribe(lambda _: self._counts.recount(), Refuted)
         driver.subscribe(self._on_revocation, RevocationMerged)
 
@@ -236,9 +237,9 @@ class Completeness:
         member = self._membership.get(effect.owner)
         if member is None:
             return
-        if is_recount(effect.fact) and self._counts.lacks_some(member):
+        if is_recount(effect.fact) and self._coverage(member).is_behind:
             self._await_facts(member.id)
-        elif self._peers.needs_sync and self._has_caught_up(member):
+        elif self._awaits_only_facts(member.id) and self._coverage(member) is Coverage.CURRENT:
             self._peers.apply(self._driver.now, Input.SYNCED, [member.id])
             self._update()
 
@@ -247,10 +248,15 @@ class Completeness:
             self._peers.apply(self._driver.now, Input.APPEARED, [id])
             self._update()
 
-    def _has_caught_up(self, member: Member) -> bool:
-        """Return whether an awaited member needs no sync. After a start or a large loss, members may be missing."""
-        knows_members = self._peers.first_sync is FirstSync.DONE and not self._peers.doubts_loss
-        return knows_members and self._peers.is_doubted(member.id) and self._counts.is_verified(member)
+    def _awaits_only_facts(self, id: MemberId) -> bool:
+        """Return whether an awaited member needs no sync. After a start or a large loss, others may be absent."""
+        peers = self._peers
+        return (
+            peers.needs_sync and peers.first_sync is FirstSync.DONE and not peers.doubts_loss and peers.is_doubted(id)
+        )
+
+    def _coverage(self, member: Member) -> Coverage:
+        return coverage(self._membership.facts, member.record)
 
     # --- failures and returns -------------------------------------------------------------------
 
@@ -298,7 +304,8 @@ class Completeness:
             if state in (GONE, SILENT):
                 return Input.APPEARED if self._has_missed_facts(member) else Input.JOINED
             is_stopping = bool(member.record.stop_grace_s)  # its last changes are in flight
-            return Input.APPEARED if self._counts.is_behind(member) and not is_stopping else None
+            is_outdated = self._coverage(member) is Coverage.OUTDATED
+            return Input.APPEARED if is_outdated and not is_stopping else None
         if member is None and self._members.is_remembered(id):
             return None
         has_left = member is not None and member.serf_status is Status.LEFT
@@ -309,14 +316,15 @@ class Completeness:
         """Return whether the tree may not bring a member's facts. It spreads them only when the member joins."""
         if self.view is not View.COMPLETE or self._driver.engine.streams.is_joining:
             return True
-        if self._counts.is_behind(member):
+        state = self._coverage(member)
+        if state is Coverage.OUTDATED:
             return True
-        if self._membership.facts.is_republishing(member.id):
+        if state is Coverage.REPUBLISHING:
             return not _had_left(member)  # a start after a leave is like any join
         contact = self._context.book.get(member.id)
         had_failed = contact is not None and contact.member_s > 0
         was_listed = member.first_seen < member.record_at or self._members.is_from_earlier_run(member.id)
-        return (had_failed or was_listed) and self._counts.lacks_some(member)
+        return (had_failed or was_listed) and state.is_behind
 
     # --- syncs ----------------------------------------------------------------------------------
 
@@ -333,7 +341,7 @@ class Completeness:
         """Await the new members whose facts are not all here."""
         if self._peers.count(ARRIVING):
             for member in self._listed(ARRIVING):
-                input = Input.APPEARED if self._counts.lacks_some(member) else Input.SYNCED
+                input = Input.APPEARED if self._coverage(member).is_behind else Input.SYNCED
                 self._peers.apply(self._driver.now, input, [member.id])
             self._update()
 
@@ -355,11 +363,12 @@ class Completeness:
 
     def _has_delivered(self, peer: Member, member: Member) -> bool:
         """Return whether a sync with a peer has brought the facts of a member."""
+        state = self._coverage(member)
         if self._membership.facts.is_full:  # the sync may have brought more than fits
-            return self._counts.is_verified(member)
+            return state is Coverage.CURRENT
         if member.id == peer.id:  # a restarted peer may only now have learned what it has to delete
-            return self._membership.facts.is_current(member.record)
-        return self._counts.has_all(member) if counts_facts(member) else self._counts.is_complete(peer)
+            return not state.is_stale and state is not Coverage.GAP
+        return not state.is_behind if counts_facts(member) else self._counts.is_complete(peer)
 
     def _sync_with_older_release(self) -> None:
         """Sync with one of the awaited members that sign no count. The end of that sync starts the next."""

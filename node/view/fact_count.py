@@ -1,9 +1,7 @@
-"""How a node tells whether it holds all of a member's facts, and what it publishes so that its peers can.
+"""What a node publishes about its own view, so that its peers can judge theirs (`protocol.swim.members.coverage`).
 
-the member's release    its facts are all here when
-this one                their digest matches (`fact_digest`), and its first count has arrived
-0.4.0                   there are as many as its count says
-older                   after a sync with the member itself, or with a peer that is not in doubt
+Its *count* marks the end of its restored services, and tells members of 0.4.0 how many facts to expect. Its *doubt*
+says that its view is incomplete, so that a sync with it proves nothing about third members.
 """
 
 from contextlib import suppress
@@ -14,13 +12,14 @@ from typing import Final
 from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import FactMerged
+from shoal.protocol.swim.facts.pacer import Priority
+from shoal.protocol.swim.members.coverage import COUNT_SIZE, count_facts
 from shoal.protocol.swim.members.fact_digest import COUNT_KEY, IN_DOUBT_KEY
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.statement import COUNTS_FACTS, RELAYS_FACTS
 
-COUNT_SIZE: Final = 4
 RECOUNT: Final = b"\x01"
 """The metadata of a count that follows a refutation, rather than facts that are still in flight."""
 RELEASES_WITHOUT_DOUBT: Final = ("0.1.", "0.2.")
@@ -36,7 +35,7 @@ class Doubt(Enum):
 
 
 class FactCounts:
-    """Publishes this node's count and doubt, and reads those of other members."""
+    """Publishes this node's count and doubt, and reads the doubt of other members."""
 
     def __init__(self, driver: Driver) -> None:
         self.next_deadline = inf
@@ -53,31 +52,6 @@ class FactCounts:
 
     # --- other members --------------------------------------------------------------------------
 
-    def has_all(self, member: Member) -> bool:
-        """Return whether this node holds the facts that a member has signed for."""
-        if self._facts.digest(member.id).signed is not None:
-            return self.is_verified(member)
-        signed = self._facts.get(member.id, COUNT_KEY)
-        if signed is None or not signed.value or not counts_facts(member):
-            return False
-        has_as_many = self._count(member.id) >= int.from_bytes(signed.value[:COUNT_SIZE])
-        return has_as_many and self._facts.is_current(member.record)
-
-    def is_verified(self, member: Member) -> bool:
-        """Return whether a member's digest matches. Its first count marks the end of its restored services."""
-        count = self._facts.get(member.id, COUNT_KEY)
-        if count is None or count.version <= member.record.begun:
-            return False
-        return self._facts.digest(member.id).verified_version >= max(count.version, member.record.fact_version)
-
-    def is_behind(self, member: Member) -> bool:
-        """Return whether this node lacks changes that a member made before it signed its record."""
-        return bool(member.record.fact_version) and not self._facts.is_current(member.record)
-
-    def lacks_some(self, member: Member) -> bool:
-        """Return whether this node certainly lacks facts of a member. Of an older release, that means all of them."""
-        return not self.has_all(member) if counts_facts(member) else not self._facts.of(member.id)
-
     def is_complete(self, member: Member) -> bool:
         """Return whether a member says that its view is complete."""
         can_say = not member.record.version.startswith(RELEASES_WITHOUT_DOUBT)
@@ -90,11 +64,6 @@ class FactCounts:
     def _doubt_of(self, id: MemberId) -> bytes:
         fact = self._facts.get(id, IN_DOUBT_KEY)
         return b"" if fact is None else fact.value
-
-    def _count(self, id: MemberId) -> int:
-        """Tombstones count too, so the number changes only with a new key or a compaction."""
-        facts = self._facts.of(id)
-        return len(facts) - (COUNT_KEY in facts) - (IN_DOUBT_KEY in facts)
 
     # --- this node ------------------------------------------------------------------------------
 
@@ -126,7 +95,7 @@ class FactCounts:
         return signed is not None and signed.value == self._encode_count()
 
     def _encode_count(self) -> bytes:
-        return self._count(self._own_id).to_bytes(COUNT_SIZE)
+        return count_facts(self._facts, self._own_id).to_bytes(COUNT_SIZE)
 
     def publish_count(self) -> None:
         """Publish the number of this node's facts."""
@@ -152,7 +121,7 @@ class FactCounts:
 
     def _publish(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
         with suppress(InvalidRequest):  # the quota of facts is used up, so peers must sync with this node itself
-            self._driver.publish(key, value, metadata)
+            self._driver.publish(key, value, metadata, Priority.IMMEDIATE)
 
 
 def counts_facts(member: Member) -> bool:

@@ -24,6 +24,7 @@ from shoal.protocol.swim.detector.watch import Watches
 from shoal.protocol.swim.duplicate_identity import DuplicateCheck
 from shoal.protocol.swim.fact_inbox import FactInbox
 from shoal.protocol.swim.facts.coordinate_tracker import CoordinateTracker
+from shoal.protocol.swim.facts.pacer import FactPacer
 from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.gossip.gossiper import Gossiper, Room, default_capacity
@@ -78,8 +79,9 @@ class Components:
         self.datagram_check = check = DatagramCheck(context, gossip, pinger)
         self.tunnels = Tunnels(context, gossip, check)
         self.fact_tree = tree = FactTree(context, gossip, self.tunnels)
-        self.fact_fallback = Fallback(context, gossip, tree)
-        self.facts = facts = FactPublisher(context, tree, local, sign)
+        self.fact_fallback = fallback = Fallback(context, self.tunnels, tree, self._is_loading)
+        self.facts = facts = FactPublisher(context, tree, fallback, local, sign)
+        self.fact_pacer = FactPacer(context, facts)
         self.keys = keys = KeySharing(context, gossip)
         self.key_repair = KeyRepair(context, keys)
         self.coordinates = CoordinateTracker(context, gossip, facts)
@@ -118,6 +120,9 @@ class Components:
     def unicast(self) -> Unicast:
         """Direct messages and queries. The component is created on first use."""
         return Unicast(self.context, self.gossip, self.tunnels, self.local, self._admit_message)
+
+    def _is_loading(self, now: float) -> bool:
+        return self.syncs.limiter.load.is_running(now)
 
     def _admit_message(self, sender: MemberId, size: int) -> DeliveryError | None:
         return self.admit_message(sender, size)

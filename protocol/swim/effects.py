@@ -178,8 +178,8 @@ class FactDropped:
 
 
 @dataclass(frozen=True, slots=True)
-class FactsTruncated:
-    """The catalog is full, so this node lacks a value that a live member publishes."""
+class FactsMissing:
+    """This node lacks a value that a live member publishes, because a gap has stayed open or the catalog is full."""
 
     owner: MemberId
 
@@ -346,7 +346,7 @@ Effect = (
     | RevocationDropped
     | FactMerged
     | FactDropped
-    | FactsTruncated
+    | FactsMissing
     | Expelled
     | SteppedDown
     | Cloned

@@ -18,6 +18,7 @@ from shoal.protocol.swim import dispatch, lifecycle
 from shoal.protocol.swim.components import Components
 from shoal.protocol.swim.context import Sign
 from shoal.protocol.swim.effects import ChangeKind, Contact, Effect, StreamClose
+from shoal.protocol.swim.facts.pacer import Priority
 from shoal.protocol.swim.gossip.gossiper import Room
 from shoal.protocol.swim.member_events import MemberEvent, Reactions
 from shoal.protocol.swim.members.address_proof import Credit
@@ -85,6 +86,7 @@ class Engine(Components):
                 self.anti_entropy.handle_alive,
                 self.tunnels.handle_alive,
                 self.fact_tree.handle_alive,
+                self.fact_fallback.track,
                 self.seat_conflict.handle_alive,
             ),
             MemberEvent.SUSPECTED: (
@@ -136,6 +138,8 @@ class Engine(Components):
             Timer.FACT_OUTBOX: self.fact_tree.send_outbox,
             Timer.FACT_BATCH: self.fact_tree.send_collected,
             Timer.FACT_LINK: self.fact_tree.handle_link_timer,
+            Timer.FACT_GAP: self.fact_fallback.handle_timer,
+            Timer.FACT_PACE: self.fact_pacer.handle_timer,
             Timer.SYNC: self.anti_entropy.handle_sync_timer,
             Timer.SYNC_PENDING: self.syncs.begin_pending,
             Timer.RETRY: self.reconnector.handle_timer,
@@ -276,15 +280,21 @@ class Engine(Components):
         return self.context.drain()
 
     def put_fact(
-        self, now: float, unix_ms: int, key: bytes, value: bytes | None, metadata: bytes = b""
+        self,
+        now: float,
+        unix_ms: int,
+        key: bytes,
+        value: bytes | None,
+        metadata: bytes = b"",
+        priority: Priority = Priority.CHANGE,
     ) -> list[Effect]:
-        """Publish a fact, or delete it if `value` is None.
+        """Publish a fact, or delete it if `value` is None. It waits while this node is at its rate limit.
 
         Raises:
             InvalidRequest: the fact exceeds a limit. Nothing is changed.
         """
         self.check_stall(now)
-        self.facts.put(now, unix_ms, key, value, metadata)
+        self.fact_pacer.put(now, unix_ms, key, value, metadata, priority)
         return self.context.drain()
 
     def change_terms(self, terms: Terms) -> None:
@@ -489,7 +499,7 @@ class Engine(Components):
                 self.check_stall(now)
                 self.join_check.hold_back(now, introduction, packet.messages)
                 return self.context.drain()
-            packet = Packet(packet.messages, (Claim(introduction), *packet.claims))
+            packet = replace(packet, claims=(Claim(introduction), *packet.claims))
         effects = self.handle_packet(now, sender, packet)
         if newest_key_id and (self.keys.may_differ or newest_key_id != self.keys.newest_key_id):
             self.key_repair.handle_packet(now, sender, packet.messages, newest_key_id)

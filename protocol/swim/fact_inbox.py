@@ -1,7 +1,9 @@
-"""The receiving end of the tree: merges a batch, passes it on, and has it acknowledged."""
+"""The receiving end of the tree: merges a batch, passes it on, and has it acknowledged.
+
+A batch from which any fact was dropped is not acknowledged, so its sender treats it as lost.
+"""
 
 from collections import OrderedDict
-from collections.abc import Iterator
 
 from shoal.protocol.bounded import put_bounded
 from shoal.protocol.budget import Budget
@@ -14,7 +16,7 @@ from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.claim import OpenStatement
 from shoal.protocol.wire.fact import Fact
-from shoal.protocol.wire.message import Packet
+from shoal.protocol.wire.message import IncompleteBatch, Packet
 from shoal.protocol.wire.relay import FactAck, FactBatch, FactPiece
 
 INCOMPLETE_MAX = 1_024
@@ -50,36 +52,50 @@ class FactInbox:
             return
         arc = Arc(batch.first, batch.last)
         facts = [claim.statement for claim in packet.claims if type(claim.statement) is Fact]
+        is_whole = type(packet) is not IncompleteBatch
+        assembled = []
         for message in packet.messages[1:]:
             if type(message) is FactAck:
                 self._tree.handle_ack(now, sender, message)
-            elif type(message) is FactPiece and (fact := self._assemble(sender, arc, message)) is not None:
-                facts.append(fact)
-        is_ack_due = self._tree.receipts.record(sender, batch)
+            elif type(message) is FactPiece and (raw := self._assemble(sender, arc, message)) is not None:
+                assembled.append((sender, arc, message.id))
+                is_whole &= self._open(raw, facts)
         if facts:
             context.facts_moved_at = now
-            self._pass_on(now, arc, list(self._merge(now, sender, facts)))
-        if is_ack_due:
+            is_whole &= self._accept(now, sender, arc, facts)
+        if not is_whole:  # the pieces stay, because only this batch will be sent again
+            return
+        for key in assembled:
+            self._incomplete.pop(key, None)
+        if self._tree.receipts.record(sender, batch):
             self._tree.acknowledge(now, sender)
 
-    def _merge(self, now: float, sender: MemberId, facts: list[Fact]) -> Iterator[Fact]:
-        """Merge facts, and yield the stored copies of those that may be passed on."""
-        store = self._context.membership.facts
-        self._facts.begin_message()
-        for fact in facts:
-            held = store.get(fact.owner, fact.key)
-            if held is not None and held.raw == fact.raw:
-                if self._repeats.take(now, sender):
-                    yield held
-            elif store.beats(fact) is None and self._facts.allows_relayed(now, fact):
-                self._facts.merge(now, fact, sender, spreads=False)
-                yield fact
-
-    def _pass_on(self, now: float, arc: Arc, facts: list[Fact]) -> None:
+    def _accept(self, now: float, sender: MemberId, arc: Arc, facts: list[Fact]) -> bool:
+        """Merge facts and pass them on. Return False if any was dropped, other than for being outdated."""
+        membership = self._context.membership
         ring = self._tree.ring
         is_leaf = len(ring.indexes(arc)) == 1 and ring.includes_self(arc)
-        if is_leaf:
-            return
+        is_whole = True
+        accepted = []
+        self._facts.begin_message()
+        for fact in facts:
+            held = membership.facts.get(fact.owner, fact.key)
+            if held is not None and held.raw == fact.raw:
+                if is_leaf or self._repeats.take(now, sender):
+                    accepted.append(held)
+                else:
+                    is_whole = False
+            elif membership.facts.beats(fact) is None:
+                if membership.get(fact.owner) is not None and self._facts.allows_relayed(now, fact):
+                    self._facts.merge(now, fact, sender, spreads=False)
+                    accepted.append(fact)
+                else:
+                    is_whole = False
+        if not is_leaf:
+            self._pass_on(now, arc, accepted)
+        return is_whole
+
+    def _pass_on(self, now: float, arc: Arc, facts: list[Fact]) -> None:
         unserved = []
         for fact in facts:
             key = (arc, fact.owner, fact.version, fact.key)
@@ -89,17 +105,21 @@ class FactInbox:
         if unserved:
             self._tree.serve(now, arc, unserved)
 
-    def _assemble(self, sender: MemberId, arc: Arc, piece: FactPiece) -> Fact | None:
-        """Store a piece, and return its fact if that is now complete and valid."""
+    def _assemble(self, sender: MemberId, arc: Arc, piece: FactPiece) -> bytes | None:
+        """Store a piece, and return the bytes of its fact if they are now complete."""
         key = (sender, arc, piece.id)
         pieces = self._incomplete.pop(key, {})
         pieces[piece.index] = piece.data
-        if len(pieces) < piece.count:
-            put_bounded(self._incomplete, key, pieces, INCOMPLETE_MAX)
-            return None
+        put_bounded(self._incomplete, key, pieces, INCOMPLETE_MAX)
+        return None if len(pieces) < piece.count else b"".join(pieces[index] for index in sorted(pieces))
+
+    def _open(self, raw: bytes, facts: list[Fact]) -> bool:
+        """Verify a reassembled fact, and append it to `facts` if it is valid. Return False if its owner is unknown."""
         try:
-            statement = self.open_statement(b"".join(pieces[index] for index in sorted(pieces)))
+            statement = self.open_statement(raw)
         except (MalformedMessage, BadSignature):
             self._context.counters.claims_refused += 1
-            return None
-        return statement if type(statement) is Fact else None
+            return True
+        if type(statement) is Fact:
+            facts.append(statement)
+        return statement is not None

@@ -77,6 +77,10 @@ class Timer(IntEnum):
     """Merge the deferred accusations of a member."""
     TUNNEL = auto()
     """Close a tunnel if it is idle. Keyed by its stream."""
+    FACT_GAP = auto()
+    """Ask an owner for its facts that are known to be missing."""
+    FACT_PACE = auto()
+    """Publish the facts that the rate limit held back."""
 
 
 TimerKey = tuple[Timer, MemberId | int | None]

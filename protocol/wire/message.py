@@ -168,6 +168,11 @@ class Packet:
     claims: tuple[Claim, ...] = ()
 
 
+@light_value
+class IncompleteBatch(Packet):
+    """A received batch of facts from which claims were left out, because this node could not verify them."""
+
+
 # --- on streams, after the handshake ------------------------------------------------------------
 
 

@@ -36,6 +36,7 @@ from shoal.protocol.wire.message import (
     Ack,
     Claim,
     Forgotten,
+    IncompleteBatch,
     KeysShown,
     Message,
     Nack,
@@ -162,7 +163,15 @@ def decode_packet(payload: bytes, open_statement: OpenStatement, open_segment: O
             claim = read_claim(item, open_statement)
             if claim is not None:
                 claims.append(claim)
+    if len(messages) + len(claims) < len(items):
+        return without_skipped_claims(tuple(messages), tuple(claims))
     return Packet(tuple(messages), tuple(claims))
+
+
+def without_skipped_claims(messages: tuple[Message, ...], claims: tuple[Claim, ...]) -> Packet:
+    """Return what remains of a packet of which some claims could not be verified."""
+    is_batch = bool(messages) and type(messages[0]) is FactBatch
+    return IncompleteBatch(messages, claims) if is_batch else Packet(messages, claims)
 
 
 def _read_message(item: tuple[Any, ...]) -> Message:

@@ -6,7 +6,7 @@ from shoal.protocol.swim.effects import KeyChangeReceived, Send
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import MemberId, compose_ulid
 from shoal.protocol.wire.message import Claim, Packet
-from shoal.protocol.wire.packet import encode_packet
+from shoal.protocol.wire.packet import encode_packet, without_skipped_claims
 from shoal.protocol.wire.statement import Record, Revocation, Statement, decode_statement
 from shoal.simulations.world.later_version import add_message, is_later
 from shoal.simulations.world.node import Node
@@ -139,7 +139,7 @@ class ObjectTransport:
         if packet.claims:
             readable_claims = readable(target, packet.claims)
             if len(readable_claims) < len(packet.claims):
-                packet = Packet(packet.messages, readable_claims)
+                packet = without_skipped_claims(packet.messages, readable_claims)
         claims = packet.claims if introduction is None else (Claim(introduction), *packet.claims)
         for claim in claims:
             if not world.signatures.is_genuine(claim.statement):

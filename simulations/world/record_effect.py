@@ -12,7 +12,7 @@ from shoal.protocol.swim.effects import (
     Expelled,
     FactDropped,
     FactMerged,
-    FactsTruncated,
+    FactsMissing,
     ForgetContact,
     JoinEnded,
     KeyChangeReceived,
@@ -84,7 +84,7 @@ def record_effect(node: Node, effect: Effect) -> None:  # noqa: PLR0912  # one b
         case (
             FactMerged()
             | FactDropped()
-            | FactsTruncated()
+            | FactsMissing()
             | OthersDropped()
             | Synced()
             | Traced()

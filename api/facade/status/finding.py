@@ -38,6 +38,8 @@ class Kind(StrEnum):
     OPERATOR_KEYS_DIFFER = "operator-keys-differ"
     ROTATION_UNFINISHED = "rotation-unfinished"
     CATALOG_FULL = "catalog-full"
+    CHANGES_MISSING = "changes-missing"
+    CHANGES_DELAYED = "changes-delayed"
     TIMERS_LATE = "timers-late"
     DISK_FAILING = "disk-failing"
     WEBHOOK_BACKLOG = "webhook-backlog"
@@ -77,6 +79,11 @@ ADVICE: Final[dict[str, str]] = {
     Kind.OPERATOR_KEYS_DIFFER: "Set the same `--revocation-operator-key` on all members before you change any keys.",
     Kind.ROTATION_UNFINISHED: "See `shoal keys list`, and finish with `shoal keys use` and `shoal keys retire`.",
     Kind.CATALOG_FULL: "Deregister services or checks that you do not need, or split the cluster.",
+    Kind.CHANGES_MISSING: (
+        "Check the network between them for loss and a small MTU, and allow TCP on the gossip port. "
+        "If the owner runs an older release, reduce its checks with changing output, or upgrade it."
+    ),
+    Kind.CHANGES_DELAYED: "See `shoal history {member}` for checks that flap, or services that keep being registered.",
     Kind.TIMERS_LATE: "Raise the node's CPU quota, or move other work off its host.",
     Kind.DISK_FAILING: "Free up space or repair the disk. The node then recovers by itself.",
     Kind.WEBHOOK_BACKLOG: "Check the receiver. `shoal logs` on that member shows the error.",

@@ -40,6 +40,8 @@ class Report(msgspec.Struct, frozen=True):
     problems: Annotated[tuple[Problem, ...], msgspec.Meta(max_length=PROBLEMS_MAX)] = ()
     reach: Annotated[dict[Text, Text], msgspec.Meta(max_length=PATHS_MAX)] = {}
     """The `Reach` of each peer that the member has just tested, by ID."""
+    output_delay_s: Seconds = 0.0
+    """How long the oldest change of a check's output has waited to be published."""
 
     def has(self, kind: str) -> bool:
         """Return whether the member has a problem of this kind."""

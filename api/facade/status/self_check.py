@@ -9,7 +9,7 @@ from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.license import Licensing
 from shoal.api.facade.members import Members
 from shoal.api.facade.metrics import HandlerStats
-from shoal.api.facade.status.finding import Kind, list_names
+from shoal.api.facade.status.finding import Kind, describe_duration, list_names
 from shoal.api.facade.status.report import PATHS_MAX, PROBLEMS_MAX, TEXT_LENGTH_MAX, Problem, Report
 from shoal.api.facade.tokens import Tokens
 from shoal.node.cluster.license import WARN_BEFORE_S as LICENSE_NOTICE_S
@@ -23,6 +23,7 @@ from shoal.protocol.license.utc_time import DAY_S, format_utc
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.suspicion import host_timeout_s, restart_grace_s
+from shoal.protocol.swim.relay.fallback import OVERDUE_INTERVALS
 from shoal.protocol.ulid import format_ulid
 
 if TYPE_CHECKING:
@@ -43,7 +44,7 @@ OWN_KINDS: Final = (
     Kind.ISOLATED, Kind.NOT_JOINED, Kind.ADDRESS_UNREACHABLE, Kind.ROTATION_UNFINISHED, Kind.TIMERS_LATE,
     Kind.DISK_FAILING, Kind.WEBHOOK_BACKLOG, Kind.RELOAD_REJECTED, Kind.CERTIFICATE_EXPIRING, Kind.TOKEN_EXPIRING,
     Kind.LICENSE_EXPIRING, Kind.ADDRESS_CONFLICT, Kind.CERTIFICATE_NOT_RENEWED, Kind.CATALOG_FULL,
-    Kind.CERTIFICATE_LACKS_ADDRESS, Kind.NO_SIGNER, Kind.CA_NOT_VALID,
+    Kind.CERTIFICATE_LACKS_ADDRESS, Kind.NO_SIGNER, Kind.CA_NOT_VALID, Kind.CHANGES_MISSING, Kind.CHANGES_DELAYED,
 )  # fmt: skip
 
 
@@ -71,6 +72,7 @@ def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
     key = operator_key(node.config)
     problems = chain(
         _membership(node, facade),
+        _changes(node),
         _operation(node, facade),
         _authority(node, facade, now),
         _renewal(facade, now),
@@ -86,6 +88,7 @@ def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
         paths={format_ulid(id): path.value for id, path in islice(node.engine.faulty_paths.items(), PATHS_MAX)},
         problems=tuple(islice(problems, PROBLEMS_MAX)),
         reach={format_ulid(id): reach.value for id, reach in paths.results.items()},
+        output_delay_s=node.engine.fact_pacer.output_delay_s(node.driver.now),
     )
 
 
@@ -108,8 +111,30 @@ def _membership(node: Node, facade: Subjects) -> Iterator[Problem]:
     elif node.address_watch.seems_unreachable and PathCondition.TCP_ONLY in node.engine.faulty_paths.values():
         yield _problem(Kind.ADDRESS_UNREACHABLE, f"unreachable at its advertised address, {node.address}")
     elif node.is_partial and not node.membership.facts.is_full:
+        yield from _incomplete_view(node, facade)
+
+
+def _incomplete_view(node: Node, facade: Subjects) -> Iterator[Problem]:
+    missing = node.completeness.missing()
+    gaps = node.engine.fact_fallback.overdue(node.driver.now)
+    is_explained_by_gaps = bool(missing) and all(id in gaps for id in missing)
+    if not is_explained_by_gaps:
         what = list_names(facade.catalog.missing().values()) or "a sync with the cluster"
         yield _problem(Kind.NOT_SYNCED, f"the view is incomplete, waiting for {what}")
+
+
+def _changes(node: Node) -> Iterator[Problem]:
+    """Report the catalog changes that have not reached this node, and those that it has not been able to publish."""
+    engine = node.engine
+    now = node.driver.now
+    if gaps := engine.fact_fallback.overdue(now):
+        owners = list_names(map(node.completeness.name_of, gaps))
+        delay = describe_duration(max(gaps.values()))
+        yield _problem(Kind.CHANGES_MISSING, f"catalog changes of {owners} have been missing for {delay}")
+    delay_s = engine.fact_pacer.change_delay_s(now)
+    if delay_s >= OVERDUE_INTERVALS * engine.context.settings.probe_interval_s:
+        text = f"its catalog changes faster than members accept, and is published {describe_duration(delay_s)} late"
+        yield _problem(Kind.CHANGES_DELAYED, text)
 
 
 def _operation(node: Node, facade: Subjects) -> Iterator[Problem]:

@@ -18,7 +18,7 @@ from shoal.api.facade.status.differences import (
     compare_settings,
     compare_versions,
 )
-from shoal.api.facade.status.finding import Finding, Kind, condense, list_names
+from shoal.api.facade.status.finding import Finding, Kind, condense, describe_duration, list_names
 from shoal.api.facade.status.outages import Outages
 from shoal.api.facade.status.reachability import PATH_FAULTS, diagnose_members
 from shoal.api.facade.status.report import Problem, Report
@@ -37,6 +37,8 @@ SYNC_OBSTACLES = (Kind.ISOLATED, Kind.TCP_BLOCKED)
 PEERS_MIN = 2
 """Silent peers that suggest a fault at this node."""
 SERVICES_HIDDEN = "Services were not checked, because the token lacks the service:read scope."
+OUTPUT_NOTICE_S = 60.0
+"""Check output that is published this late gets a note. It is no problem, since statuses do not wait for it."""
 NO_OFFSET = (0.0, 0.0)
 """The offset of this node's clock from itself."""
 
@@ -180,6 +182,11 @@ class ClusterStatus:
             yield f"In maintenance: {list_names(services.in_maintenance)}."
         if restarting := [member.name for member in live if member.restarting_until is not None]:
             yield f"Restarting: {list_names(restarting)}."
+        if chatty := {
+            name: one.output_delay_s for name, one in reports.items() if one.output_delay_s >= OUTPUT_NOTICE_S
+        }:
+            delay = describe_duration(max(chatty.values()))
+            yield f"Check output on {list_names(chatty)} changes so often that it is published up to {delay} late."
         if (renewal := self._facade.renewal) is not None:
             yield from domain_notes(renewal.unsignable(self._node.config.dns_domains))
         # Each member announces its own stop grace period, so a difference does no harm.

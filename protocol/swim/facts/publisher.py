@@ -2,11 +2,12 @@
 
 from dataclasses import replace
 from itertools import chain
+from typing import NamedTuple
 
 from shoal.protocol.budget import Budget
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.context import Context, Sign
-from shoal.protocol.swim.effects import ChangeKind, FactDropped, FactMerged, FactsTruncated
+from shoal.protocol.swim.effects import ChangeKind, FactDropped, FactMerged, FactsMissing
 from shoal.protocol.swim.members.fact_digest import digest_term, index_by_id
 from shoal.protocol.swim.members.fact_store import (
     FACTS_MAX,
@@ -17,6 +18,7 @@ from shoal.protocol.swim.members.fact_store import (
 )
 from shoal.protocol.swim.members.tags import TAGS_KEY
 from shoal.protocol.swim.own_record import OwnRecord
+from shoal.protocol.swim.relay.fallback import Fallback
 from shoal.protocol.swim.relay.tree import FactTree
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
@@ -55,17 +57,27 @@ is dropped."""
 SYNCED_BURST = 2 * FACTS_MAX
 SYNCED_PERIOD = FACTS_PERIOD / 4
 """The same for syncs and the relay tree. The burst is twice an owner's quota."""
+OWN_SHARE = 15 / 16
+"""This node's allowance, as a share of that burst and rate. The rest is a margin for the facts that cannot wait."""
 WATERMARKS_BURST = 8
 WATERMARKS_PERIOD = WATERMARK_INTERVALS / 4
 """The same for watermarks from any source. Each one requires a scan of its owner's facts."""
 
 
+class Growth(NamedTuple):
+    """A change in the number of this node's live facts, and in their size in bytes."""
+
+    facts: int = 0
+    size: int = 0
+
+
 class FactPublisher:
     """Writes this node's facts and merges incoming ones. `now` is engine time, and `unix_ms` is wall-clock time."""
 
-    def __init__(self, context: Context, tree: FactTree, local: OwnRecord, sign: Sign) -> None:
+    def __init__(self, context: Context, tree: FactTree, fallback: Fallback, local: OwnRecord, sign: Sign) -> None:
         self._context = context
         self._tree = tree
+        self._fallback = fallback
         self._local = local
         self._sign = sign
         self.merged_count = 0
@@ -80,6 +92,8 @@ class FactPublisher:
         self._stale_keys: list[bytes] = []
         """The keys that must be republished before the watermark, in reverse order."""
         interval_s = context.settings.probe_interval_s
+        self.allowance = Budget(interval_s * SYNCED_PERIOD / OWN_SHARE, int(SYNCED_BURST * OWN_SHARE))
+        """Every fact that this node publishes is charged to it. `FactPacer` keeps it from being overdrawn."""
         self._gossiped = Budget(interval_s * FACTS_PERIOD, FACTS_BURST)
         self._synced = Budget(interval_s * SYNCED_PERIOD, SYNCED_BURST)
         self._watermarks = Budget(interval_s * WATERMARKS_PERIOD, WATERMARKS_BURST)
@@ -92,27 +106,55 @@ class FactPublisher:
     # --- this node's own ------------------------------------------------------------------------
 
     def put(self, now: float, unix_ms: int, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
-        """Publish a value, or delete the key if `value` is None. An unchanged value is not published again.
+        """Publish a value at once, or delete the key if `value` is None. An unchanged value is not published again.
 
         Raises:
             InvalidRequest: the key or value is empty or exceeds a limit. Nothing is changed.
         """
+        if value is not None:
+            self.require_quota(self.measure(unix_ms, key, value, metadata))
+        self.write(now, unix_ms, key, value, metadata)
+
+    def measure(self, unix_ms: int, key: bytes, value: bytes | None, metadata: bytes) -> Growth:
+        """Return how much more of the quota a new value would use than the stored one.
+
+        Raises:
+            InvalidRequest: the key or value is empty or too large.
+        """
+        own_id = self._context.own_id
+        held = self._context.membership.facts.get(own_id, key)
+        held_size = size_without_digest(held) if held is not None and held.value else 0
         if value is None:
-            self.remove(now, unix_ms, key)
-            return
+            return Growth(-bool(held_size), -held_size)
         if not 1 <= len(key) <= FACT_KEY_SIZE_MAX or not value:
             raise InvalidRequest(f"a fact must have a value and a key of 1 to {FACT_KEY_SIZE_MAX} bytes")
-        held = self._context.membership.facts.get(self._context.own_id, key)
         if held is not None and (held.value, held.metadata) == (value, metadata):
-            return
-        is_live = held is not None and bool(held.value)
-        fact = self._compose(unix_ms, key, value, metadata)
-        grown = size_without_digest(fact) - (size_without_digest(held) if held is not None and is_live else 0)
-        if (not is_live and self._live_count >= OWN_FACTS_MAX) or self._size + grown > OWN_FACTS_SIZE_MAX:
+            return Growth()
+        version = self._next_version(unix_ms)
+        body = encode_fact(own_id, key, version, value, metadata)
+        if (size := _size_at_any_version(body, version)) > FACT_SIZE_MAX:
+            raise InvalidRequest(f"fact is too large: {size} bytes (the limit is {FACT_SIZE_MAX})")
+        return Growth(not held_size, SIGNATURE_SIZE + len(body) - held_size)
+
+    def require_quota(self, growth: Growth) -> None:
+        """Raise InvalidRequest if this node's live facts cannot grow by that much."""
+        has_too_many = growth.facts > 0 and self._live_count + growth.facts > OWN_FACTS_MAX
+        is_too_large = growth.size > 0 and self._size + growth.size > OWN_FACTS_SIZE_MAX
+        if has_too_many or is_too_large:
             raise InvalidRequest(
                 f"this node already publishes {self._live_count} facts totaling {self._size} bytes (the limits are "
                 f"{OWN_FACTS_MAX} facts and {OWN_FACTS_SIZE_MAX} bytes)"
             )
+
+    def write(self, now: float, unix_ms: int, key: bytes, value: bytes | None, metadata: bytes) -> None:
+        """Like `put`, for a value that has been measured and fits the quota."""
+        if value is None:
+            self.remove(now, unix_ms, key)
+            return
+        held = self._context.membership.facts.get(self._context.own_id, key)
+        if held is not None and (held.value, held.metadata) == (value, metadata):
+            return
+        fact = self._compose(unix_ms, key, value, metadata)
         if self._is_crowded(fact):
             self._compact(now, unix_ms)
             self._republish(now, unix_ms, len(self._stale_keys))
@@ -151,7 +193,11 @@ class FactPublisher:
         self._below = self._version
         own = self._context.membership.facts.of(self._context.own_id)
         self._stale_keys = [fact.key for fact in reversed(tuple(own.values())) if fact.value]
-        self._republish(now, unix_ms, REPUBLISHED_AT_ONCE)
+        self._republish(now, unix_ms, self._republishable(now))
+
+    def _republishable(self, now: float) -> int:
+        """Return the size of the next batch. Later changes would have to queue behind it."""
+        return 0 if self._tree.is_backed_up else min(REPUBLISHED_AT_ONCE, self.allowance.available(now))
 
     def _republish(self, now: float, unix_ms: int, count: int) -> None:
         """Republish up to `count` facts, and set the timer for the next batch or the watermark."""
@@ -166,23 +212,24 @@ class FactPublisher:
     def handle_timer(self, now: float) -> None:
         """Republish the next batch of facts or, when none are left, publish the watermark."""
         if self._stale_keys:
-            self._republish(now, 0, REPUBLISHED_AT_ONCE)
+            self._republish(now, 0, self._republishable(now))
             return
         self._context.timers.disarm(Timer.WATERMARK)
         self._publish(now, self._sign_fact(WATERMARK_KEY, self._below, b""))
 
     def _compose(self, unix_ms: int, key: bytes, value: bytes, metadata: bytes = b"") -> Fact:
-        return self._sign_fact(key, min(max(unix_ms, self._version + 1), FACT_VERSION_MAX), value, metadata)
+        return self._sign_fact(key, self._next_version(unix_ms), value, metadata)
+
+    def _next_version(self, unix_ms: int) -> int:
+        return min(max(unix_ms, self._version + 1), FACT_VERSION_MAX)
 
     def _sign_fact(self, key: bytes, version: int, value: bytes, metadata: bytes = b"") -> Fact:
         body = encode_fact(self._context.own_id, key, version, value, metadata, self._digest_after(key, version, value))
-        overhead = SIGNATURE_SIZE + VERSION_SIZE_MAX - len(pack(version))  # leave space for a higher version
-        if overhead + len(body) > FACT_SIZE_MAX or key == WATERMARK_KEY:
+        if _size_at_any_version(body, version) > FACT_SIZE_MAX or key == WATERMARK_KEY:
             body = encode_fact(self._context.own_id, key, version, value, metadata)
-        size = overhead + len(body)
-        fact = decode_statement(self._sign(body) + body) if size <= FACT_SIZE_MAX else None
+        fact = decode_statement(self._sign(body) + body)
         if not isinstance(fact, Fact):
-            raise InvalidRequest(f"fact is too large: {size} bytes (the limit is {FACT_SIZE_MAX})")
+            raise InvalidRequest("not a fact")
         return fact
 
     def _digest_after(self, key: bytes, version: int, value: bytes) -> int:
@@ -201,6 +248,7 @@ class FactPublisher:
             if said is not None and said.value:
                 self._live_count += sign
                 self._size += sign * size_without_digest(said)
+        self.allowance.spend(now)
         self._context.emit(FactMerged(fact.owner, fact))
         self._tree.submit(now, fact)
 
@@ -212,7 +260,7 @@ class FactPublisher:
         )
         if facts.is_full:
             for owner in facts.pop_truncated():
-                self._context.emit(FactsTruncated(owner))
+                self._context.emit(FactsMissing(owner))
         for dropped in facts.pop_dropped():
             self._context.emit(FactDropped(dropped))
             if dropped.key == TAGS_KEY:
@@ -261,9 +309,13 @@ class FactPublisher:
             return True
         if self._context.membership.get(fact.owner) is None:  # it will be ignored
             return True
-        if fact.key != WATERMARK_KEY:
-            return budget.take(now, fact.owner)
-        return self._watermarks.take(now, fact.owner) and self._allows_watermark(fact)  # the scan is the expensive part
+        if fact.key == WATERMARK_KEY:  # the scan is the expensive part
+            return self._watermarks.take(now, fact.owner) and self._allows_watermark(fact)
+        if budget.take(now, fact.owner):
+            return True
+        facts.record_rejected(fact)
+        self._fallback.track(now, fact.owner)
+        return False
 
     def begin_message(self) -> None:
         """Reset the per-message limits on watermarks."""
@@ -297,6 +349,7 @@ class FactPublisher:
         outcome = self._merge(now, fact, sender)
         if outcome is FactOutcome.NEWS:
             self.merged_count += 1
+            self._fallback.track(now, fact.owner)
             context.emit(FactMerged(fact.owner, fact))
             if spreads:
                 self._tree.submit(now, fact)
@@ -338,3 +391,8 @@ class FactPublisher:
         facts = self._context.membership.facts
         if facts.of(owner) or facts.overflow.of(owner):
             self._context.emit(FactMerged(owner, None))
+
+
+def _size_at_any_version(body: bytes, version: int) -> int:
+    """Return the size of a signed fact, with space for the higher version that a compaction gives it."""
+    return SIGNATURE_SIZE + len(body) + VERSION_SIZE_MAX - len(pack(version))

@@ -49,6 +49,20 @@ class FactDigest:
     """The copy has every change up to this version."""
     changed_version: int = 0
     """The version of the newest change that the digest covers."""
+    merged_version: int = 0
+    """The version of the fact that was merged last, which need not be the newest."""
+    rejected_version: int = 0
+    """The highest version among the facts that this node has seen, but had to drop."""
+
+    @property
+    def is_mismatched(self) -> bool:
+        """Whether the copy differs from the one that the newest fact describes."""
+        return self.signed is not None and self.signed != self.stored
+
+    @property
+    def has_gap(self) -> bool:
+        """Whether a change is known to be missing, before the newest fact or after it."""
+        return self.is_mismatched or self.rejected_version > self.newest_version
 
     def replacing(self, id: FactId, old: Fact | None, term: int) -> int:
         """Return what the digest would be if a new term replaced a fact."""
@@ -58,6 +72,7 @@ class FactDigest:
     def add(self, id: FactId, old: Fact | None, new: Fact) -> None:
         """Record that a fact has replaced another. Call `verify` afterward."""
         self.stored = self.replacing(id, old, digest_term(id, new.key, new.version, new.value))
+        self.merged_version = new.version
         if new.version > self.newest_version:
             self.newest_version = new.version
             self.signed = new.digest

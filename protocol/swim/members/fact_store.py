@@ -20,7 +20,7 @@ from heapq import heappop, heappush
 from math import inf
 
 from shoal.protocol.status import Status
-from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY, FactDigest, index_by_id
+from shoal.protocol.swim.members.fact_digest import FactDigest, index_by_id
 from shoal.protocol.swim.members.fact_overflow import KnownS, OverflowStore
 from shoal.protocol.swim.members.fact_shares import Shares, StatusOf
 from shoal.protocol.swim.members.view_hash import BUCKET_COUNT, DIGEST_SIZE, NO_FINGERPRINT, ViewHash
@@ -125,7 +125,7 @@ class Facts:
         self._full_weight = inf
         """The weight of all values when one of a live member was last lost, until space is freed."""
         self._dropped: list[Fact] = []
-        self._mismatched: set[MemberId] = set()
+        self._with_gap: set[MemberId] = set()
         self._truncated: dict[MemberId, None] = {}
         self.overflow = OverflowStore()
 
@@ -152,37 +152,33 @@ class Facts:
         owned = self._owned.get(owner)
         return FactDigest() if owned is None else owned.digest
 
-    def is_current(self, record: Record) -> bool:
-        """Return whether the stored values of a member are at least as recent as one of its records."""
-        digest = self.digest(record.id)
-        if digest.signed is not None and not self.is_full:
-            return digest.verified_version > record.begun and digest.verified_version >= record.fact_version
-        return digest.newest_version >= record.fact_version and not self.is_republishing(record.id)
-
-    def is_republishing(self, owner: MemberId) -> bool:
-        """Return whether values of an earlier process remain. The next one republishes or deletes each of them."""
+    def restart_version(self, owner: MemberId) -> int:
+        """Return the version up to which an owner's facts are from a process that this node has seen replaced."""
         owned = self._owned.get(owner)
-        if owned is None:
-            return False
-        values = (fact for fact in owned.facts.values() if fact.value and fact.key != COORDINATE_KEY)
-        return any(fact.version <= owned.restart_version for fact in values)
+        return -1 if owned is None else owned.restart_version
 
     def handle_restart(self, record: Record) -> None:
         """Record that a member has a new process, whose versions start above its first incarnation."""
         if (owned := self._owned.get(record.id)) is not None:
             owned.restart_version = min(record.begun, owned.digest.newest_version)
 
+    def record_rejected(self, fact: Fact) -> None:
+        """Record that a new fact was dropped without being merged."""
+        if (owned := self._owned.get(fact.owner)) is not None:
+            owned.digest.rejected_version = max(owned.digest.rejected_version, fact.version)
+            self._verify(fact.owner)
+
     def has_gap(self) -> bool:
-        """Return whether a digest shows that this node lacks a change of a live member."""
-        return any(self._status_of(owner) is Status.ALIVE for owner in self._mismatched)
+        """Return whether the copy of any live member's facts has a gap."""
+        return any(self._status_of(owner) is Status.ALIVE for owner in self._with_gap)
 
     def _verify(self, owner: MemberId) -> None:
         digest = self._owned[owner].digest
         digest.verify()
-        if digest.signed in (None, digest.stored):
-            self._mismatched.discard(owner)
+        if digest.has_gap:
+            self._with_gap.add(owner)
         else:
-            self._mismatched.add(owner)
+            self._with_gap.discard(owner)
 
     @property
     def is_full(self) -> bool:
@@ -334,7 +330,7 @@ class Facts:
     def drop(self, owner: MemberId) -> None:
         """Forget an owner with all its facts."""
         self.overflow.drop(owner)
-        self._mismatched.discard(owner)
+        self._with_gap.discard(owner)
         owned = self._owned.pop(owner, None)
         if owned is not None:
             self._unlist(owner, index_by_id(owned.facts.values()))

@@ -2,11 +2,12 @@
 
 Read in this order:
 
-    ring      the order of the members, and how an arc of them is cut into smaller ones
-    tree      who passes facts to whom, and what happens when a member does not respond
-    link      acknowledged delivery to one member; parcels packs its datagrams, and congestion slows it down
-    receipts  what an ack reports; `swim.fact_inbox` is the rest of the receiving end
-    fallback  catching up by datagram when no sync gets through
+    ring        the order of the members, and how an arc of them is cut into smaller ones
+    tree        who passes facts to whom, and what happens when a member is silent or slow
+    link        acknowledged delivery to one member; parcels packs its datagrams, and round_trip sets its timeout
+    congestion  what is normal for a datacenter, which tells a sick member from overload
+    receipts    what an ack reports; `swim.fact_inbox` is the rest of the receiving end
+    fallback    asking an owner for the facts that are known to be missing
 
 `older_releases` serves the members that do not know the tree.
 """

@@ -1,34 +1,133 @@
-"""Catching up without TCP. When a sync fails, a node asks owners directly for the facts that it may have missed."""
+"""Asking owners directly for facts that the tree has not brought, which needs neither their relays nor TCP.
 
+A node asks when its copy of an owner's facts has a gap, as after the death of a relay that had not finished
+retransmitting, and when a sync fails. It repeats a request after as long as the gap has been open. A gap that stays
+open makes the node's view incomplete.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
 from operator import attrgetter
 
 from shoal.protocol.budget import Budget
 from shoal.protocol.swim.context import Context
-from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.effects import FactsMissing
+from shoal.protocol.swim.members.coverage import Coverage, coverage
 from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.messaging.tunnels import Tunnels
+from shoal.protocol.swim.peer_table import FirstSync
+from shoal.protocol.swim.relay.link import BATCH_SHARE
 from shoal.protocol.swim.relay.tree import FactTree
+from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import WATERMARK_KEY
 from shoal.protocol.wire.relay import FactRequest
 from shoal.protocol.wire.statement import RELAYS_FACTS
 
+OVERDUE_INTERVALS = 2
+"""Probe intervals after which a gap is reported. Until then, it is no more than a change in flight."""
+BACKOFF_MAX_INTERVALS = 8
+"""The longest time between two requests for one gap, in probe intervals."""
+ARRIVAL_MAX_INTERVALS = 15
+"""For how many probe intervals the facts of a new process may keep arriving before the rest count as missing."""
 OWNERS_MAX = 16
-"""Owners asked per probe interval."""
-RESPONSES_BURST = 16
-"""Requests that are served in a burst; after that, one per gossip interval. Each scans this node's facts."""
+"""Owners asked per probe interval after a failed sync, and per gossip interval because of gaps."""
+REQUESTS_BURST = 64
+"""Owners asked at once because of gaps. One lost batch can leave that many."""
+RESPONSES_BURST = 4_096
+RESPONSES_PERIOD = 1 / 1_024
+"""Rate limit for responses: the burst, and then the probe intervals per fact sent. It serves all the members behind a
+dead relay in a cluster of thousands."""
+SCANNED_PER_TOKEN = 64
+"""A request costs one more token for this many of this node's facts, since it scans them."""
 LEFTOVERS_MAX = 64
 """Facts of an earlier process that are returned to their owner per request."""
 
 
-class Fallback:
-    """Sends and serves `FactRequest`."""
+@dataclass(slots=True)
+class _Gap:
+    opened_at: float
+    changed_at: float
+    """When a fact of the owner last arrived."""
+    is_overdue: bool = False
 
-    def __init__(self, context: Context, gossip: Gossiper, tree: FactTree) -> None:
+
+class Fallback:
+    """Sends and serves `FactRequest`. `is_loading` returns whether a sync is delivering facts in bulk."""
+
+    def __init__(self, context: Context, tunnels: Tunnels, tree: FactTree, is_loading: Callable[[float], bool]) -> None:
+        settings = context.settings
         self._context = context
-        self._gossip = gossip
+        self._tunnels = tunnels
         self._tree = tree
-        self._rounds = Budget(context.settings.probe_interval_s, 1)
-        self._responses = Budget(context.settings.gossip_interval_s, RESPONSES_BURST)
+        self._is_loading = is_loading
+        self._gaps: dict[MemberId, _Gap] = {}
+        self._rounds = Budget(settings.probe_interval_s, 1)
+        self._requests = Budget(settings.gossip_interval_s / OWNERS_MAX, REQUESTS_BURST)
+        self._responses = Budget(settings.probe_interval_s * RESPONSES_PERIOD, RESPONSES_BURST)
+
+    def overdue(self, now: float) -> dict[MemberId, float]:
+        """Return the live owners whose gap has been reported, and for how many seconds it has been open."""
+        is_live = self._context.membership.is_live
+        return {id: now - gap.opened_at for id, gap in self._gaps.items() if gap.is_overdue and is_live(id)}
+
+    # --- gaps -----------------------------------------------------------------------------------
+
+    def track(self, now: float, owner: MemberId) -> None:
+        """Start or stop timing an owner's gap, after one of its facts has arrived or the owner has returned."""
+        context = self._context
+        gap = self._gaps.get(owner)
+        if not context.membership.facts.digest(owner).has_gap:
+            if gap is not None:
+                self._close(owner)
+        elif gap is not None:
+            gap.changed_at = now
+        else:
+            self._gaps[owner] = _Gap(now, now)
+            # Datagrams overtake each other, and the head of a datacenter may be collecting the missing one.
+            context.timers.arm(now + BATCH_SHARE * context.settings.gossip_interval_s, Timer.FACT_GAP, owner)
+
+    def _close(self, owner: MemberId) -> None:
+        del self._gaps[owner]
+        self._context.timers.disarm(Timer.FACT_GAP, owner)
+
+    def handle_timer(self, now: float, id: MemberId) -> None:
+        """Ask an owner to fill its gap, and report the gap if it is overdue."""
+        context = self._context
+        facts = context.membership.facts
+        owner = context.membership.get(id)
+        can_close = owner is not None and owner.is_live and not context.silent and not facts.is_full
+        if owner is None or not can_close or not facts.digest(id).has_gap:
+            self._close(id)
+            return
+        gap = self._gaps[id]
+        interval_s = context.settings.probe_interval_s
+        if self._is_arriving(now, owner, gap):
+            context.timers.arm(gap.changed_at + interval_s, Timer.FACT_GAP, id)
+            return
+        overdue_at = gap.opened_at + OVERDUE_INTERVALS * interval_s * context.slowdown
+        gap.is_overdue = gap.is_overdue or now >= overdue_at
+        if gap.is_overdue:
+            context.emit(FactsMissing(id))
+        if self._is_worth_asking(now, owner, gap) and self._requests.take(now):
+            self._request(now, owner)
+        backoff_s = max(context.settings.gossip_interval_s, now - gap.opened_at)
+        next_at = now + min(backoff_s, BACKOFF_MAX_INTERVALS * interval_s)
+        context.timers.arm(next_at if gap.is_overdue else min(next_at, overdue_at), Timer.FACT_GAP, id)
+
+    def _is_arriving(self, now: float, owner: Member, gap: _Gap) -> bool:
+        """Return whether all of an owner's facts are still on their way, as after its start."""
+        interval_s = self._context.settings.probe_interval_s
+        is_recent = now < gap.changed_at + interval_s and now - gap.opened_at < ARRIVAL_MAX_INTERVALS * interval_s
+        state = coverage(self._context.membership.facts, owner.record)
+        return is_recent and state in (Coverage.REPUBLISHING, Coverage.UNVERIFIED)
+
+    def _is_worth_asking(self, now: float, owner: Member, gap: _Gap) -> bool:
+        is_syncing = self._context.peers.first_sync is not FirstSync.DONE or self._is_loading(now)
+        is_probably_queued = not gap.is_overdue and self._tree.is_overloaded(now)
+        return bool(owner.record.capabilities & RELAYS_FACTS) and not is_syncing and not is_probably_queued
+
+    # --- requests -------------------------------------------------------------------------------
 
     def handle_sync_failed(self, now: float, peer: MemberId) -> None:
         """Ask that peer, and a sample of the members whose facts are known to be incomplete."""
@@ -36,23 +135,19 @@ class Fallback:
         membership = context.membership
         if context.silent or membership.facts.is_full or not membership.is_live(peer) or not self._rounds.take(now):
             return
-        capable = (one for one in membership if one.is_live and one.record.capabilities & RELAYS_FACTS)
-        owners = [one for one in capable if one.id == peer or self._is_incomplete(one)]
+        others = (one for one in membership if one.is_live and one.id != context.own_id)
+        capable = (one for one in others if one.record.capabilities & RELAYS_FACTS)
+        owners = [one for one in capable if one.id == peer or self._is_wanted(one)]
         for owner in context.rng.sample(owners, min(OWNERS_MAX, len(owners))):
             self._request(now, owner)
 
-    def _is_incomplete(self, member: Member) -> bool:
-        if member.id == self._context.own_id:
-            return False
-        facts = self._context.membership.facts
-        digest = facts.digest(member.id)
-        has_gap = digest.verified_version < digest.newest_version
-        return has_gap or self._context.peers.is_doubted(member.id) or not facts.is_current(member.record)
+    def _is_wanted(self, owner: Member) -> bool:
+        state = coverage(self._context.membership.facts, owner.record)
+        return state.is_stale or state is Coverage.GAP or self._context.peers.is_doubted(owner.id)
 
     def _request(self, now: float, owner: Member) -> None:
         facts = self._context.membership.facts
-        request = FactRequest(facts.digest(owner.id).verified_version)
-        self._gossip.send(now, owner.id, (request,), piggyback=False)
+        self._tunnels.send(now, owner.id, (FactRequest(facts.digest(owner.id).verified_version),))
         # A process can delete what the one before it published only once it hears of it.
         leftovers = [fact for fact in facts.of(owner.id).values() if fact.value and fact.version <= owner.record.begun]
         if leftovers:
@@ -62,9 +157,10 @@ class Fallback:
         """Send a member this node's newer facts in the order of their publication, and then the watermark."""
         context = self._context
         member = context.membership.get(sender)
-        if member is None or not context.is_capable(sender, RELAYS_FACTS) or not self._responses.take(now):
+        if member is None or not context.is_capable(sender, RELAYS_FACTS) or self._responses.available(now) <= 0:
             return
         own = dict(context.membership.facts.of(context.own_id))
         watermark = own.pop(WATERMARK_KEY, None)
         facts = sorted((fact for fact in own.values() if fact.version > request.after), key=attrgetter("version"))
+        self._responses.spend(now, 1 + len(own) // SCANNED_PER_TOKEN + len(facts))
         self._tree.send_directly(now, member.record, facts if watermark is None else [*facts, watermark])

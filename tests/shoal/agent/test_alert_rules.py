@@ -72,6 +72,8 @@ ALERTS = {
     Kind.NODE_CHECK_FAILING: ("NodeCheckFailing", NODE_CHECK + exporter("a", "o")),
     Kind.ROTATION_UNFINISHED: ("KeyChangeStuck", series("shoal_cluster_keys", "2")),
     Kind.CATALOG_FULL: ("CatalogFull", PARTIAL),
+    Kind.CHANGES_MISSING: ("ChangesLate", PARTIAL),
+    Kind.CHANGES_DELAYED: ("ChangesLate", []),
     Kind.TIMERS_LATE: ("TimersLate", LATE),
     Kind.DISK_FAILING: ("StateNotStored", series("shoal_state_stored", "0")),
     Kind.WEBHOOK_BACKLOG: ("WebhookBacklog", []),
