@@ -57,6 +57,7 @@ def command(
       python -m shoal.simulations operations --seeds 1..100
       python -m shoal.simulations operations --history only-peer-failed --trace
       python -m shoal.simulations operations --history 'lan 3; split n1; wait 30; heal'
+      python -m shoal.simulations operations --history 'lan 9; slow 400 r1; wait 10; deploy 3 r5'
     """
     seeds, history = parse_seeds(seeds_text), None if text is None else _read_history(text)
     if jobs is None:

@@ -28,8 +28,9 @@ Reading order: `links` (network faults), `network` and `sockets` (packets), `hos
 
 Random histories build on that: `history`, `generate`, `episodes` and `named` (what happens), `view` (what users see),
 `oracle`, `answers` and `bounds` (the promises), `truth`, `observer`, `losses` and `ledger` (what the oracle knows),
-`runner`, `deploys`, `virtual_site` and `real_site` (where it runs), and `trial` (campaigns).
-`datacenter_reads` and `datacenters` add the lookups and the promises of a cluster with two datacenters.
+`runner`, `link_steps`, `deploys`, `virtual_site` and `real_site` (where it runs), and `trial` (campaigns).
+`relay_episodes`, `ranks` and `chatter` delay catalog changes, and `conditions`, `allowance` and `lateness` time them.
+`datacenter_reads` and `datacenters` add the lookups and the promises of a cluster with several datacenters.
 """
 
 from shoal.simulations.operations.cluster import Cluster, simulate, simulated

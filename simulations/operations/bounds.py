@@ -1,19 +1,22 @@
 """Every number that the oracle uses. They come from the manual, and none is imported from the product.
 
 Names that end in `_S` are seconds. The other bounds are probe intervals, and are generous: they separate "soon" from
-"never", and are no benchmark.
+"never", and are no benchmark. Only the bounds on the delay of a catalog change are as tight as the promise.
 """
 
 from typing import NamedTuple
 
 
 class Timeouts(NamedTuple):
-    """A cluster's settings, in seconds."""
+    """A cluster's settings and its network's latency, in seconds."""
 
     interval_s: float
     suspicion_s: float
     host_timeout_s: float
     restart_grace_s: float
+    gossip_interval_s: float
+    latency_max_s: float
+    """The longest one-way delay of the simulated network."""
     stop_grace_s: float = 10
 
     @property
@@ -23,9 +26,15 @@ class Timeouts(NamedTuple):
 
 
 PROFILES = {
-    "lan": Timeouts(interval_s=1, suspicion_s=4, host_timeout_s=4, restart_grace_s=3),
-    "wan": Timeouts(interval_s=5, suspicion_s=30, host_timeout_s=30, restart_grace_s=15),
-    "local": Timeouts(interval_s=1, suspicion_s=3, host_timeout_s=3, restart_grace_s=2),
+    "lan": Timeouts(
+        interval_s=1, suspicion_s=4, host_timeout_s=4, restart_grace_s=3, gossip_interval_s=0.2, latency_max_s=0.0015
+    ),
+    "wan": Timeouts(
+        interval_s=5, suspicion_s=30, host_timeout_s=30, restart_grace_s=15, gossip_interval_s=0.5, latency_max_s=0.06
+    ),
+    "local": Timeouts(
+        interval_s=1, suspicion_s=3, host_timeout_s=3, restart_grace_s=2, gossip_interval_s=0.1, latency_max_s=0.00015
+    ),
 }
 """The defaults in docs/tuning.md, for up to ten members."""
 
@@ -52,6 +61,22 @@ SLOW_DETECTION = 120
 OLD_VERDICT = 25
 """After this and the configured timeouts, a failure is too old to be a suspicion for a node that first hears of it."""
 
+BEHIND = 10
+"""For status to report that a node lacks an owner's changes."""
+
+PROMPT_S = 0.5
+"""For a catalog change to be visible if there is no fault on its path."""
+FAILOVER_S = 1.5
+"""The same in the `lan` profile if a relay dies or stalls."""
+TRIPS = 8
+"""One-way trips that a change may wait for: four hops, each behind the acknowledgment of an earlier change."""
+INSTANCES_PER_FLIGHT = 50
+"""A deploy gets those trips again for each so many instances."""
+ORDINARY_LOSS = 0.1
+"""The share of lost packets that `DELIVERY` covers."""
+NEGLIGIBLE_PROBABILITY = 1e-6
+"""Of a run of lost packets. A campaign times about ten thousand deliveries under loss."""
+
 NEW_NODE_S = 10
 """For a new node to serve its own services."""
 RESTARTED_NODE_S = 40
@@ -69,6 +94,16 @@ MEMBER_ENTRIES = 9
 """Catalog entries for a member's three services, its check, and what a node publishes about itself."""
 DEPLOY_ENTRIES = 7
 """The same for a deploy's broken instance, its large values, and the instance that is being replaced."""
+
+
+def failover_s(timeouts: Timeouts) -> float:
+    """Return `FAILOVER_S` for a profile. It grows with the gossip interval."""
+    return FAILOVER_S * max(1, timeouts.gossip_interval_s / PROFILES["lan"].gossip_interval_s)
+
+
+def hop_s(timeouts: Timeouts) -> float:
+    """Return the time for one more hop or attempt: a round trip, and a gossip interval in which it may wait."""
+    return 2 * timeouts.latency_max_s + timeouts.gossip_interval_s
 
 
 def entries_max(deployed_count: int) -> int:

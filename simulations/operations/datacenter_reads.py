@@ -1,14 +1,14 @@
-"""Reads a node of a cluster that has two datacenters.
+"""Reads a node of a cluster that has several datacenters.
 
 DNS and Consul's dialect answer for one datacenter at a time. Their results are also merged, so that the promises about
 the whole cluster apply to them unchanged.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from http import HTTPStatus
 from typing import Any, TypeVar
 
-from shoal.simulations.operations.machine import DATACENTERS, DEPLOYED_SERVICE
+from shoal.simulations.operations.machine import DEPLOYED_SERVICE
 from shoal.simulations.operations.view import (
     DatacenterLookups,
     Instance,
@@ -25,15 +25,17 @@ T = TypeVar("T")
 UNKNOWN_DATACENTER = b"No path to datacenter"
 
 
-def dns_names(service: str) -> list[str]:
+def dns_names(service: str, datacenters: Sequence[str]) -> list[str]:
     """Return the names that `look_up_by_datacenter` resolves."""
-    return [f"{service}.query.consul", *(f"{service}.service.{datacenter}.consul" for datacenter in DATACENTERS)]
+    return [f"{service}.query.consul", *(f"{service}.service.{datacenter}.consul" for datacenter in datacenters)]
 
 
-async def look_up_by_datacenter(reader: Reader, service: str, plain: dict[str, Lookup]) -> DatacenterLookups:
+async def look_up_by_datacenter(
+    reader: Reader, service: str, plain: dict[str, Lookup], datacenters: Sequence[str]
+) -> DatacenterLookups:
     """Ask for a service in each datacenter, and with failover. `plain` is the result of `look_up`."""
     named = {}
-    for datacenter in DATACENTERS:
+    for datacenter in datacenters:
         named[datacenter] = {
             "DNS": await ask_dns(reader, f"{service}.service.{datacenter}.consul"),
             "Consul": addresses_of(await _list_passing(reader, service, datacenter)),
@@ -56,9 +58,9 @@ def merge_datacenters(found: DatacenterLookups) -> dict[str, Lookup]:
     return {front_end: _merge(one[front_end] for one in found.named.values()) for front_end in found.local}
 
 
-async def list_deployed_anywhere(reader: Reader) -> frozenset[Instance] | None:
+async def list_deployed_anywhere(reader: Reader, datacenters: Sequence[str]) -> frozenset[Instance] | None:
     """Ask Consul's dialect for the passing instances of `DEPLOYED_SERVICE` in all datacenters."""
-    return _merge([instances_of(await _list_passing(reader, DEPLOYED_SERVICE, one)) for one in DATACENTERS])
+    return _merge([instances_of(await _list_passing(reader, DEPLOYED_SERVICE, one)) for one in datacenters])
 
 
 async def _list_passing(reader: Reader, service: str, datacenter: str) -> Any:

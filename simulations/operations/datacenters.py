@@ -1,10 +1,10 @@
-"""The promises about two datacenters. Like `oracle`, this module takes no rule from the product.
+"""The promises about several datacenters. Like `oracle`, this module takes no rule from the product.
 
     datacenter   A lookup lists one datacenter, by default the node's own. A node doubts the datacenters in which it
                  misses members, and answers for its own otherwise. A service that is down in one is critical.
-    failover     A query gives the passing local instances, or else those of the other datacenter.
+    failover     A query gives the passing local instances, or else those of another datacenter.
 
-`oracle` bounds how soon the instances of both datacenters together are right. These rules hold in every view, so
+`oracle` bounds how soon the instances of all datacenters together are right. These rules hold in every view, so
 failing over and returning home have the same deadlines.
 """
 
@@ -18,7 +18,7 @@ from shoal.simulations.operations.ledger import Ledger
 from shoal.simulations.operations.machine import CHANGING_SERVICE
 from shoal.simulations.operations.observer import Observer
 from shoal.simulations.operations.truth import Member
-from shoal.simulations.operations.view import DatacenterLookups, View, show_lookup
+from shoal.simulations.operations.view import DatacenterLookups, Lookup, View, show_lookup
 
 
 class Datacenters:
@@ -30,7 +30,7 @@ class Datacenters:
         self._counts = counts
 
     def check(self, node: Observer, view: View) -> Breaches:
-        """Check a view, if the cluster has two datacenters."""
+        """Check a view, if the cluster has several datacenters."""
         if not view.by_datacenter:
             return
         for service, found in view.by_datacenter.items():
@@ -53,22 +53,32 @@ class Datacenters:
                     yield "one-story/datacenter", f"{state}, but its full DNS name has {show_lookup(by_name)}"
 
     def _queries_fail_over(self, home: str, service: str, found: DatacenterLookups) -> Breaches:
-        [other] = found.named.keys() - {home}
-        local, remote = found.named[home]["DNS"], found.named[other]["DNS"]
-        if local:
-            rule, expected, source = "failover/home", local, (home, 0)
-        elif remote:
-            rule, expected, source = "failover/away", remote, (other, 1)
+        by_datacenter = {datacenter: results["DNS"] for datacenter, results in found.named.items()}
+        remote = {datacenter: hosts for datacenter, hosts in by_datacenter.items() if hosts and datacenter != home}
+        sources: set[tuple[str, int]] = set()
+        expected: set[Lookup]
+        if by_datacenter[home]:
+            rule = "failover/home"
+            expected = {by_datacenter[home]}
+            sources = {(home, 0)}
+        elif remote:  # all datacenters are equally far away, so any order is right
+            rule = "failover/away"
+            expected = set(remote.values())
+            serving = [datacenter for datacenter, hosts in remote.items() if hosts == found.failover["Consul"]]
+            skipped_max = len(by_datacenter) - 1 - len(remote)
+            sources = {(datacenter, 1 + skipped) for datacenter in serving for skipped in range(skipped_max + 1)}
             self._counts[f"failovers of {CHANGING_SERVICE}"] += service == CHANGING_SERVICE
-        elif local is None or remote is None:
-            rule, expected, source = "failover/denied", None, None
+        elif None in by_datacenter.values():
+            rule = "failover/denied"
+            expected = {None}
         else:
-            rule, expected, source = "failover/nowhere", frozenset(), None
-        state = f"{home} has {show_lookup(local)} and {other} has {show_lookup(remote)}"
+            rule = "failover/nowhere"
+            expected = {frozenset()}
+        state = " and ".join(f"{datacenter} has {show_lookup(hosts)}" for datacenter, hosts in by_datacenter.items())
         for front_end, result in found.failover.items():
-            if result != expected:
+            if result not in expected:
                 yield rule, f"the {front_end} query for {service} has {show_lookup(result)}, although {state}"
-        if source is not None and found.source != source:
+        if sources and found.source not in sources:
             yield "failover/source", f"Datacenter and Failovers are {found.source} for {service}, although {state}"
 
     def _missing_members_are_not_denied(self, node: Observer, view: View) -> Breaches:

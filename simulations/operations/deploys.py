@@ -3,14 +3,18 @@
 from collections.abc import Awaitable, Callable
 from itertools import count, zip_longest
 
+import trio
+
 from shoal.simulations.operations.machine import CHECK_TTL, DEPLOYED_SERVICE
-from shoal.simulations.operations.truth import Member, State, Truth
+from shoal.simulations.operations.truth import Member, State
 from shoal.simulations.operations.view import Instance
 
 REGISTRATIONS = "/v1/cluster/registrations"
 LARGE_TAG_COUNTS = (2, 9)
 """Tags of 1 kB each. Two do not fit in a datagram, and nine do not fit in one fact."""
 TAG_LENGTH = 1_000
+ROLL_PAUSE_S = 0.02
+"""Between the writes of a roll, so that they travel in separate datagrams, and several are in flight at once."""
 
 Write = Callable[[Member, str, str, object], Awaitable[bool]]
 """Sends a method, a target and a body to a member."""
@@ -19,8 +23,8 @@ Write = Callable[[Member, str, str, object], Awaitable[bool]]
 class Deploys:
     """Changes a member's instances. The truth changes first, because a watcher may be faster than the response."""
 
-    def __init__(self, truth: Truth, write: Write) -> None:
-        self._truth = truth
+    def __init__(self, clock: Callable[[], float], write: Write) -> None:
+        self._clock = clock
         self._write = write
         self._releases = count(1)
         self._prefixes: dict[Member, str] = {}
@@ -62,10 +66,25 @@ class Deploys:
         for instance, tag_count in zip(sorted(member.instances[DEPLOYED_SERVICE]), LARGE_TAG_COUNTS, strict=False):
             await self._register(member, Instance(instance.id, release), tag_count)
 
+    async def roll(self, member: Member, times: int) -> None:
+        """Replace the oldest instance again and again, and change each new one right after the old one is gone."""
+        registered = member.instances[DEPLOYED_SERVICE]
+        for _ in range(times if member.state is State.RUNNING else 0):
+            old = next(iter(registered), None)
+            release = next(self._releases)
+            new = Instance(f"r{release}-0", release)
+            await self._register(member, new, tag_count=0)
+            await trio.sleep(ROLL_PAUSE_S)
+            if old is not None:
+                await self._deregister(member, old.id, new)
+            await trio.sleep(ROLL_PAUSE_S)
+            await self._register(member, Instance(new.id, next(self._releases)), tag_count=0)
+            await trio.sleep(ROLL_PAUSE_S)
+
     async def _register(self, member: Member, instance: Instance, tag_count: int) -> None:
         tags = [f"{instance.port}-{number}".ljust(TAG_LENGTH, "x") for number in range(tag_count)]
         self._record_removal(member, instance.id, instance)
-        member.instances[DEPLOYED_SERVICE][instance] = self._truth.now
+        member.instances[DEPLOYED_SERVICE][instance] = self._clock()
         await self._write(member, "PUT", REGISTRATIONS, {"name": DEPLOYED_SERVICE, "tags": tags, **instance._asdict()})
 
     async def _deregister(self, member: Member, id: str, successor: Instance | None = None) -> None:
@@ -76,6 +95,6 @@ class Deploys:
         registered = member.instances[DEPLOYED_SERVICE]
         for instance in [one for one in registered if one.id == id]:
             del registered[instance]
-            member.removed_at[instance] = self._truth.now
+            member.removed_at[instance] = self._clock()
             if successor:
                 member.successors[instance] = successor

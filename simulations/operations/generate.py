@@ -7,18 +7,23 @@ from random import Random
 from shoal.simulations.operations.bounds import PROFILES, REAP, RECOVERY
 from shoal.simulations.operations.episodes import add_datacenter, add_episodes
 from shoal.simulations.operations.history import (
+    CUTS,
     EPISODE_OPERATIONS,
     GENERATED_NODES_MAX,
     NAMELESS,
     NODES_MAX,
+    RELAY_OPERATIONS,
     History,
     Operation,
     Step,
 )
+from shoal.simulations.operations.relay_episodes import relay_history
 from shoal.simulations.shrink import SHORTEST_S, without_parts
 
+RELAYS_EVERY = 5
+"""Every fifth seed is about the delay of changes. The others are about membership and repair."""
 RANDOM_WALK_EVERY = 4
-"""Every fourth seed takes independent random steps. The others consist of episodes."""
+"""Of those, every fourth seed takes independent random steps. The rest consist of episodes."""
 TWO_DATACENTERS_EVERY = 7
 """Every seventh seed, of either kind, has two datacenters."""
 SIZES = (1, 2, 2, 2, 3, 3, 3, 3, 4, 4, 4, 5, 5, 6, 7, 8)
@@ -58,6 +63,13 @@ _NETWORK_FAULTS = (Operation.CUT, Operation.SPLIT, Operation.BLOCK_TCP, Operatio
 
 def generate(seed: int) -> History:
     """Return a seed's history."""
+    if seed % RELAYS_EVERY:
+        return generate_small(seed)
+    return relay_history(seed // RELAYS_EVERY, Random(f"relay history {seed}"))
+
+
+def generate_small(seed: int) -> History:
+    """Return a history about membership and repair, on up to `GENERATED_NODES_MAX` machines."""
     rng = Random(f"history {seed}")
     history = _choose_cluster(rng)
     history = add_episodes(history, rng) if seed % RANDOM_WALK_EVERY else _add_random_walk(history, rng)
@@ -157,7 +169,8 @@ class _Sketch:
             return self._count < GENERATED_NODES_MAX
         if operation is Operation.FORCE_LEAVE:
             return len(self._running) < self._count or bool(self._faulty)
-        return operation not in (Operation.WAIT, *EPISODE_OPERATIONS) and bool(self._targets(operation))
+        is_scripted = operation in (Operation.WAIT, *EPISODE_OPERATIONS, *RELAY_OPERATIONS)
+        return not is_scripted and bool(self._targets(operation))
 
     def _apply(self, operation: Operation, names: set[str]) -> None:
         if operation is Operation.ADD:
@@ -194,12 +207,10 @@ def fewer_steps(history: History) -> Iterator[History]:
 
 def plainer_cluster(history: History) -> Iterator[History]:
     """Remove one machine and renumber those after it, or remove an option."""
+    named = {name for step in history.steps for name in step.names}
     for number in range(history.nodes if history.nodes > 1 else 0, 0, -1):
-        if all(f"n{number}" not in step.names for step in history.steps):
-            renamed = {f"n{later}": f"n{later - 1}" for later in range(number + 1, NODES_MAX + 1)}
-            steps = (replace(one, names=tuple(renamed.get(name, name) for name in one.names)) for one in history.steps)
-            in_dc2 = tuple(renamed.get(name, name) for name in history.in_dc2 if name != f"n{number}")
-            yield replace(history, nodes=history.nodes - 1, steps=tuple(steps), in_dc2=in_dc2)
+        if named.isdisjoint((f"n{number}", f"r{number}")):
+            yield _without_machine(history, number)
     plainer = (
         replace(history, is_seeded=False, shares_seeds=False, has_first_seed=False),
         replace(history, is_skewed=False),
@@ -207,18 +218,35 @@ def plainer_cluster(history: History) -> Iterator[History]:
         replace(history, restart_grace_s=None),
         replace(history, catalog_limit=None),
         replace(history, in_dc2=()),
+        replace(history, in_dc3=()),
     )
     yield from (one for one in plainer if one != history)
+
+
+def _without_machine(history: History, number: int) -> History:
+    later = range(number + 1, NODES_MAX + 1)
+    renamed = {f"{prefix}{one}": f"{prefix}{one - 1}" for prefix in "nr" for one in later}
+
+    def rename(names: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(renamed.get(name, name) for name in names if name != f"n{number}")
+
+    return replace(
+        history,
+        nodes=history.nodes - 1,
+        steps=tuple(replace(step, names=rename(step.names)) for step in history.steps),
+        in_dc2=rename(history.in_dc2),
+        in_dc3=rename(history.in_dc3),
+    )
 
 
 def smaller_steps(history: History) -> Iterator[History]:
     """Apply a step to fewer machines, or halve a wait or an amount."""
     for index, step in enumerate(history.steps):
-        least = 2 if step.operation is Operation.CUT else 1
+        least = 2 if step.operation in CUTS else 1
         smaller = [replace(step, names=names) for names in without_parts(step.names) if len(names) >= least]
         if step.seconds >= 2 * SHORTEST_S:
             smaller.append(replace(step, seconds=round(step.seconds / 2, 1)))
-        if step.amount > 1:
+        if step.amount > 1 and step.operation is not Operation.MTU:  # a lower MTU is a worse fault
             smaller.append(replace(step, amount=step.amount // 2))
         for one in smaller:
             yield replace(history, steps=(*history.steps[:index], one, *history.steps[index + 1 :]))

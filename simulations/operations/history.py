@@ -12,8 +12,10 @@ The first part gives the profile, the initial number of nodes, and any of these 
     restart-grace=30   Likewise.
     catalog-limit=90   The catalog holds this many entries.
     dc2=n3,n4          These machines, present or future, are in the datacenter dc2. The others are in dc1.
+    dc3=n5             Likewise.
 
 A step acts on all its machines at once. It skips those that it does not apply to, so any part of a history is valid.
+It may also name the initial machines by their position on the relay ring, as r1, r2, ... (see `ranks`).
 """
 
 import re
@@ -27,12 +29,13 @@ from shoal.simulations.operations.machine import DATACENTERS
 
 NODES_MAX = 18
 GENERATED_NODES_MAX = 8
-"""Random histories stay small, because the CPU time of a sample grows with the square of the size."""
+"""Most random histories stay small, because the CPU time of a sample grows with the square of the size."""
 WAIT_MAX_S = 86_400
 TIMEOUT_MAX_S = 600
 CATALOG_LIMIT_MAX = 9_999
 SHARED_SEED_COUNT = 3
-_NAMES = frozenset(f"n{number + 1}" for number in range(NODES_MAX))
+MACHINE_NAMES = frozenset(f"n{number + 1}" for number in range(NODES_MAX))
+_RANKS = frozenset(f"r{number + 1}" for number in range(NODES_MAX))
 _SWITCHES = {
     "seeded": "is_seeded",
     "shared-seeds": "shares_seeds",
@@ -61,6 +64,9 @@ class Operation(StrEnum):
     PAUSE = "pause"
     RESUME = "resume"
     CUT = "cut"
+    CUT_DC = "cut-dc"
+    SLOW = "slow"
+    MTU = "mtu"
     SPLIT = "split"
     BLOCK_TCP = "block-tcp"
     BLOCK_UDP = "block-udp"
@@ -77,6 +83,9 @@ class Operation(StrEnum):
     REDEPLOY = "redeploy"
     UNDEPLOY = "undeploy"
     ENLARGE = "enlarge"
+    ROLL = "roll"
+    CHATTER = "chatter"
+    HUSH = "hush"
     DROP = "drop"
     ROTATE_KEY = "rotate-key"
     TRY_OLD_KEY = "try-old-key"
@@ -84,10 +93,31 @@ class Operation(StrEnum):
 
 
 NAMELESS = (Operation.ADD, Operation.COLD_START, Operation.DROP, Operation.TRY_OLD_KEY, Operation.WAIT)
-AMOUNTS_MAX = {Operation.DEPLOY: 200, Operation.DEPLOY_LARGE: 200, Operation.REDEPLOY: 200, Operation.DROP: 10}
-"""Instances on each machine, or percent of all packets. With more loss, false verdicts would be legitimate."""
-EPISODE_OPERATIONS = (*AMOUNTS_MAX, Operation.UNDEPLOY, Operation.ENLARGE, Operation.ROTATE_KEY, Operation.TRY_OLD_KEY)
+CUTS = (Operation.CUT, Operation.CUT_DC)
+"""These need both ends of a link."""
+AMOUNTS_MAX = {
+    Operation.DEPLOY: 200,  # instances on each machine
+    Operation.DEPLOY_LARGE: 200,
+    Operation.REDEPLOY: 200,
+    Operation.ROLL: 200,  # replacements
+    Operation.CHATTER: 4_000,  # checks; a node may have 4,096, and other steps need a few
+    Operation.DROP: 15,  # percent of all packets; with more, false verdicts would be legitimate
+    Operation.SLOW: 400,  # milliseconds each way; a round trip must fit in a probe interval
+    Operation.MTU: 1_399,  # bytes of UDP payload; a node sends at most 1,400
+}
+EPISODE_OPERATIONS = (
+    Operation.DEPLOY,
+    Operation.DEPLOY_LARGE,
+    Operation.REDEPLOY,
+    Operation.DROP,
+    Operation.UNDEPLOY,
+    Operation.ENLARGE,
+    Operation.ROTATE_KEY,
+    Operation.TRY_OLD_KEY,
+)
 """Only episodes generate these, and only the simulation runs them."""
+RELAY_OPERATIONS = (Operation.CUT_DC, Operation.SLOW, Operation.MTU, Operation.ROLL, Operation.CHATTER, Operation.HUSH)
+"""The same for the episodes of `relay_episodes`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,11 +153,15 @@ class Step:
         if operation in NAMELESS and names:
             raise InvalidRequest(f"{operation} takes no machines")
         lacks_names = not names and operation not in (*NAMELESS, Operation.HEAL)
-        if lacks_names or not _NAMES.issuperset(names):
+        if lacks_names or not (MACHINE_NAMES | _RANKS).issuperset(names):
             example = cls(operation, ("n1", "n2"), amount=amount)
-            raise InvalidRequest(f"{operation} takes machines from n1 to n{NODES_MAX}, as in `{example}`")
-        if operation is Operation.CUT and not set(names[1:]) - {names[0]}:
-            raise InvalidRequest("cut takes both ends of a link, as in `cut n1 n2`: use `split n1` to unplug a machine")
+            raise InvalidRequest(
+                f"{operation} takes machines from n1 to n{NODES_MAX}, or from r1 to r{NODES_MAX}, as in `{example}`"
+            )
+        if operation in CUTS and not set(names[1:]) - {names[0]}:
+            raise InvalidRequest(
+                f"{operation} takes both ends of a link, as in `{operation} n1 n2`: use `split n1` to unplug a machine"
+            )
         return cls(operation, tuple(dict.fromkeys(names)), amount=amount)
 
 
@@ -146,11 +180,22 @@ class History:
     catalog_limit: int | None = None
     has_first_seed: bool = False
     in_dc2: tuple[str, ...] = ()
+    in_dc3: tuple[str, ...] = ()
+
+    @property
+    def _placement(self) -> dict[str, tuple[str, ...]]:
+        """The machines of each further datacenter that has any."""
+        by_datacenter = zip(DATACENTERS[1:], (self.in_dc2, self.in_dc3), strict=True)
+        return {datacenter: names for datacenter, names in by_datacenter if names}
+
+    @property
+    def datacenters(self) -> tuple[str, ...]:
+        """The default datacenter, and those to which the history assigns machines."""
+        return DATACENTERS[0], *self._placement
 
     def datacenter_of(self, name: str) -> str:
         """Return a machine's datacenter."""
-        first, second = DATACENTERS
-        return second if name in self.in_dc2 else first
+        return next((datacenter for datacenter, names in self._placement.items() if name in names), DATACENTERS[0])
 
     @property
     def timeouts(self) -> Timeouts:
@@ -179,7 +224,7 @@ class History:
     def __str__(self) -> str:
         switches = [word for word, name in _SWITCHES.items() if getattr(self, name)]
         numbers = [f"{word}={getattr(self, name)}" for word, name in _NUMBERS.items() if getattr(self, name)]
-        placement = [f"dc2={','.join(self.in_dc2)}"] if self.in_dc2 else []
+        placement = [f"{datacenter}={','.join(names)}" for datacenter, names in self._placement.items()]
         head = " ".join((self.profile, str(self.nodes), *switches, *numbers, *placement))
         return "; ".join((head, *map(str, self.steps)))
 
@@ -196,6 +241,8 @@ class History:
         options = dict(map(_parse_option, (found[3] or "").split()))
         if len(options.keys() & {"is_seeded", "shares_seeds", "has_first_seed"}) > 1:
             raise InvalidRequest("seeded, shared-seeds and first-seed exclude each other: use one of them")
+        if set(options.get("in_dc2", ())).intersection(options.get("in_dc3", ())):
+            raise InvalidRequest("a machine can be in only one datacenter: remove it from dc2 or from dc3")
         return cls(found[1], int(found[2]), tuple(Step.parse(step) for step in steps if step.strip()), **options)
 
 
@@ -204,13 +251,13 @@ def _parse_option(text: str) -> tuple[str, Any]:
     if text in _SWITCHES:
         return _SWITCHES[text], True
     word, _, value = text.partition("=")
-    if word == "dc2":
+    if word in DATACENTERS[1:]:
         names = value.split(",")
-        if not _NAMES.issuperset(names):
-            raise InvalidRequest(f"dc2 takes machines from n1 to n{NODES_MAX}, as in `dc2=n3,n4`")
-        return "in_dc2", tuple(dict.fromkeys(names))
+        if not MACHINE_NAMES.issuperset(names):
+            raise InvalidRequest(f"{word} takes machines from n1 to n{NODES_MAX}, as in `{word}=n3,n4`")
+        return f"in_{word}", tuple(dict.fromkeys(names))
     if word not in _NUMBERS:
-        raise InvalidRequest(f"unknown option {text!r}: use one of {', '.join((*_SWITCHES, *_NUMBERS))}, dc2")
+        raise InvalidRequest(f"unknown option {text!r}: use one of {', '.join((*_SWITCHES, *_NUMBERS))}, dc2, dc3")
     most = CATALOG_LIMIT_MAX if word == "catalog-limit" else TIMEOUT_MAX_S
     return _NUMBERS[word], _parse_number(word, value, most)
 

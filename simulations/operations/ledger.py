@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from math import inf
 
 from shoal.simulations.operations import bounds
+from shoal.simulations.operations.conditions import ConditionsLog
 from shoal.simulations.operations.losses import Losses
 from shoal.simulations.operations.observer import Observer, Run
 from shoal.simulations.operations.truth import Member, State, Truth
@@ -17,6 +18,7 @@ class Ledger:
         self.truth = truth
         self.nodes: dict[Member, Observer] = {}
         self.losses: dict[Member, Losses] = {}
+        self.conditions = ConditionsLog(truth, self.nodes)
         self._before_step: dict[Member, tuple[Run, set[Member], set[Member]]] = {}
         """Each node's process, the members that it listed as live, and those of them that it had no doubt about."""
 
@@ -33,6 +35,7 @@ class Ledger:
             self.losses[node.member].advance()
         for node in nodes:
             node.allow_verdicts(self.peers_of(node))
+        self.conditions.record()
 
     def record(self, views: Mapping[Member, View]) -> None:
         """Record the views of all running nodes."""
@@ -43,6 +46,7 @@ class Ledger:
         for member in views:
             peers = self.peers_of(self.nodes[member])
             self.losses[member].record([self.losses[peer.member] for peer in peers])
+        self.conditions.record()
 
     # --- steps ----------------------------------------------------------------------------------
 

@@ -32,8 +32,8 @@ CHANGING_SERVICE = "app"
 DEPLOYED_SERVICE = "api"
 """The service of which histories deploy many instances."""
 WATCHED_SERVICES = (SHARED_SERVICE, DEPLOYED_SERVICE)
-DATACENTERS = ("dc1", "dc2")
-"""The default one, and the one to which a history may assign machines."""
+DATACENTERS = ("dc1", "dc2", "dc3")
+"""The default one, and those to which a history may assign machines."""
 SERVICE_PORT = 8080
 CHECK_TTL = "720h"
 """No history is long enough for it to expire."""

@@ -66,6 +66,8 @@ class Run:
     """By service and owner."""
     watched: dict[str, Answer] = field(default_factory=dict)
     """The latest answer that the watcher of each service got."""
+    deployed: Answer | None = None
+    """The latest answer for `DEPLOYED_SERVICE`, from the watcher or from a sample."""
     full_at: float = -inf
     """When the instances of its live members may last have exceeded the catalog's limit."""
 

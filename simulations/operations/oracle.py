@@ -11,7 +11,7 @@ A violation is named after its promise, and the way in which that was broken:
     reachable    A member that is reachable by any path is never failed. One that every relay reaches is no suspect.
     dead         A dead member is failed in bounded time, whatever else is cut, and is reaped on schedule.
     restart      A member that announced a restart stays listed.
-    changes      A change to a service, a check or a tag reaches everyone.
+    changes      A change to a service, a check or a tag reaches everyone. `lateness` says how soon.
     left         Exactly the members that left, or were forced to, are listed as left.
     catalog      No live instance gives way to deleted ones or to departed members, and nothing deleted comes back.
     deploy       A deploy never empties a service: an instance stays listed until its replacement is.
@@ -28,8 +28,10 @@ from math import inf
 from typing import Any
 
 from shoal.simulations.operations import bounds
+from shoal.simulations.operations.allowance import Allowances
 from shoal.simulations.operations.answers import Answers, Breaches, show
 from shoal.simulations.operations.datacenters import Datacenters
+from shoal.simulations.operations.lateness import Lateness, is_behind
 from shoal.simulations.operations.ledger import Ledger
 from shoal.simulations.operations.machine import CHANGING_SERVICE, DEPLOYED_SERVICE, SHARED_SERVICE
 from shoal.simulations.operations.observer import Observer
@@ -57,6 +59,8 @@ class Oracle:
         self._truth = ledger.truth
         self._is_skewed = is_skewed
         self._datacenters = Datacenters(ledger, self.counts)
+        self._lateness = Lateness(ledger, self.counts)
+        self._allowances = Allowances(ledger.truth, ledger.conditions)
 
     def report(self, member: Member, breaches: Iterable[tuple[str, str]]) -> None:
         """Record violations at a node."""
@@ -83,6 +87,7 @@ class Oracle:
             self._deploys_reach_everyone,
             self._node_that_left_doubts,
             self._datacenters.check,
+            self._lateness.check,
         )
         for member, view in views.items():
             node = self._ledger.nodes[member]
@@ -234,6 +239,7 @@ class Oracle:
         node.run.watched[answer.service] = answer
         self.counts["answers to watchers"] += 1
         self.report(member, self._answer_is_right(node, answer))
+        self.report(member, self._lateness.check_watched(node, answer))
 
     def _answer_is_right(self, node: Observer, answer: Answer) -> Breaches:
         for owner in self._truth.members:
@@ -293,7 +299,8 @@ class Oracle:
         # The other members may not know yet that one of the two has joined or returned.
         met_at = max(run.live_since[member], run.reachable_since.get(member, -inf))
         sent_at = max(member.changed_at, self._after(met_at, bounds.SPREAD))
-        return min(recovered_at, self._after(sent_at, bounds.DELIVERY))
+        impairment_s = self._allowances.impairment_s(member, node.member, sent_at)
+        return min(recovered_at, self._after(sent_at, bounds.DELIVERY) + impairment_s)
 
     def _must_fail_by(self, node: Observer, member: Member) -> float:
         if (deadline := node.run.must_fail.get(member)) is None:
@@ -397,6 +404,7 @@ class Oracle:
         self.counts["healthy reports" if status["verdict"] == "healthy" else "unhealthy reports"] += 1
         self.report(member, self._status_is_true(self._ledger.nodes[member], status, asked_at))
         self.report(member, self._datacenters.check_status(self._ledger.nodes[member], status, asked_at))
+        self.report(member, self._lateness.check_status(self._ledger.nodes[member], status, asked_at))
 
     def _status_is_true(self, node: Observer, status: Any, asked_at: float) -> Breaches:
         assert node.view is not None
@@ -430,6 +438,7 @@ class Oracle:
         steady_at = asked_at - self._truth.seconds(bounds.SPREAD)
         return all(
             one.view is not None
+            and not is_behind(one)
             and one.run.partial_at < min(steady_at, asked_at - bounds.STATUS_CACHE_S)
             and self._ledger.losses[one.member].may_doubt_until < asked_at
             and one.run.live_since.keys() == one.paths.connected
@@ -444,6 +453,8 @@ class Oracle:
                 return self._is_skewed
             case "service-down" | "service-degraded":
                 return any(member.check == "critical" or member.instances[DEPLOYED_SERVICE] for member in members)
+            case "small-mtu":
+                return any(one.narrow for one in self._ledger.conditions.since(node.member, self._truth.now))
             case "catalog-full":
                 return node.catalog_use()[1] >= bounds.WARNING_SHARE
             case "member-flapping":

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import replace
 from functools import partial
 from hashlib import blake2b
 from http import HTTPStatus
@@ -10,10 +11,12 @@ from typing import Any, NamedTuple, Protocol, runtime_checkable
 import trio
 
 from shoal.simulations.operations import bounds
+from shoal.simulations.operations.chatter import Chatter
 from shoal.simulations.operations.deploys import Deploys
 from shoal.simulations.operations.front_ends import HttpReply
 from shoal.simulations.operations.history import NODES_MAX, SHARED_SEED_COUNT, History, Operation, Step
 from shoal.simulations.operations.ledger import Ledger
+from shoal.simulations.operations.link_steps import change_links
 from shoal.simulations.operations.links import Links
 from shoal.simulations.operations.machine import (
     CHANGING_SERVICE,
@@ -24,6 +27,7 @@ from shoal.simulations.operations.machine import (
     Seed,
 )
 from shoal.simulations.operations.oracle import Oracle
+from shoal.simulations.operations.ranks import rank
 from shoal.simulations.operations.truth import Member, State, Truth
 from shoal.simulations.operations.view import TAG, Answer, View
 from shoal.simulations.result import Moment
@@ -104,7 +108,8 @@ class Runner:
         self._site = site
         self._truth = Truth(history.timeouts, site.links, history.catalog_limit)
         self._ledger = Ledger(self._truth)
-        self._deploys = Deploys(self._truth, self._change)
+        self._deploys = Deploys(self._clock, self._change)
+        self._chatter = Chatter(self._change, self._send)
         self._watchers: trio.Nursery
         self._key_issuer: Member | None = None
         """The member that last rotated the key."""
@@ -146,7 +151,9 @@ class Runner:
         for intervals in WARM_UP_INTERVALS:
             await trio.sleep(truth.seconds(intervals))
             await self._observe()
-        for step in self._history.steps:
+        ranks = rank(truth.members)
+        for written in self._history.steps:
+            step = replace(written, names=tuple(ranks.get(name, name) for name in written.names))
             self.timeline.append(Moment(truth.now, "", "step", str(step)))
             await (self._wait(step.seconds) if step.operation is Operation.WAIT else self._perform(step))
             if until_rule in self.oracle.violations:
@@ -161,12 +168,15 @@ class Runner:
 
     # --- observing ------------------------------------------------------------------------------
 
+    def _clock(self) -> float:
+        return trio.current_time() - self._began
+
     def _advance(self) -> None:
-        self._ledger.advance(trio.current_time() - self._began)
+        self._ledger.advance(self._clock())
 
     def _on_answer(self, member: Member, answer: Answer) -> None:
         if member.state is State.RUNNING:
-            self._truth.now = trio.current_time() - self._began
+            self._truth.now = self._clock()
             self.oracle.check_watched(member, answer)
 
     async def _wait(self, seconds: float) -> None:
@@ -259,6 +269,9 @@ class Runner:
             Operation.REDEPLOY: (partial(self._deploys.deploy, size=step.amount, reuses_ids=True),),
             Operation.UNDEPLOY: (partial(self._deploys.deploy, size=0, reuses_ids=True),),
             Operation.ENLARGE: (self._deploys.enlarge,),
+            Operation.ROLL: (partial(self._deploys.roll, times=step.amount),),
+            Operation.CHATTER: (partial(self._chatter.start, check_count=step.amount, nursery=self._watchers),),
+            Operation.HUSH: (self._chatter.hush,),
         }
         if operation in actions:
             for action in actions[operation]:
@@ -272,28 +285,12 @@ class Runner:
         elif operation is Operation.TRY_OLD_KEY:
             await self._try_old_key()
         else:
-            self._change_links(step)
+            change_links(self._site.links, step, self._history)
+            self._site.apply_links()
         self._advance()
         self._ledger.end_step()
         self.oracle.counts[operation.value] += 1
         await self._observe()
-
-    def _change_links(self, step: Step) -> None:
-        links = self._site.links
-        match step.operation:
-            case Operation.SPLIT:
-                links.split(*step.names)
-            case Operation.HEAL:
-                links.heal(*step.names)
-            case Operation.DROP:
-                links.loss = step.amount / 100
-            case Operation.CUT:
-                for name in step.names[1:]:
-                    links.cut(step.names[0], name)
-            case _:
-                for name in step.names:
-                    links.block(name, "tcp" if step.operation is Operation.BLOCK_TCP else "udp")
-        self._site.apply_links()
 
     def _create(self) -> Operable:
         machine = self._site.create()
@@ -389,17 +386,17 @@ class Runner:
     async def _register(self, member: Member) -> None:
         service = {"name": CHANGING_SERVICE, "port": SERVICE_PORT, "checks": [{"ttl": CHECK_TTL}]}
         if await self._change(member, "PUT", "/v1/cluster/registrations", service):
-            member.check = "critical"
+            member.set_check("critical", self._truth.now)
             await self._set_check(member, "passing")
 
     async def _deregister(self, member: Member) -> None:
         if member.check and await self._change(member, "DELETE", f"/v1/cluster/registrations/{CHANGING_SERVICE}"):
-            member.check = None
+            member.set_check(None, self._truth.now)
 
     async def _set_check(self, member: Member, status: str) -> None:
         target = f"/v1/cluster/heartbeats/{CHANGING_SERVICE}"
         if member.check and await self._change(member, "PUT", target, {"status": status}):
-            member.check = status
+            member.set_check(status, self._truth.now)
 
     async def _tag(self, member: Member) -> None:
         value = str(int(member.tag or 0) + 1)
@@ -410,9 +407,13 @@ class Runner:
         """Send a write to a node if it is running. Return whether it succeeded."""
         if member.state is not State.RUNNING:
             return False
-        reply = await self._machines[member.name].http(target, method, body)
+        is_accepted = await self._send(member, method, target, body)
         self._advance()
         member.changed_at = self._truth.now
+        return is_accepted
+
+    async def _send(self, member: Member, method: str, target: str, body: object) -> bool:
+        reply = await self._machines[member.name].http(target, method, body)
         if reply.status != HTTPStatus.OK:
             self.oracle.report(member, [("changes/rejected", f"{method} {target} returns {reply.status}")])
         return reply.status == HTTPStatus.OK

@@ -45,6 +45,9 @@ class Member:
     crash_count: int = 0
     check: str | None = None
     """The status of the check of its `CHANGING_SERVICE`, or None while that is not registered."""
+    check_changed_at: float = 0.0
+    chatty_check_count: int = 0
+    """How many checks with a changing output it has registered."""
     tag: str = ""
     changed_at: float = 0.0
     """When it last started, or changed a service, a check or a tag."""
@@ -66,6 +69,11 @@ class Member:
     @property
     def has_process(self) -> bool:
         return self.state in (State.RUNNING, State.PAUSED)
+
+    def set_check(self, status: str | None, now: float) -> None:
+        """Record the status of the check of its `CHANGING_SERVICE`."""
+        self.check = status
+        self.check_changed_at = now
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +106,7 @@ class Truth:
         """When the last operation ended."""
         self.paths: dict[Member, Paths] = {}
         """For each member that has a process."""
-        self._links = links
+        self.links = links
         self._tcp: set[tuple[Member, Member]] = set()
         self._udp: set[tuple[Member, Member]] = set()
 
@@ -113,7 +121,7 @@ class Truth:
 
     @property
     def is_lossy(self) -> bool:
-        return self._links.loss > 0
+        return self.links.loss > 0
 
     def seconds(self, intervals: float) -> float:
         """Convert probe intervals."""
@@ -122,11 +130,11 @@ class Truth:
     def advance(self, now: float) -> None:
         """Set the time, and find the paths."""
         self.now = now
-        if self._links.loss:
+        if self.links.loss:
             self.lossy_at = now
         pairs = list(permutations(self.members, 2))
-        self._tcp = {(one, other) for one, other in pairs if self._links.passes(one.name, other.name, "tcp")}
-        self._udp = {(one, other) for one, other in pairs if self._links.passes(one.name, other.name, "udp")}
+        self._tcp = {(one, other) for one, other in pairs if self.links.passes(one.name, other.name, "tcp")}
+        self._udp = {(one, other) for one, other in pairs if self.links.passes(one.name, other.name, "udp")}
         self.paths = {member: self._find_paths(member) for member in self.members if member.has_process}
 
     def has_tcp(self, one: Member, other: Member) -> bool:
@@ -140,6 +148,10 @@ class Truth:
 
     def has_either(self, one: Member, other: Member) -> bool:
         return self.has_tcp(one, other) or self.has_udp(one, other)
+
+    def find_udp_group(self, member: Member) -> frozenset[Member]:
+        """Return a member and the running ones to which a chain of UDP links leads, whether it knows them or not."""
+        return frozenset({member, *_follow(member, self.running, self.has_udp)})
 
     def refuses(self, member: Member, node: Member) -> bool:
         """Return whether a member's port refuses a node's connections."""

@@ -48,7 +48,7 @@ class Answer(NamedTuple):
 
 
 class DatacenterLookups(NamedTuple):
-    """One service in a cluster with two datacenters. Lookups are keyed by front end."""
+    """One service in a cluster with several datacenters. Lookups are keyed by front end."""
 
     local: dict[str, Lookup]
     """For a request that names no datacenter."""
@@ -84,7 +84,7 @@ class View:
     deployed: Mapping[str, frozenset[Instance] | None] = field(default_factory=dict)
     """The passing instances of `DEPLOYED_SERVICE`, by front end."""
     by_datacenter: Mapping[str, DatacenterLookups] = field(default_factory=dict)
-    """By service, if the cluster has two datacenters."""
+    """By service, if the cluster has several datacenters."""
 
     @property
     def live(self) -> set[str]:

@@ -98,7 +98,7 @@ class VirtualSite:
         for machine in self._cluster.running:
             if (name := machine.name) in names:
                 if is_thorough or name not in self._readers or self._readers[name].node is not machine.node:
-                    self._readers[name] = _Reader(machine, has_datacenters=bool(self._history.in_dc2))
+                    self._readers[name] = _Reader(machine, self._history.datacenters)
                 views[name] = await self._readers[name].read(services)
         return views
 
@@ -111,10 +111,11 @@ class _Reader:
     responses have changed too. A thorough sample asks everything.
     """
 
-    def __init__(self, machine: Machine, *, has_datacenters: bool) -> None:
+    def __init__(self, machine: Machine, datacenters: Sequence[str]) -> None:
         self.node = machine.node
         self._machine = machine
-        self._has_datacenters = has_datacenters
+        self._datacenters = datacenters
+        self._has_datacenters = len(datacenters) > 1
         self._by_datacenter: dict[str, DatacenterLookups] = {}
         self._sample: tuple[object, View] | None = None
         self._view: tuple[object, View] | None = None
@@ -157,12 +158,15 @@ class _Reader:
         answers = {service: _answer(node, service, instances or ()) for service, instances in found.items()}
         deployed = None if (listed := found[DEPLOYED_SERVICE]) is None else frozenset(map(_version, listed))
         if not self._deployed or self._deployed["embedding"] != deployed:
-            ask_consul = list_deployed_anywhere if self._has_datacenters else list_deployed
-            self._deployed = {"embedding": deployed, "Consul": await ask_consul(self)}
+            if self._has_datacenters:
+                by_consul = await list_deployed_anywhere(self, self._datacenters)
+            else:
+                by_consul = await list_deployed(self)
+            self._deployed = {"embedding": deployed, "Consul": by_consul}
         return replace(view, answers=answers, deployed=self._deployed)
 
     async def _look_up(self, service: str) -> dict[str, Lookup]:
-        names = [f"{service}.service.consul", *(dns_names(service) if self._has_datacenters else ())]
+        names = [f"{service}.service.consul", *(dns_names(service, self._datacenters) if self._has_datacenters else ())]
         # The header has the response code and the number of records, and is much cheaper to compare than they are.
         headers = [(await self._machine.resolve(name))[:DNS_HEADER_SIZE] for name in names]
         instances = await self._instances(service)
@@ -170,7 +174,7 @@ class _Reader:
         if service not in self._lookups or self._lookups[service][0] != (headers, embedded):
             found = await look_up(self, service) | {"embedding": embedded}
             if self._has_datacenters:
-                self._by_datacenter[service] = await look_up_by_datacenter(self, service, found)
+                self._by_datacenter[service] = await look_up_by_datacenter(self, service, found, self._datacenters)
                 found |= merge_datacenters(self._by_datacenter[service])
             self._lookups[service] = ((headers, embedded), found)
         return self._lookups[service][1]

@@ -3,7 +3,7 @@
 import pytest
 
 from shoal.protocol.swim.relay.ring import FANOUT
-from shoal.simulations.operations.generate import generate
+from shoal.simulations.operations.generate import generate_small
 from shoal.simulations.operations.history import EPISODE_OPERATIONS, History, Operation
 from shoal.simulations.operations.named import NAMED
 from shoal.simulations.operations.trial import HistoryTrial
@@ -35,7 +35,7 @@ def test_a_sync_with_a_restarted_member_ends_the_doubt_only_once_it_is_listed():
 
 
 def test_random_histories_in_ci_have_network_faults_and_deregistrations():
-    histories = [generate(seed) for seed in CI_SEEDS]
+    histories = [generate_small(seed) for seed in CI_SEEDS]
     assert {step.operation for one in histories for step in one.steps} >= {Operation.SPLIT, *EPISODE_OPERATIONS}
     assert any(history.catalog_limit for history in histories)
     assert any(history.in_dc2 for history in histories)
@@ -44,4 +44,4 @@ def test_random_histories_in_ci_have_network_faults_and_deregistrations():
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", CI_SEEDS)
 def test_random_history(seed):
-    assert not HistoryTrial.of(seed, generate(seed)).run().violations
+    assert not HistoryTrial.of(seed, generate_small(seed)).run().violations

@@ -1,4 +1,4 @@
-"""The oracle catches defects that show only with two datacenters."""
+"""The oracle catches defects that show only with several datacenters."""
 
 import pytest
 
@@ -57,6 +57,7 @@ def status_adds_up_the_datacenters(patch):
     [
         (dns_lists_every_datacenter, OUTAGE, "datacenter/foreign"),
         (queries_never_fail_over, OUTAGE, "failover/away"),
+        (queries_never_fail_over, "lan 3 dc2=n2 dc3=n3; register n3; wait 2", "failover/away"),
         (queries_never_return_home, OUTAGE, "failover/home"),
         (queries_never_doubt, "lan 3 dc2=n3; lose n1 n2; wait 15", "failover/denied"),
         (every_datacenter_is_doubted, "lan 3 dc2=n3; lose n1 n2; wait 15", "datacenter/doubted"),

@@ -12,7 +12,7 @@ HISTORIES = [generate(seed) for seed in range(1, 101)]
 
 def test_a_hundred_seeds_cover_every_operation_size_and_profile():
     assert {step.operation for history in HISTORIES for step in history.steps} == set(Operation)
-    assert {history.nodes for history in HISTORIES} == set(range(1, 9))
+    assert {history.nodes for history in HISTORIES} > set(range(1, 11))
     assert {history.profile for history in HISTORIES} == set(PROFILES)
     assert any(step.seconds > history.reap_after_s for history in HISTORIES for step in history.steps)
 
@@ -28,6 +28,7 @@ def test_a_hundred_seeds_cover_every_operation_size_and_profile():
         "has_first_seed",
         "catalog_limit",
         "in_dc2",
+        "in_dc3",
     ],
 )
 def test_a_hundred_seeds_cover_every_option(option):
@@ -49,6 +50,11 @@ def test_machine_keeps_its_datacenter_when_the_shrinker_renumbers_it():
     assert list(smaller) == ["lan 2 dc2=n2; split n2", "lan 2 dc2=n1,n2; split n2", "lan 3; split n3"]
 
 
+def test_shrinker_renumbers_ring_positions_too():
+    smaller = map(str, plainer_cluster(History.parse("lan 3; lose r1; deploy 1 r3")))
+    assert list(smaller) == ["lan 2; lose r1; deploy 1 r2"]
+
+
 def test_options_become_settings():
     history = History.parse("wan 3 restart-grace=45 skewed seeded")
     assert history.settings == {"reap_after": 300, "restart_grace": 45}
@@ -68,6 +74,8 @@ def test_options_become_settings():
         "dc2",
         "dc2=n1,",
         "dc2=n19",
+        "dc3=r1",
+        "dc2=n2 dc3=n2",
     ],
 )
 def test_malformed_option_is_rejected(options):
@@ -97,7 +105,11 @@ def test_generated_and_shrunk_histories_can_be_replayed_from_their_text():
         "deploy n1",
         "deploy 3",
         "drop",
-        "drop 11",
+        "drop 16",
+        "slow 401 n1",
+        "mtu n1",
+        "cut-dc n1",
+        "stop r19",
     ],
 )
 def test_malformed_step_is_rejected(step):

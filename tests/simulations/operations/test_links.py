@@ -5,6 +5,9 @@ from random import Random
 import pytest
 import trio
 
+from shoal.simulations.operations.history import History
+from shoal.simulations.operations.link_steps import change_links
+from shoal.simulations.operations.links import Links
 from shoal.simulations.operations.loop import run_virtually
 from shoal.simulations.operations.network import Interface, Network
 from shoal.simulations.operations.sockets import UdpSocket
@@ -61,3 +64,14 @@ def test_heal_ends_the_impairments_of_the_named_machines():
         links.heal("n1")
 
     assert deliver(impair, "n1", "n2") == 0.1
+
+
+def test_steps_cut_datacenters_and_impair_links():
+    history = History.parse("lan 5 dc2=n3,n4 dc3=n5; cut-dc n1 n3; slow 400 n1 n5; mtu 548 n2")
+    links = Links()
+    for step in history.steps:
+        change_links(links, step, history)
+    assert [name for name in ("n1", "n2", "n3", "n5") if links.passes("n4", name, "udp")] == ["n3", "n5"]
+    assert [name for name in ("n1", "n3", "n4", "n5") if links.passes("n2", name, "udp")] == ["n1", "n5"]
+    assert (links.delay_s("n5", "n1"), links.delay_s("n2", "n1")) == (0.4, 0)
+    assert links.datagram_size_max("n5", "n2") == 548

@@ -37,7 +37,20 @@ def broken_rules(text, until_rule=""):
 
 
 @pytest.mark.parametrize(
-    "module", ["oracle", "answers", "bounds", "truth", "observer", "losses", "ledger", "datacenters"]
+    "module",
+    [
+        "oracle",
+        "answers",
+        "bounds",
+        "truth",
+        "observer",
+        "losses",
+        "ledger",
+        "datacenters",
+        "conditions",
+        "allowance",
+        "lateness",
+    ],
 )
 def test_oracle_imports_nothing_from_the_product(module):
     tree = ast.parse(Path(oracle.__file__).with_stem(module).read_text())

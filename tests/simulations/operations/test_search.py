@@ -14,6 +14,7 @@ from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.members import fact_store
 from shoal.protocol.swim.members.fact_store import Facts
 from shoal.protocol.wire.message import Topic
+from shoal.simulations.operations.generate import generate_small
 from shoal.simulations.operations.history import History
 from shoal.simulations.operations.trial import HistoryTrial
 
@@ -122,7 +123,7 @@ def test_defect_still_fits_the_product(monkeypatch, plant):
 
 @cache
 def is_clean(seed):
-    return not HistoryTrial.of(seed).run().violations
+    return not HistoryTrial.of(seed, generate_small(seed)).run().violations
 
 
 def is_caught(plant):
@@ -130,7 +131,7 @@ def is_caught(plant):
     for seed in SEEDS:
         with pytest.MonkeyPatch.context() as patches:
             plant(patches.setattr)
-            violations = HistoryTrial.of(seed).run().violations
+            violations = HistoryTrial.of(seed, generate_small(seed)).run().violations
         if violations and is_clean(seed):
             print(f"{plant.__name__}: seed {seed}, {violations[0].checker}")  # noqa: T201
             return True
