@@ -106,6 +106,14 @@ def hop_s(timeouts: Timeouts) -> float:
     return 2 * timeouts.latency_max_s + timeouts.gossip_interval_s
 
 
+def path_recheck(member_count: int) -> int:
+    """Return the probe intervals for noticing that a path carries large datagrams again.
+
+    An idle path is tested only when it is probed, and two probes of one member can be two rounds apart.
+    """
+    return RECOVERY + 2 * member_count
+
+
 def entries_max(deployed_count: int) -> int:
     """Return how much of the catalog's limit a member with this many deployed instances may use."""
     return MEMBER_ENTRIES + (deployed_count + DEPLOY_ENTRIES if deployed_count else 0)

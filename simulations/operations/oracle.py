@@ -454,7 +454,9 @@ class Oracle:
             case "service-down" | "service-degraded":
                 return any(member.check == "critical" or member.instances[DEPLOYED_SERVICE] for member in members)
             case "small-mtu":
-                return any(one.narrow for one in self._ledger.conditions.since(node.member, self._truth.now))
+                recheck_s = self._truth.seconds(bounds.path_recheck(len(members))) + bounds.STATUS_CACHE_S
+                recent = self._ledger.conditions.since(node.member, self._truth.now - recheck_s)
+                return any(one.narrow for one in recent)
             case "catalog-full":
                 return node.catalog_use()[1] >= bounds.WARNING_SHARE
             case "member-flapping":

@@ -24,6 +24,15 @@ def add_latency(monkeypatch, latency_s):
     monkeypatch.setattr(Network, "_sample_latency_s", lambda *_: latency_s)
 
 
+def report_only(monkeypatch, kind):
+    status = Machine.status
+
+    async def report_one_finding(self):
+        return await status(self) | {"verdict": "degraded", "findings": [{"kind": kind, "summary": kind}]}
+
+    monkeypatch.setattr(Machine, "status", report_one_finding)
+
+
 @pytest.mark.parametrize(("latency_s", "rules"), [(0.45, set()), (0.55, {"late/healthy"})])
 def test_deploy_is_timed_between_samples(monkeypatch, latency_s, rules):
     http = Machine.http
@@ -51,17 +60,13 @@ def test_slow_link_of_the_owner_excuses_its_own_delay():
 @pytest.mark.parametrize(("kind", "is_caught"), [("service-degraded", True), ("not-synced", False)])
 def test_node_that_stays_behind_must_say_so(monkeypatch, kind, is_caught):
     store = Listings._store_service
-    status = Machine.status
 
     def store_unless_deployed(self, owner, id, service):
         if not id.startswith("r1-"):
             store(self, owner, id, service)
 
-    async def report_one_finding(self):
-        return await status(self) | {"verdict": "degraded", "findings": [{"kind": kind, "summary": kind}]}
-
     monkeypatch.setattr(Listings, "_store_service", store_unless_deployed)
-    monkeypatch.setattr(Machine, "status", report_one_finding)
+    report_only(monkeypatch, kind)
     assert ("true-status/behind" in broken_rules("lan 2; deploy 1 n1; wait 12")) == is_caught
 
 
@@ -81,3 +86,9 @@ def test_chatter_keeps_changing_the_output_until_it_is_hushed(monkeypatch):
 
 def test_chatter_survives_the_end_of_its_process():
     assert not broken_rules("lan 2; chatter 5 n1; crash n1; wait 11; start n1; wait 11; pause n1; wait 11")
+
+
+@pytest.mark.parametrize(("wait_s", "rules"), [(1, set()), (35, {"true-status/unhealthy"})])
+def test_small_mtu_may_be_reported_only_until_the_path_is_probed_again(monkeypatch, wait_s, rules):
+    report_only(monkeypatch, "small-mtu")
+    assert broken_rules(f"lan 2; mtu 1200 n1; wait 1; heal; wait {wait_s}") == rules
