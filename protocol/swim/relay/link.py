@@ -51,6 +51,10 @@ HEAD_TIMEOUT_RTTS = 1.5
 """For a failover, a head's timeout is at most this many of the typical round trips to its datacenter."""
 STUCK_LOSSES = 3
 """Facts are stuck once they have been lost this often. At 15% random loss, that happens to one batch in 300."""
+STUCK_MEMORY_INTERVALS = 5
+"""Probe intervals for which a member is no head after facts got stuck, so that they never fail over in a circle."""
+STUCK_BACKOFF = 0.25
+"""Stuck facts are retried after this share of the time that they have been stuck, and at least a gossip interval."""
 GIVE_UP_INTERVALS = 30
 """Probe intervals after which stuck facts, or the queue of a live but silent member, are left to syncs."""
 DORMANT_BATCHES_MAX = 8
@@ -80,6 +84,10 @@ class Lane(NamedTuple):
     def is_stuck(self) -> bool:
         """Whether they keep getting lost."""
         return self.losses == STUCK_LOSSES
+
+    def for_failover(self) -> "Lane":
+        """Return the lane without its occasional losses, so that the pieces of a fact fail over together."""
+        return self if self.is_stuck else self._replace(losses=0)
 
     def as_last_resort(self) -> "Lane":
         """Return the lane that they continue in once another path has them too."""
@@ -131,6 +139,7 @@ class Link:
         self._sent_at = -inf
         self._acked_at = -inf
         self._stuck_since = inf
+        self._last_stuck_at = -inf
         self._retry_stuck_at = -inf
         self._round_trip = RoundTrip(context.times.rtt_s(peer) or 0.0, context.settings.probe_interval_s)
 
@@ -138,6 +147,9 @@ class Link:
 
     def add(self, lane: Lane, parcels: Iterable[Parcel]) -> None:
         """Queue parcels, as far as the limit allows."""
+        if lane.is_stuck:  # each failed detour brings the same facts back
+            queued = set(self._queues.get(lane, ()))
+            parcels = [parcel for parcel in parcels if parcel not in queued]
         accepted = list(islice(parcels, QUEUED_MAX - self.queued_count))
         if accepted:
             self._queues.setdefault(lane, deque()).extend(accepted)
@@ -177,7 +189,8 @@ class Link:
             if lane.is_stuck and not may_retry_stuck:
                 break
             if lane.is_stuck:
-                self._retry_stuck_at = now + self._context.settings.gossip_interval_s
+                backoff_s = STUCK_BACKOFF * (now - self._stuck_since)
+                self._retry_stuck_at = now + max(backoff_s, self._context.settings.gossip_interval_s)
                 capacity = 0  # one parcel per datagram, so that a small fact does not share the fate of a large one
             queue = self._queues[lane]
             self.queued_count -= len(queue)
@@ -259,6 +272,7 @@ class Link:
         lane = lost.lane._replace(losses=min(lost.lane.losses + 1, STUCK_LOSSES))
         if lane.is_stuck and lost.parcels:
             self._stuck_since = min(self._stuck_since, now)
+            self._last_stuck_at = now
             if now - self._stuck_since >= GIVE_UP_INTERVALS * self._context.settings.probe_interval_s:
                 return
             self._tunnels.doubt(now, self._peer)
@@ -329,20 +343,25 @@ class Link:
         found: dict[Lane, list[Parcel]] = {}
         for number, sent in self._in_flight.items():
             if sent.lane.role is not Role.LAST_RESORT:
-                found.setdefault(sent.lane._replace(losses=0), []).extend(sent.parcels)
+                found.setdefault(sent.lane.for_failover(), []).extend(sent.parcels)
                 kept = sent.parcels if sent.lane.role is Role.LEAF else []
                 self._in_flight[number] = sent._replace(lane=sent.lane.as_last_resort(), parcels=kept)
         for lane in [lane for lane in self._queues if lane.role is not Role.LAST_RESORT]:
             queue = self._queues.pop(lane)
             self.queued_count -= len(queue)
-            found.setdefault(lane._replace(losses=0), []).extend(queue)
+            found.setdefault(lane.for_failover(), []).extend(queue)
             if lane.role is Role.LEAF:
                 self.add(lane.as_last_resort(), queue)
         return {lane: list(dict.fromkeys(parcel.fact for parcel in parcels)) for lane, parcels in found.items()}
 
     def is_fit(self, now: float) -> bool:
         """Return whether the member responds as promptly as a head should."""
-        return not self.is_unresponsive and not self._congestion.is_outlier(now, self._round_trip.latest_s)
+        is_slow = self._congestion.is_outlier(now, self._round_trip.latest_s)
+        return not (self.is_unresponsive or is_slow or self.has_lost_facts(now))
+
+    def has_lost_facts(self, now: float) -> bool:
+        """Return whether facts have recently got stuck."""
+        return now - self._last_stuck_at < STUCK_MEMORY_INTERVALS * self._context.settings.probe_interval_s
 
     def _lanes(self) -> Iterator[Lane]:
         """Yield the lanes that have facts queued or in flight, some more than once."""

@@ -303,8 +303,9 @@ class FactTree:
     def _is_cut_off(self, now: float, arc: Arc) -> bool:
         datacenter = self.ring.datacenter_of(arc)
         since = now - GIVE_UP_INTERVALS * self._context.settings.probe_interval_s
-        silent = (id for id, link in self.links.items() if link.is_unresponsive and link.polled_at > since)
-        return sum(self.ring.includes(datacenter, id) for id in silent) >= UNRESPONSIVE_MAX
+        silent = {id for id, link in self.links.items() if link.is_unresponsive and link.polled_at > since}
+        lossy = {id for id, link in self.links.items() if link.has_lost_facts(now)}
+        return sum(self.ring.includes(datacenter, id) for id in silent | lossy) >= UNRESPONSIVE_MAX
 
     def _datacenter_of(self, id: MemberId) -> Arc:
         member = self._context.membership.get(id)
@@ -371,6 +372,8 @@ class FactTree:
 
     def _fail_over(self, now: float, link: Link) -> None:
         for lane, facts in link.pop_for_failover().items():
+            if lane.is_stuck and self._is_cut_off(now, lane.arc):  # no path from here carries them
+                continue
             if lane.role is Role.RELAY:
                 self._hand(now, lane.arc, to_parcels(facts), Role.LEAF)
             elif self.ring.indexes(lane.arc):

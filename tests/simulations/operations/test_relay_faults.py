@@ -9,7 +9,7 @@ from shoal.node.runtime.host import current_host
 from shoal.node.transport.driver import Driver
 from shoal.protocol.wire.relay import FactBatch
 from shoal.simulations.operations import simulate, simulated
-from tests.simulations.operations.changes import in_ring_order, time_deploy
+from tests.simulations.operations.changes import in_ring_order, register, time_deploy
 from tests.support.effort import long_cases
 
 pytestmark = pytest.mark.slow
@@ -138,3 +138,18 @@ async def test_a_bridge_serves_a_datacenter_whose_heads_have_died(cluster):
     for machine in (first, last):
         await machine.lose()
     assert await time_deploy(sites[0][0], survivors) <= 1.5
+
+
+@simulated(nodes=5)
+async def test_a_fact_that_no_path_carries_is_not_sent_in_circles(cluster):
+    await trio.sleep(10)
+    owner = in_ring_order(cluster.machines)[2]
+    cluster.links.limit_mtu(owner.name, size=600)
+    cluster.links.block(owner.name, "tcp")
+    await register(owner, "large", "large", tags=["x" * 1_000, "y" * 1_000])
+    links = owner.node.engine.fact_tree.links
+    for _ in range(20):
+        await trio.sleep(1)
+        assert sum(link.queued_count for link in links.values()) <= 3 * len(links), "one copy of each piece"
+    await trio.sleep(20)
+    assert owner.node.engine.fact_tree.is_idle
