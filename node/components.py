@@ -126,12 +126,13 @@ class Components:
         events.taps.append(self._recorder.handle_event)
 
         require_large = partial(require_large_values, membership)
+        publish_output = partial(self._publish_entry, priority=Priority.OUTPUT)
         self.services = services = ServiceRegistry(
             ServiceStore(state.store),
             new_rng(),
             scripts_enabled=config.enable_script_checks,
             publish=self._publish_entry,
-            publish_output=self._publish_output,
+            publish_output=publish_output,
             aliases=Aliases(self.catalog, membership, self.completeness),
             require_large_values=require_large,
             require_unused_keys=self.raw_values.require_unused,
@@ -140,12 +141,13 @@ class Components:
         self.external = ExternalRegistry(
             ExternalStore(state.store),
             self.catalog.external,
-            self._publish_entry,
+            partial(self._publish_entry, priority=Priority.IMMEDIATE),
             self._live_ids,
             membership.own_id,
             require_large_values=require_large,
             require_unused_keys=self.raw_values.require_unused,
-            publish_output=self._publish_output,
+            publish_output=publish_output,
+            wait_for_allowance=driver.wait_for_allowance,
         )
         warn = partial(warn_if_older, driver.engine, services.large_services, self.external.large_nodes)
         events.subscribe(warn, ChangeKind.JOIN, ChangeKind.RESTART)
@@ -274,14 +276,12 @@ class Components:
         ca_certificate = None if self.authority is None else self.authority.certificate
         return "" if license is None else license.text, share_settings(self.config, ca_certificate)
 
-    def _publish_entry(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
+    def _publish_entry(
+        self, key: bytes, value: bytes | None, metadata: bytes = b"", priority: Priority = Priority.CHANGE
+    ) -> None:
         if self._has_started:  # the services are restored first, and then published all at once
             self.raw_values.release(key)
-            self._split_facts.publish(key, value, metadata)
-
-    def _publish_output(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
-        if self._has_started:  # a check is never split
-            self.driver.publish(key, value, metadata, Priority.OUTPUT)
+            self._split_facts.publish(key, value, metadata, priority)
 
     def _connect(self) -> None:
         on_effect = self.driver.subscribe

@@ -68,7 +68,7 @@ class ExternalNodes:
             MemberNamed: a member has that name.
         """
         self._reject_member(node)
-        standing = self._node.external.registered_keys(node)
+        standing = self._entries.registered_keys(node)
         if service_id:
             removed = [key for key in standing if self._is_of_service(key, service_id)]
         elif check_id:

@@ -11,7 +11,7 @@ Each service is published with a manifest of all its known checks, whichever mem
 """
 
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 
 import trio
@@ -31,7 +31,6 @@ from shoal.protocol.catalog.parts import published_size
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.text import fold_name
 
 ENTRIES_MAX = 1_000
 """Per node. Together with tombstones, services and checks, this stays below the limit on a node's facts."""
@@ -64,10 +63,12 @@ class ExternalRegistry:
         require_large_values: Callable[[str], None] = lambda _: None,
         require_unused_keys: Callable[[Iterable[bytes]], None] = lambda _: None,
         publish_output: Publish | None = None,
+        wait_for_allowance: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint_if_cancelled,
     ) -> None:
         """Load the stored entries. `live_ids` returns all live members, including this one unless it has left.
 
         `publish_output`, if given, is called instead of `publish` when only the output of a check has changed.
+        Any other entry is published before its write returns, so a write waits for `wait_for_allowance` first.
 
         Raises:
             StoreError: the database cannot be read.
@@ -80,6 +81,7 @@ class ExternalRegistry:
         self._entries = entries
         self._publish = publish
         self._publish_output = publish_output or publish
+        self._wait_for_allowance = wait_for_allowance
         self._live_ids = live_ids
         self._own_id = own_id
         self._unix_ms = unix_ms
@@ -107,6 +109,7 @@ class ExternalRegistry:
             StoreError: the write failed, and nothing changed.
         """
         async with self._lock:
+            await self._wait_for_allowance()
             edit = {key: self._next_entry(key, body) for key, body in bodies.items() if self._body(key) != body}
             for key, entry in edit.items():
                 if excess := _describe_excess(key, entry.body):
@@ -116,7 +119,7 @@ class ExternalRegistry:
                 await self._save(edit)
 
     def _newest(self, key: ExternalKey) -> ExternalEntry | None:
-        """Return the newest entry of any member. This node's own may still be waiting to be published."""
+        """Return the newest entry of any member. This node's own may have output that is not published yet."""
         listed = self._entries.newest(key)
         own = self._own.get(key)
         is_waiting = own is not None and (listed is None or own.written_at > listed.written_at)
@@ -125,12 +128,6 @@ class ExternalRegistry:
     def _body(self, key: ExternalKey) -> bytes:
         newest = self._newest(key)
         return b"" if newest is None else newest.body
-
-    def registered_keys(self, node: str) -> list[ExternalKey]:
-        """Return the keys that are registered for an external node, including those that are not published yet."""
-        name = fold_name(node)
-        own = (key for key in self._own if key.node == name)
-        return [key for key in dict.fromkeys((*self._entries.registered_keys(node), *own)) if self._body(key)]
 
     def _next_entry(self, key: ExternalKey, body: bytes) -> ExternalEntry:
         """Return an entry that is newer than all known ones."""

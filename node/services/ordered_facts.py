@@ -21,6 +21,7 @@ import trio
 from shoal.protocol.catalog.check import CHECK_PREFIX, Check, CheckStatus
 from shoal.protocol.catalog.external import EXTERNAL_PREFIX, ExternalEntry, ExternalKey, Part
 from shoal.protocol.catalog.parts import head_id, is_head, join
+from shoal.protocol.catalog.service import SERVICE_PREFIX
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.swim.effects import FactDropped, FactMerged
 from shoal.protocol.swim.members.membership import Membership
@@ -97,7 +98,8 @@ class OrderedFacts:
         """Return the head of the large value that a fact belongs to, if it belongs to one."""
         id = head_id(fact.key)
         head = fact if id is None else self._store.find(id)
-        return head if head is not None and is_head(head.value) else None
+        is_split = head is not None and is_head(head.value) and head.key.startswith((SERVICE_PREFIX, EXTERNAL_PREFIX))
+        return head if is_split else None
 
     def _has_whole_values(self, owner: MemberId, hold: _Hold) -> bool:
         for key in list(hold.split_keys):

@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from dataclasses import replace
 
-from shoal.node.services.publisher import Publish
 from shoal.protocol.catalog.parts import head_id, is_head, join, part_key, split
 from shoal.protocol.swim.effects import FactDropped, FactMerged
+from shoal.protocol.swim.facts.pacer import Priority
 from shoal.protocol.swim.members.membership import Membership
 
 
@@ -13,7 +13,10 @@ class SplitFacts:
     """Sits between the engine and the catalog, so that the registries and the catalog see only whole values."""
 
     def __init__(
-        self, membership: Membership, publish: Publish, deliver: Callable[[FactMerged | FactDropped], None]
+        self,
+        membership: Membership,
+        publish: Callable[[bytes, bytes | None, bytes, Priority], None],
+        deliver: Callable[[FactMerged | FactDropped], None],
     ) -> None:
         self._membership = membership
         self._publish = publish
@@ -21,7 +24,7 @@ class SplitFacts:
         self._part_counts: dict[bytes, int] = {}
         """By key, for this node's values that are split."""
 
-    def publish(self, key: bytes, value: bytes | None, metadata: bytes = b"", /) -> None:
+    def publish(self, key: bytes, value: bytes | None, metadata: bytes, priority: Priority) -> None:
         """Publish a value, or delete the key with None. Parts that have not changed are not sent again.
 
         Raises:
@@ -31,11 +34,11 @@ class SplitFacts:
         own_id = self._membership.own_id
         before = self._part_counts.get(key, 0)
         for index, part in enumerate(parts):
-            self._publish(part_key(own_id, key, index), part)
+            self._publish(part_key(own_id, key, index), part, b"", priority)
             self._part_counts[key] = max(before, index + 1)
-        self._publish(key, head, metadata)
+        self._publish(key, head, metadata, priority)
         for index in range(len(parts), before):
-            self._publish(part_key(own_id, key, index), None)
+            self._publish(part_key(own_id, key, index), None, b"", priority)
         if parts:
             self._part_counts[key] = len(parts)
         else:

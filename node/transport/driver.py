@@ -136,6 +136,11 @@ class Driver:
         """Publish one of this node's facts, or delete it if `value` is None."""
         self.perform(self.engine.put_fact(self.clock(), unix_ms(), key, value, metadata, priority))
 
+    async def wait_for_allowance(self) -> None:
+        """Wait until more facts may be published with `Priority.IMMEDIATE`. Usually this does not yield."""
+        while self.engine.fact_pacer.is_overdrawn(self.now):  # noqa: ASYNC110  # only time refills it
+            await trio.sleep(self.engine.context.settings.gossip_interval_s)
+
     def _send(self, effect: Send) -> None:
         public_key = self.engine.public_key(effect.to)
         if public_key is None:

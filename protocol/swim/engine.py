@@ -243,7 +243,7 @@ class Engine(Components):
         self.check_stall(now)
         self.streams.cancel_joins(now)
         self.events.writer.flush(now)
-        self.fact_tree.flush(now)
+        self._flush_facts(now)
         self.leave_sequence.begin(now)
         return self.context.drain()
 
@@ -257,9 +257,13 @@ class Engine(Components):
         """
         self.check_stall(now)
         self.events.writer.flush(now)
-        self.fact_tree.flush(now)
+        self._flush_facts(now)
         self.stop_sequence.begin(now, grace_s)
         return self.context.drain()
+
+    def _flush_facts(self, now: float) -> None:
+        self.fact_pacer.flush(now)
+        self.fact_tree.flush(now)
 
     # --- local changes --------------------------------------------------------------------------
 
@@ -408,9 +412,9 @@ class Engine(Components):
         return self.events.fire(now, name, payload, filter, coalesce=coalesce), self.context.drain()
 
     def flush_queued(self, now: float) -> list[Effect]:
-        """Send the queued events and facts regardless of rate limits, because this node is about to stop."""
+        """Send the queued events and facts without further waiting, because this node is about to stop."""
         self.events.writer.flush(now)
-        self.fact_tree.flush(now)
+        self._flush_facts(now)
         return self.context.drain()
 
     flush_events = flush_queued

@@ -25,13 +25,15 @@ OUTPUTS_PAUSE = 0.25
 """Probe intervals between two batches of waiting changes, and of outputs. The facts of a batch share datagrams."""
 PUBLISHED_AT_ONCE = 128
 """About 20 ms of work."""
+OVERDRAFT_MAX = 512
+"""How far facts that cannot wait may overdraw the allowance. It is a quarter of the margin to the receivers' limit."""
 
 
 class Priority(Enum):
     """How long a fact may wait."""
 
     IMMEDIATE = auto()
-    """Not at all. It is for the few facts that describe the node itself."""
+    """Not at all. It is for the few facts that describe the node itself, and for callers that heed `is_overdrawn`."""
     CHANGE = auto()
     """Only if the allowance is spent. It keeps its order among other changes."""
     OUTPUT = auto()
@@ -69,6 +71,10 @@ class FactPacer:
         """Return how long the oldest output has waited."""
         return now - next((write.since for write in self._outputs.values()), now)
 
+    def is_overdrawn(self, now: float) -> bool:
+        """Return whether callers must stop publishing facts with `Priority.IMMEDIATE` for a while."""
+        return self._facts.allowance.available(now) <= -OVERDRAFT_MAX
+
     def has_value(self, key: bytes) -> bool:
         """Return whether a key will have a value once everything is published."""
         latest = self._last_change(key) or self._context.membership.facts.get(self._context.own_id, key)
@@ -90,23 +96,31 @@ class FactPacer:
             InvalidRequest: the key or value is empty or exceeds a limit. Nothing is changed.
         """
         write = _Write(value, metadata, now)
-        is_only_output = priority is Priority.OUTPUT and self._last_change(key) is None and self.has_value(key)
-        if is_only_output:
+        if priority is Priority.OUTPUT and self.has_value(key):
             self._put_output(now, unix_ms, key, write)
             return
         has_allowance = not self._has_backlog and self._facts.allowance.available(now) > 0
         if has_allowance or priority is Priority.IMMEDIATE:
             self._facts.put(now, unix_ms, key, value, metadata)
+            self._cancel_changes(key)
         else:
             self._defer_change(now, unix_ms, key, write)
         self._outputs.pop(key, None)
+
+    def _cancel_changes(self, key: bytes) -> None:
+        if self._has_backlog:
+            self._round.pop(key, None)
+            self._next_round.pop(key, None)
+            self._set_growth(key, Growth())
 
     def _put_output(self, now: float, unix_ms: int, key: bytes, write: _Write) -> None:
         if not self._outputs and self._take_for_output(now):
             self._facts.put(now, unix_ms, key, write.value, write.metadata)
             return
         self._facts.require_quota(self._facts.measure(unix_ms, key, write.value, write.metadata))
-        self._outputs[key] = write._replace(since=self._outputs.get(key, write).since)
+        # If a change of the same check is waiting, that takes the new output along.
+        queue = next((queue for queue in (self._next_round, self._round) if key in queue), self._outputs)
+        queue[key] = write._replace(since=queue.get(key, write).since)
         self._schedule(now)
 
     def _take_for_output(self, now: float) -> bool:
@@ -159,6 +173,11 @@ class FactPacer:
             else:
                 break
         self._schedule(now)
+
+    def flush(self, now: float) -> None:
+        """Publish waiting changes as far as the overdraft permits, because this node is about to stop."""
+        while self._has_backlog and not self.is_overdrawn(now):
+            self._publish_change(now)
 
     def _publish_change(self, now: float) -> None:
         if not self._round:

@@ -50,6 +50,8 @@ REPUBLISHED_AT_ONCE = 128
 """Facts republished per batch, about 20 ms of work."""
 REPUBLISH_PAUSE = 0.05
 """Probe intervals between batches. A full quota takes just over three intervals."""
+URGENT_COMPACTION_FACTS = FACTS_MAX * 3 // 4
+"""From this many facts, tombstones included, a compaction no longer waits for spare allowance."""
 FACTS_BURST = 2_048
 FACTS_PERIOD = 0.0625
 """Rate limit per owner for new facts from gossip: the burst, and then the probe intervals per fact. Syncs deliver what
@@ -196,8 +198,12 @@ class FactPublisher:
         self._republish(now, unix_ms, self._republishable(now))
 
     def _republishable(self, now: float) -> int:
-        """Return the size of the next batch. Later changes would have to queue behind it."""
-        return 0 if self._tree.is_backed_up else min(REPUBLISHED_AT_ONCE, self.allowance.available(now))
+        """Return the size of the next batch. It yields to changes, unless tombstones are about to fill the quota."""
+        if self._tree.is_backed_up:
+            return 0
+        is_urgent = len(self._context.membership.facts.of(self._context.own_id)) >= URGENT_COMPACTION_FACTS
+        reserve = 0 if is_urgent else REPUBLISHED_AT_ONCE
+        return min(REPUBLISHED_AT_ONCE, self.allowance.available(now) - reserve)
 
     def _republish(self, now: float, unix_ms: int, count: int) -> None:
         """Republish up to `count` facts, and set the timer for the next batch or the watermark."""

@@ -9,6 +9,7 @@ import trio
 from shoal.node.runtime.host import running_on
 from shoal.node.services.inventory import CHECKS_MAX
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.swim.facts.pacer import OVERDRAFT_MAX
 from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.simulations.operations import simulate, simulated
 from tests.simulations.operations.changes import (
@@ -167,3 +168,28 @@ def test_other_chatty_sources_do_not_delay_deploys(small_burst, rejected, source
         assert not rejected
 
     simulate(script, 3)
+
+
+@simulated(nodes=2, profile="wan")
+async def test_an_external_write_is_published_despite_a_backlog(cluster):
+    owner, reader = cluster.machines
+    allowance = owner.node.engine.facts.allowance
+    allowance.spend(owner.node.driver.now, allowance.available(owner.node.driver.now))
+    await add_checks(owner, 200)
+    node = {"Node": "printer", "Address": "10.9.9.9"}
+    check = {"Name": "ping", "ServiceID": "ipp", "Status": "passing"}
+    for body in (node | {"Service": {"Service": "ipp"}}, node | {"Check": check}):
+        assert (await owner.consul("/v1/catalog/register", "PUT", body)).status == 200
+    await owner.leave()
+    await trio.sleep(10)
+    assert await reader.dig("ipp.service.consul") == ("NOERROR", ["10.9.9.9"])
+
+
+@simulated(nodes=2)
+async def test_external_writes_slow_down_before_a_receiver_would_drop_them(cluster):
+    owner, _ = cluster.machines
+    allowance = owner.node.engine.facts.allowance
+    allowance.spend(owner.node.driver.now, allowance.available(owner.node.driver.now) + OVERDRAFT_MAX + 120)
+    began = trio.current_time()
+    assert (await owner.consul("/v1/catalog/register", "PUT", {"Node": "printer", "Address": "10.9.9.9"})).status == 200
+    assert 2 <= trio.current_time() - began <= 2.5

@@ -119,5 +119,26 @@ def test_a_compaction_waits_for_the_allowance(monkeypatch):
     for step in range(1, 20):
         advance(engine, step / 20)
         assert engine.facts.allowance.available(step / 20) >= 0
+    engine.put_fact(1.0, T, b"29", b"critical")
+    advance(engine, 1.06)
+    assert own(engine)[b"29"] == b"critical"
     advance(engine, 40.0)
     assert len(engine.membership.facts.of(ME.id)) == 14 + 1, "the values and the watermark"
+
+
+def test_output_does_not_prolong_a_backlog():
+    keys = [b"check-%d" % number for number in range(30)]
+    engine = exhausted(*keys)
+    for key in keys:
+        engine.put_fact(0.0, T, key, b"critical")
+    for step in range(1, 13):
+        advance(engine, step / 20)
+        for key in keys:
+            engine.put_fact(step / 20, T, key, b"critical %d" % step, priority=Priority.OUTPUT)
+    assert engine.fact_pacer.change_delay_s(0.6) == 0
+
+
+def test_a_stop_publishes_the_waiting_changes():
+    engine = exhausted(b"check")
+    engine.put_fact(0.0, T, b"check", b"critical")
+    assert published(engine.flush_queued(0.0)) == [(b"check", b"critical")]
