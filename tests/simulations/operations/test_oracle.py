@@ -86,7 +86,7 @@ def facts_are_left_to_syncs(patch):
 
 
 def changes_are_shown_as_they_arrive(patch):
-    patch(OrderedFacts, "_follows_gap", lambda *_: False)
+    patch(OrderedFacts, "handle_fact", lambda self, effect: self._deliver(effect))
 
 
 def catalog_keeps_the_first_check_status(patch):
