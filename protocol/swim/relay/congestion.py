@@ -2,7 +2,8 @@
 
 A failover sends facts a second time. If a member was only slow, that makes it slower, and the next member too. Overload
 must therefore lengthen the timeouts, while a single sick host or link must not. Overload rarely affects one member
-alone, so it takes late acks from two, or this node's own late timers.
+alone, so it takes late acks from two, or this node's own late timers. Those are slight even on a saturated host, so
+they also make a single late ack count.
 """
 
 from collections import OrderedDict
@@ -19,10 +20,12 @@ from shoal.protocol.ulid import MemberId
 
 LATE_SHARE = 0.5
 """An ack is late if it takes this many gossip intervals longer than expected: 100 ms in the lan profile."""
+STEADY_SHARE = 0.05
+"""Two round trips that differ by no more than this share are steady."""
 MEMORY_INTERVALS = 10
 """Probe intervals for which a late ack is remembered."""
-LATE_MEMBERS_MIN = 2
-"""This many members with late acks indicate overload."""
+SPREAD_MAX = 4
+"""Overload is believed to delay one member up to this many times as much as the next."""
 LATE_MEMBERS_MAX = 8
 """Members whose late acks are remembered."""
 LATENESS_FACTOR = 20
@@ -62,12 +65,18 @@ class Congestion:
         return self._typical_s
 
     def record_ack(self, now: float, peer: MemberId, rtt_s: float, previous_s: float) -> None:
-        """Record how long an ack took, and the member's ack before it. A link that is always slow is not congested."""
-        if rtt_s <= self._late_s:
+        """Record how long an ack took, and the member's ack before it. A queue varies, and a slow link does not."""
+        is_steady = abs(rtt_s - previous_s) <= STEADY_SHARE * rtt_s
+        if rtt_s <= self._late_s or is_steady:
             return
-        delay_s = rtt_s - max(previous_s, self.typical_rtt_s(now) or 0.0)
+        delay_s = rtt_s - (self.typical_rtt_s(now) or 0.0)
         if delay_s <= self._late_s:
             return
+        self._remember(now, peer, delay_s)
+        if self._local_delay_s > 0:
+            self._remember(now, self._context.own_id, delay_s)
+
+    def _remember(self, now: float, peer: MemberId, delay_s: float) -> None:
         earlier = self._late_acks.get(peer)
         if earlier is not None and now < earlier.forgotten_at:
             delay_s = max(delay_s, earlier.delay_s)
@@ -76,21 +85,28 @@ class Congestion:
 
     def delay_s(self, now: float) -> float:
         """Return the expected queuing delay, which is 0 without overload."""
-        context = self._context
-        local_s = LATENESS_FACTOR * (context.late_s - LATENESS_IDLE_S)
-        return min(max(self._shared_delay_s(now), local_s), DELAY_MAX_INTERVALS * context.settings.probe_interval_s)
+        longest_s = DELAY_MAX_INTERVALS * self._context.settings.probe_interval_s
+        return min(max(self._shared_delay_s(now), self._local_delay_s), longest_s)
+
+    @property
+    def _local_delay_s(self) -> float:
+        return LATENESS_FACTOR * (self._context.late_s - LATENESS_IDLE_S)
 
     def _shared_delay_s(self, now: float) -> float:
-        """Return the longest recent delay that several members have reached."""
-        if len(self._late_acks) < LATE_MEMBERS_MIN:
+        """Return the longest recent delay, as far as a second member's delay makes it credible."""
+        if len(self._late_acks) < 2:
             return 0.0
         recent = [late.delay_s if now < late.forgotten_at else 0.0 for late in self._late_acks.values()]
-        return nlargest(LATE_MEMBERS_MIN, recent)[-1]
+        longest_s, second_s = nlargest(2, recent)
+        return min(longest_s, SPREAD_MAX * second_s)
+
+    def is_overloaded(self, now: float) -> bool:
+        """Return whether acks are expected to be late."""
+        return self.delay_s(now) > self._late_s
 
     def is_outlier(self, now: float, rtt_s: float) -> bool:
-        """Return whether a round trip is too long to be explained by the datacenter's distance or by overload."""
-        if rtt_s <= self._late_s:
+        """Return whether a round trip is too long for the datacenter's distance. Under overload, none is."""
+        if rtt_s <= self._late_s or self.is_overloaded(now):
             return False
         typical_s = self.typical_rtt_s(now)
-        # The member with the longest delay must not look sick merely for being the busiest.
-        return typical_s is not None and rtt_s > typical_s + self._late_s + 2 * self.delay_s(now)
+        return typical_s is not None and rtt_s > typical_s + self._late_s

@@ -16,7 +16,7 @@ from shoal.protocol.swim.members.coverage import Coverage, coverage
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.peer_table import FirstSync
-from shoal.protocol.swim.relay.link import BATCH_SHARE
+from shoal.protocol.swim.relay.link import BATCH_SHARE, FAILOVER_TIMEOUTS
 from shoal.protocol.swim.relay.tree import FactTree
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
@@ -105,11 +105,13 @@ class Fallback:
         if self._is_arriving(now, owner, gap):
             context.timers.arm(gap.changed_at + interval_s, Timer.FACT_GAP, id)
             return
-        overdue_at = gap.opened_at + OVERDUE_INTERVALS * interval_s * context.slowdown
+        # Under overload, the missing facts may just be queued at a relay that is not replaced yet.
+        queued_s = FAILOVER_TIMEOUTS * self._tree.queuing_delay_s(now)
+        overdue_at = gap.opened_at + OVERDUE_INTERVALS * interval_s * context.slowdown + queued_s
         gap.is_overdue = gap.is_overdue or now >= overdue_at
         if gap.is_overdue:
             context.emit(FactsMissing(id))
-        if self._is_worth_asking(now, owner, gap) and self._requests.take(now):
+        if now >= gap.opened_at + queued_s and self._can_ask(now, owner) and self._requests.take(now):
             self._request(now, owner)
         backoff_s = max(context.settings.gossip_interval_s, now - gap.opened_at)
         next_at = now + min(backoff_s, BACKOFF_MAX_INTERVALS * interval_s)
@@ -122,10 +124,9 @@ class Fallback:
         state = coverage(self._context.membership.facts, owner.record)
         return is_recent and state in (Coverage.REPUBLISHING, Coverage.UNVERIFIED)
 
-    def _is_worth_asking(self, now: float, owner: Member, gap: _Gap) -> bool:
+    def _can_ask(self, now: float, owner: Member) -> bool:
         is_syncing = self._context.peers.first_sync is not FirstSync.DONE or self._is_loading(now)
-        is_probably_queued = not gap.is_overdue and self._tree.is_overloaded(now)
-        return bool(owner.record.capabilities & RELAYS_FACTS) and not is_syncing and not is_probably_queued
+        return bool(owner.record.capabilities & RELAYS_FACTS) and not is_syncing
 
     # --- requests -------------------------------------------------------------------------------
 

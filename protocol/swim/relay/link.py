@@ -293,7 +293,7 @@ class Link:
     def _measure(self, now: float, sent: _Sent) -> None:
         rtt_s = max(0.0, now - sent.at - self._hold_s(sent.lane))
         self._congestion.record_ack(now, self._peer, rtt_s, self._round_trip.latest_s)
-        self._round_trip.record(now, sent.at, rtt_s)
+        self._round_trip.record(now, sent.at, rtt_s, is_overloaded=self._congestion.is_overloaded(now))
 
     # --- timeouts -------------------------------------------------------------------------------
 
@@ -392,7 +392,8 @@ class Link:
     def _failover_at(self, now: float) -> float:
         """Return when the member counts as unresponsive. A head is replaced sooner than adapted to."""
         timeout_s = self._round_trip.timeout_s
-        if timeout_s > TIMEOUT_MIN_S and any(lane.role is Role.RELAY for lane in self._lanes()):
+        may_be_sick = timeout_s > TIMEOUT_MIN_S and not self._congestion.is_overloaded(now)
+        if may_be_sick and any(lane.role is Role.RELAY for lane in self._lanes()):
             typical_s = self._congestion.typical_rtt_s(now) or inf
             timeout_s = min(timeout_s, max(TIMEOUT_MIN_S, HEAD_TIMEOUT_RTTS * typical_s))
         # A failover sends facts a second time, so overloaded hosts are slower to start one.

@@ -31,14 +31,14 @@ class RoundTrip:
         """How long to wait for an ack."""
         return max(TIMEOUT_MIN_S, self._smoothed_s + 4 * self._deviation_s)
 
-    def record(self, now: float, sent_at: float, rtt_s: float) -> None:
-        """Record the ack of a batch."""
+    def record(self, now: float, sent_at: float, rtt_s: float, *, is_overloaded: bool) -> None:
+        """Record the ack of a batch. Under overload, late acks are the rule, so each one is a full sample."""
         self.latest_s = rtt_s
         self.average_s += (min(rtt_s, self._sample_max_s) - self.average_s) / 8
         is_same_flight = sent_at < self._sampled_at
-        if is_same_flight:
+        if is_same_flight and not is_overloaded:
             return
         self._sampled_at = now
-        sample_s = min(rtt_s, GROWTH_MAX * self.timeout_s, self._sample_max_s)
+        sample_s = min(rtt_s, self._sample_max_s, inf if is_overloaded else GROWTH_MAX * self.timeout_s)
         self._deviation_s += (abs(sample_s - self._smoothed_s) - self._deviation_s) / 4
         self._smoothed_s += (sample_s - self._smoothed_s) / 8

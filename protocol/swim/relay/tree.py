@@ -77,7 +77,7 @@ class FactTree:
         if is_catching_up:  # the others have it already
             return
         is_repair = fact.owner != self._context.own_id and self._can_relay(fact.owner)
-        if is_repair and self.is_overloaded(now):  # a sync has probably just overtaken the tree
+        if is_repair and self.queuing_delay_s(now):  # a sync has probably just overtaken the tree
             return
         self.outbox.pop((fact.owner, fact.key), None)
         if len(self.outbox) < QUEUED_MAX:
@@ -124,9 +124,9 @@ class FactTree:
         """Whether facts wait for the window of a head, so that more would delay the changes behind them."""
         return any(link.has_queue_for_relay for link in self.links.values())
 
-    def is_overloaded(self, now: float) -> bool:
-        """Return whether this node, or several members of its datacenter, are behind."""
-        return self._congestion_at(self._context.own_id).delay_s(now) > 0
+    def queuing_delay_s(self, now: float) -> float:
+        """Return how far this node, or several members of its datacenter, are behind. It is 0 without overload."""
+        return self._congestion_at(self._context.own_id).delay_s(now)
 
     def flush(self, now: float) -> None:
         """Send whatever waits, because this node is about to stop."""
