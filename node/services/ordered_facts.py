@@ -70,7 +70,9 @@ class OrderedFacts:
         is_verified = is_message_over and not digest.is_mismatched
         hold = self._holds.get(owner)
         if hold is None:
-            if fact is None or not can_tell or (is_verified and self._head_of(fact) is None):
+            # Only a deletion has to wait for the rest of its message, which may tear its replacement.
+            is_in_order = is_verified or (fact is not None and bool(fact.value) and not digest.is_mismatched)
+            if fact is None or not can_tell or (is_in_order and self._head_of(fact) is None):
                 self._deliver(effect)
                 return
             hold = self._holds[owner] = _Hold(trio.current_time() + self._hold_s)

@@ -168,6 +168,10 @@ class Facts:
             owned.digest.rejected_version = max(owned.digest.rejected_version, fact.version)
             self._verify(fact.owner)
 
+    def has_gap_in(self, owner: MemberId) -> bool:
+        """Return whether the copy of an owner's facts has a gap."""
+        return owner in self._with_gap
+
     def has_gap(self) -> bool:
         """Return whether the copy of any live member's facts has a gap."""
         return any(self._status_of(owner) is Status.ALIVE for owner in self._with_gap)

@@ -24,6 +24,8 @@ from shoal.protocol.wire.fact import WATERMARK_KEY
 from shoal.protocol.wire.relay import FactRequest
 from shoal.protocol.wire.statement import RELAYS_FACTS
 
+REORDER_SHARE = 1.5 * BATCH_SHARE
+"""Gossip intervals before the first request. The missing fact may only have been overtaken, and then collected."""
 OVERDUE_INTERVALS = 2
 """Probe intervals after which a gap is reported. Until then, it is no more than a change in flight."""
 BACKOFF_MAX_INTERVALS = 8
@@ -77,15 +79,14 @@ class Fallback:
         """Start or stop timing an owner's gap, after one of its facts has arrived or the owner has returned."""
         context = self._context
         gap = self._gaps.get(owner)
-        if not context.membership.facts.digest(owner).has_gap:
+        if not context.membership.facts.has_gap_in(owner):
             if gap is not None:
                 self._close(owner)
         elif gap is not None:
             gap.changed_at = now
         else:
             self._gaps[owner] = _Gap(now, now)
-            # Datagrams overtake each other, and the head of a datacenter may be collecting the missing one.
-            context.timers.arm(now + BATCH_SHARE * context.settings.gossip_interval_s, Timer.FACT_GAP, owner)
+            context.timers.arm(now + REORDER_SHARE * context.settings.gossip_interval_s, Timer.FACT_GAP, owner)
 
     def _close(self, owner: MemberId) -> None:
         del self._gaps[owner]
@@ -97,7 +98,7 @@ class Fallback:
         facts = context.membership.facts
         owner = context.membership.get(id)
         can_close = owner is not None and owner.is_live and not context.silent and not facts.is_full
-        if owner is None or not can_close or not facts.digest(id).has_gap:
+        if owner is None or not can_close or not facts.has_gap_in(id):
             self._close(id)
             return
         gap = self._gaps[id]

@@ -186,9 +186,9 @@ class Link:
         loads: list[tuple[Lane, Load]] = []
         may_retry_stuck = now >= self._retry_stuck_at
         for lane in sorted(self._queues, key=_precedence):
-            if lane.is_stuck and not may_retry_stuck:
-                break
             if lane.is_stuck:
+                if not may_retry_stuck:
+                    break
                 backoff_s = STUCK_BACKOFF * (now - self._stuck_since)
                 self._retry_stuck_at = now + max(backoff_s, self._context.settings.gossip_interval_s)
                 capacity = 0  # one parcel per datagram, so that a small fact does not share the fate of a large one

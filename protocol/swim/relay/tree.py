@@ -204,6 +204,10 @@ class FactTree:
 
     def _hand(self, now: float, arc: Arc, parcels: list[Parcel], leaf_role: Role) -> None:
         indexes = self.ring.indexes(arc)
+        only = self.ring[indexes[0]] if len(indexes) == 1 else None
+        if only is not None and only != self._context.own_id and self._can_relay(only):
+            self._hand_to_leaf(now, only, Lane(arc, leaf_role), parcels)
+            return
         heads = self._heads(indexes)
         head = self._choose_head(now, heads)
         if not heads:
@@ -211,10 +215,8 @@ class FactTree:
                 send_to_older(self._context, self._gossip, now, self.ring[index], parcels)
         elif head == self._context.own_id:
             self._collect(now, arc, dict.fromkeys(parcel.fact for parcel in parcels))
-            if len(indexes) == 1 and self._is_newcomer(now):  # so far, it knows only members of other datacenters
+            if only is not None and self._is_newcomer(now):  # so far, it knows only members of other datacenters
                 self._detour(now, arc, parcels)
-        elif len(indexes) == 1:
-            self._hand_to_leaf(now, heads[0], Lane(arc, leaf_role), parcels)
         elif head is not None:
             self._send(now, head, Lane(arc, Role.RELAY), parcels)
         elif (bridge := self._find_bridge(now, arc, parcels)) is not None:

@@ -92,7 +92,7 @@ def test_a_gap_is_requested_unless_it_closes_by_itself(is_only_reordered):
     pair.deliver(0.1, early)
     if is_only_reordered:
         pair.deliver(0.11, late)
-    requests = messages(advance(pair.leaf, 0.2), FactRequest, SUBJECT)
+    requests = messages(advance(pair.leaf, 0.25), FactRequest, SUBJECT)
     assert requests == ([] if is_only_reordered else [FactRequest(verified.version)])
     assert not only(FactsMissing, advance(pair.leaf, 2.0))
     assert bool(only(FactsMissing, advance(pair.leaf, 2.2))) is not is_only_reordered
