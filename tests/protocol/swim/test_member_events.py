@@ -8,7 +8,7 @@ from tests.protocol.swim.bench import FIRST, ME, PEER, deliver_claim, started
 TABLE = {
     "ALIVE": (
         "Reconnector.handle_alive, Prober.watch, Watches.handle_alive, AntiEntropy.handle_alive, Tunnels.handle_alive,"
-        " FactTree.handle_alive, SeatConflict.handle_alive"
+        " FactTree.handle_alive, Fallback.track, SeatConflict.handle_alive"
     ),
     "SUSPECTED": (
         "Prober.handle_suspected, Corroborator.begin, RingCheck.handle_suspected, SyncScheduler.handle_suspected"
