@@ -71,7 +71,8 @@ class OrderedFacts:
         hold = self._holds.get(owner)
         if hold is None:
             # Only a deletion has to wait for the rest of its message, which may tear its replacement.
-            is_in_order = is_verified or (fact is not None and bool(fact.value) and not digest.is_mismatched)
+            is_value = fact is not None and bool(fact.value)
+            is_in_order = is_verified or (is_value and not digest.is_mismatched)
             if fact is None or not can_tell or (is_in_order and self._head_of(fact) is None):
                 self._deliver(effect)
                 return

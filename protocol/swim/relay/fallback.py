@@ -112,7 +112,8 @@ class Fallback:
         gap.is_overdue = gap.is_overdue or now >= overdue_at
         if gap.is_overdue:
             context.emit(FactsMissing(id))
-        if now >= gap.opened_at + queued_s and self._can_ask(now, owner) and self._requests.take(now):
+        may_be_queued = now < gap.opened_at + queued_s
+        if not may_be_queued and self._can_ask(now, owner) and self._requests.take(now):
             self._request(now, owner)
         backoff_s = max(context.settings.gossip_interval_s, now - gap.opened_at)
         next_at = now + min(backoff_s, BACKOFF_MAX_INTERVALS * interval_s)
