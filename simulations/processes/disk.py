@@ -3,12 +3,16 @@
 import os
 import shutil
 import subprocess
+import time
 from contextlib import suppress
 from pathlib import Path
 
 CHUNK_SIZES = (65_536, 4_096, 1)
 """Decreasing write sizes fill the disk completely, since SQLite needs only a page at a time."""
 FILLER = "filler"
+ROLLBACK_JOURNALS = "*-journal"
+TRANSACTION_TIMEOUT_S = 10.0
+POLL_S = 0.01
 
 
 class SmallDisk:
@@ -25,7 +29,23 @@ class SmallDisk:
         _run("mount", "-t", "tmpfs", "-o", f"size={size_kib}k,mode=0700", "tmpfs", str(path))
 
     def fill(self) -> int:
-        """Fill the disk completely, and return the number of bytes written."""
+        """Fill the disk completely, and return the number of bytes written.
+
+        A transaction in progress releases its rollback journal when it ends, so that space is filled afterward.
+
+        Raises:
+            TimeoutError: a transaction did not end.
+        """
+        deadline = time.monotonic() + TRANSACTION_TIMEOUT_S
+        written = self._fill_free_space()
+        while self._has_transaction() or shutil.disk_usage(self.path).free:
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"a transaction in {self.path} did not end within {TRANSACTION_TIMEOUT_S:g} s")
+            time.sleep(POLL_S)
+            written += self._fill_free_space()
+        return written
+
+    def _fill_free_space(self) -> int:
         written = 0
         with (self.path / FILLER).open("ab", buffering=0) as filler:
             for size in CHUNK_SIZES:
@@ -33,6 +53,9 @@ class SmallDisk:
                     while True:
                         written += filler.write(bytes(size))
         return written
+
+    def _has_transaction(self) -> bool:
+        return any(journal.stat().st_size for journal in self.path.glob(ROLLBACK_JOURNALS))
 
     def free(self) -> None:
         """Free the space again."""
