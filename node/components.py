@@ -34,6 +34,9 @@ from shoal.node.journal.journal import Journal
 from shoal.node.journal.recorder import Recorder
 from shoal.node.messaging.messaging import Messaging
 from shoal.node.process import log
+from shoal.node.process.lifetime import Lifetime, Phase
+from shoal.node.process.lifetime import NodeEnded as NodeEnded  # noqa: PLC0414
+from shoal.node.process.service_nursery import start_service
 from shoal.node.runtime.host import new_rng, wall_time
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.checks.alias import Aliases
@@ -76,10 +79,6 @@ if TYPE_CHECKING:
     from shoal.node.tls.signer import Signer
 
 
-class NodeEnded(Exception):
-    """Raised when the node has stopped or cannot continue. The message gives the reason."""
-
-
 class Components:
     """The parts of a node, and the callbacks between them."""
 
@@ -97,14 +96,12 @@ class Components:
         self.driver = driver
         self.licensing = licensing
         self.started_at = wall_time()
-        self.ended: NodeEnded | None = None
-        self.ending = trio.Event()
+        self.lifetime = Lifetime()
         self.record_lock = trio.Lock()
         """Held while a change to this node's record is validated and applied: all fields share one size limit."""
         self.state = state
         self.change_count = 1
         """Counts the changes to this node's own state, for `Node.generation`."""
-        self._has_started = False
         self.resolver = Resolver()
         first_index = int(self.started_at * 1000)
         membership = driver.engine.membership
@@ -152,7 +149,7 @@ class Components:
         warn = partial(warn_if_older, driver.engine, services.large_services, self.external.large_nodes)
         events.subscribe(warn, ChangeKind.JOIN, ChangeKind.RESTART)
 
-        self.messaging = Messaging(driver, state, events, services)
+        self.messaging = Messaging(driver, state, events, services, self.lifetime)
         self._create_cluster_operations(config, state, driver, events)
         self._signer = self._create_signer()
 
@@ -220,7 +217,8 @@ class Components:
         effects = engine.start(
             driver.now,
             state.contacts,
-            left=state.left and not rejoins,
+            left=state.left,
+            rejoins=rejoins,
             stays_out=stays_out,
             revocations=revocations,
             former_members=state.store.load_former_members(),
@@ -228,7 +226,7 @@ class Components:
             joined_at=state.joined_at(driver.now),
         )
         driver.perform(effects)
-        self._has_started = True
+        self.lifetime.start()
         self.catalog.nodes.update_member(engine.context.own_id)
         self.services.publish_all()
         self.external.publish_all()
@@ -245,31 +243,31 @@ class Components:
         self, nursery: trio.Nursery, stream_listener: trio.SocketListener, journal_nursery: trio.Nursery
     ) -> None:
         """Start the components' tasks. The journal stops after the others."""
-        nursery.start_soon(self.state.run)
-        nursery.start_soon(self.state.files.run)
-        nursery.start_soon(self.state.tokens.run)
-        nursery.start_soon(self.services.run)
-        nursery.start_soon(self.catalog.run, lambda: self.completeness.is_readable, self.history.wait_for_capacity)
-        nursery.start_soon(self._ordered_facts.run)
-        nursery.start_soon(self.completeness.run)
-        nursery.start_soon(self.external.run)
-        nursery.start_soon(idle_loop.serve, self.driver)
+        start_service(nursery, self.state.run)
+        start_service(nursery, self.state.files.run)
+        start_service(nursery, self.state.tokens.run)
+        start_service(nursery, self.services.run)
+        start_service(nursery, self.catalog.run, lambda: self.completeness.is_readable, self.history.wait_for_capacity)
+        start_service(nursery, self._ordered_facts.run)
+        start_service(nursery, self.completeness.run)
+        start_service(nursery, self.external.run)
+        start_service(nursery, idle_loop.serve, self.driver)
         await nursery.start(self.streams.run, stream_listener)  # else a join made at once could not dial
         # After the last checkpoint, so that the caller can attach a journal before any event is delivered.
-        nursery.start_soon(self.messaging.events.run)
-        journal_nursery.start_soon(self.history.run)
-        nursery.start_soon(self._recorder.run, self.catalog.wait_reported)
-        nursery.start_soon(self.keyring.run)
-        nursery.start_soon(self.revoker.run)
-        nursery.start_soon(self.join_tokens.run)
-        nursery.start_soon(self.cluster_tokens.run)
-        nursery.start_soon(self.address_watch.run)
-        nursery.start_soon(self._former_address.run)
-        nursery.start_soon(self.licensing.run, lambda: self.driver.engine.membership.seats_taken)
+        start_service(nursery, self.messaging.events.run)
+        start_service(journal_nursery, self.history.run)
+        start_service(nursery, self._recorder.run, self.catalog.wait_reported)
+        start_service(nursery, self.keyring.run)
+        start_service(nursery, self.revoker.run)
+        start_service(nursery, self.join_tokens.run)
+        start_service(nursery, self.cluster_tokens.run)
+        start_service(nursery, self.address_watch.run)
+        start_service(nursery, self._former_address.run)
+        start_service(nursery, self.licensing.run, lambda: self.driver.engine.membership.seats_taken)
         if self._signer is not None:
-            nursery.start_soon(self._signer.run)
+            start_service(nursery, self._signer.run)
         if self.presence.discovery is not None:
-            nursery.start_soon(self.presence.discovery.run)
+            start_service(nursery, self.presence.discovery.run)
 
     def _describe_cluster(self) -> tuple[str, str]:
         license = self.licensing.current
@@ -279,7 +277,7 @@ class Components:
     def _publish_entry(
         self, key: bytes, value: bytes | None, metadata: bytes = b"", priority: Priority = Priority.CHANGE
     ) -> None:
-        if self._has_started:  # the services are restored first, and then published all at once
+        if self.lifetime.phase is not Phase.STARTING:  # the services are restored first, and then published all at once
             self.raw_values.release(key)
             self._split_facts.publish(key, value, metadata, priority)
 
@@ -334,15 +332,9 @@ class Components:
         """Resolve a gossip address or DNS name, whose port is optional."""
         return await self.resolver.resolve(text, DEFAULT_GOSSIP_PORT)
 
-    def end(self, reason: str) -> None:
-        """Set `ending`, and keep the first reason as the error in `ended`."""
-        if self.ended is None:
-            self.ended = NodeEnded(reason)
-        self.ending.set()
-
     def _on_cloned(self, effect: Cloned) -> None:
         where = "" if effect.address is None else f" at {effect.address}"
-        self.end(
+        self.lifetime.end(
             f"another process{where} is running with this node's identity and takes precedence: "
             "the data directory was copied or moved there; start this node with a different --data-dir"
         )

@@ -26,7 +26,6 @@ from shoal.node.cluster.dialer import Dialer
 from shoal.node.cluster.license import ClusterLicense
 from shoal.node.cluster.presence import JOIN_TIMEOUT_S
 from shoal.node.components import Components
-from shoal.node.components import NodeEnded as NodeEnded  # noqa: PLC0414
 from shoal.node.config.config import Config
 from shoal.node.config.inherited import inherit_settings
 from shoal.node.deprecation import warn_deprecated
@@ -37,6 +36,8 @@ from shoal.node.messaging.direct import SEND_TIMEOUT_S, Inbox
 from shoal.node.messaging.responding import Responder
 from shoal.node.messaging.subscription import Subscription
 from shoal.node.process import log
+from shoal.node.process.lifetime import NodeEnded as NodeEnded  # noqa: PLC0414
+from shoal.node.process.lifetime import Phase, UntilClosed, while_open
 from shoal.node.storage.state import State
 from shoal.node.storage.tokens import TokenStore
 from shoal.node.tls.authority import Authority
@@ -46,6 +47,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
+from shoal.protocol.swim.values.evidence import LEFT_ON_ERROR_NOTE
 from shoal.protocol.ulid import format_ulid
 
 if TYPE_CHECKING:
@@ -61,13 +63,16 @@ class Node:
     Synchronous methods read from memory and never block. When an async method returns, its changes are on disk. Like
     other Trio objects, a node is not thread-safe.
 
+    Once the node has stopped, reads from memory return its last state, iterators end, and other calls raise
+    `NodeEnded`.
+
     Attributes:
         started_at: The Unix time at which the node started.
         services: Registers and deregisters this node's services and checks.
         catalog: The services and checks of the whole cluster.
         event_log: The event bus. Most programs use `changes` instead.
         history: The journal on disk, which `shoal history` reads.
-        ending: A `trio.Event` that is set once the node has left for good or cannot continue.
+        ending: A `trio.Event` that is set once the node has left for good, cannot continue or has stopped.
     """
 
     def __init__(
@@ -84,7 +89,8 @@ class Node:
         self.is_reloaded = True
         """Whether the last configuration reload succeeded."""
         self.started_at = components.started_at
-        self.ending = components.ending
+        self._lifetime = components.lifetime
+        self.ending = components.lifetime.ending
         self.record_lock = components.record_lock
 
         # The components that programs, the agent and the APIs use directly.
@@ -152,6 +158,7 @@ class Node:
         Raises:
             InvalidRequest: the cluster has no usable CA, or the data directory cannot be written.
         """
+        self._lifetime.require_open()
         return self._components.open_renewal()
 
     # --- members and events ---------------------------------------------------------------------
@@ -212,9 +219,11 @@ class Node:
         """
         after = None if after is None else as_count("after", after)
         wanted = parse_kinds(kinds)
-        async for batch in self.event_log.follow(self.event_log.last_index(wanted) if after is None else after, wanted):
+        index = self.event_log.last_index(wanted) if after is None else after
+        async for batch in UntilClosed(self._lifetime, self.event_log.follow(index, wanted)):
             yield batch
 
+    @while_open
     async def wait_members_changed(self) -> None:
         """Wait for the next change to the member list, including changes that are not reported as events."""
         await self.event_log.wait_members_changed()
@@ -226,8 +235,8 @@ class Node:
     # --- health ---------------------------------------------------------------------------------
 
     def is_live(self) -> bool:
-        """Return False if the failure detector's timers are more than five seconds overdue."""
-        return self.driver.now - self.driver.next_deadline < LIVE_AFTER_S
+        """Return False if the node has stopped, or its failure detector's timers are over five seconds overdue."""
+        return self._lifetime.phase is not Phase.CLOSED and self.driver.now - self.driver.next_deadline < LIVE_AFTER_S
 
     @property
     def is_leaving(self) -> bool:
@@ -237,7 +246,7 @@ class Node:
     @property
     def is_waiting(self) -> bool:
         """True if this node left in an earlier run, and stays alone until it joins or is invited."""
-        return self.engine.reconnector.waits
+        return self.engine.context.standing.is_waiting
 
     @property
     def is_isolated(self) -> bool:
@@ -297,6 +306,7 @@ class Node:
 
     # --- joining and leaving --------------------------------------------------------------------
 
+    @while_open
     async def join(self, addresses: Sequence[str], timeout_s: float = JOIN_TIMEOUT_S) -> list[Attempt]:
         """Join a cluster by contacting existing members, eight at a time.
 
@@ -316,6 +326,7 @@ class Node:
             self.history.record_action("join", self.config.name, f"joined through {', '.join(joined)}", is_routine=True)
         return attempts
 
+    @while_open
     async def resolve(self, text: str) -> list[Address]:
         """Resolve "host", "host:port" or "[IPv6]:port". The default port is 7946, whichever port this node uses.
 
@@ -333,6 +344,7 @@ class Node:
         """Return the seeds to use at startup: the configured ones, or else the stored ones unless the node has left."""
         return self.presence.choose_seeds()
 
+    @while_open
     async def replace_seeds(self, seeds: Sequence[str]) -> None:
         """Store a new list of seeds and try them immediately."""
         seeds = as_addresses(seeds)
@@ -356,14 +368,19 @@ class Node:
         """Delay cluster-wide reads until the first sync, if one is expected. `open_node` calls this for you."""
         self.presence.start_catalog_sync()
 
-    async def leave(self, *, stay: bool = False, why: str = "requested by the application") -> None:
+    @while_open
+    async def leave(
+        self, *, stay: bool = False, why: str = "requested by the application", on_error: bool = False
+    ) -> None:
         """Leave the cluster gracefully. Returns once the announcement has spread, after five seconds at most.
 
         Args:
-            stay: Keep running, so that `join` can bring the node back. Otherwise `ending` is set.
+            stay: Keep running, so that `join` can bring the node back. Otherwise the leave is final, and `ending`
+                is set.
             why: The reason to write to the log.
+            on_error: Tell the members that an error caused the leave. They learn nothing else about it.
         """
-        await self._announce_leave(stay=stay, why=why)
+        await self._announce_leave(stay=stay, why=why, on_error=on_error)
         try:
             await self._state.flush("this node has left")
             await self.history.save_actions()
@@ -371,6 +388,7 @@ class Node:
             if not stay:
                 self.ending.set()
 
+    @while_open
     async def leave_on_signal(self, name: str) -> None:
         """Like `leave`, but nobody awaits a response, so the journal's write is left to the stop. For the agent."""
         await self._announce_leave(stay=False, why=name)
@@ -379,11 +397,13 @@ class Node:
         finally:
             self.ending.set()
 
-    async def _announce_leave(self, *, stay: bool, why: str) -> None:
+    async def _announce_leave(self, *, stay: bool, why: str, on_error: bool = False) -> None:
         if not self.is_leaving:
-            self.history.record_action("leave", self.config.name, "left the cluster")
-        await self.presence.announce_leave(stay=stay, why=why)
+            note = f" ({LEFT_ON_ERROR_NOTE})" if on_error else ""
+            self.history.record_action("leave", self.config.name, f"left the cluster{note}")
+        await self.presence.announce_leave(stay=stay, why=why, on_error=on_error)
 
+    @while_open
     async def announce_restart(self, grace_s: float | None = None) -> None:
         """Announce that this node is about to stop and will be back. Returns within 3 s; then close the node.
 
@@ -400,6 +420,7 @@ class Node:
         await self.services.run_final_checks()
         await self.presence.announce_restart(grace_s)
 
+    @while_open
     async def force_leave(self, node: str, *, prune: bool = False) -> bool:
         """Mark a failed member as having left.
 
@@ -431,6 +452,7 @@ class Node:
         """Return this node's tags, except the reserved `region` and `dc`."""
         return self._components.tags.current()
 
+    @while_open
     async def set_tags(self, changed: Mapping[str, str] | None = None, deleted: Iterable[str] = ()) -> dict[str, str]:
         """Change this node's tags. The change is gossiped to all members and survives restarts.
 
@@ -465,6 +487,7 @@ class Node:
         Raises:
             InvalidRequest: if a limit is exceeded.
         """
+        self._lifetime.require_open()
         return self._components.tags.prepare_reload(configured, is_reload=is_reload)
 
     def publish(self, key: bytes, value: bytes | None, metadata: bytes = b"") -> None:
@@ -473,10 +496,12 @@ class Node:
         Raises:
             InvalidRequest: if the node uses the key itself, or a limit is exceeded. Nothing is changed.
         """
+        self._lifetime.require_open()
         self._components.raw_values.publish(key, value, metadata)
 
     # --- events, queries and direct messages ----------------------------------------------------
 
+    @while_open
     async def fire(
         self,
         name: str,
@@ -532,6 +557,7 @@ class Node:
             name: Only events with exactly this name. By default, all events.
             replay: Also yield the events that the node or the cluster still holds, even from before the join.
         """
+        self._lifetime.require_open()
         return self.messaging.subscribe(name, replay=replay)
 
     def query(
@@ -560,6 +586,7 @@ class Node:
             InvalidRequest: if a limit is exceeded or a pattern is invalid.
             TooManyQueries: if too many queries are open.
         """
+        self._lifetime.require_open()
         return self.messaging.query(name, payload, nodes=nodes, tags=tags, timeout=timeout)
 
     def respond(self, name: str | None = None) -> Responder:
@@ -572,8 +599,10 @@ class Node:
         Raises:
             TooManyQueries: if the node has too many responders.
         """
+        self._lifetime.require_open()
         return self.messaging.respond(name)
 
+    @while_open
     async def send(self, member: str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:  # noqa: ASYNC109
         """Send up to 64 KiB to one member, given by name or ID. Returns once the message is in that member's inbox.
 
@@ -587,21 +616,22 @@ class Node:
 
     def messages(self) -> Inbox:
         """Return the node's inbox, an async iterator of `Message`. Each message goes to one reader."""
+        self._lifetime.require_open()
         return self.messaging.messages()
 
     # --- ending ---------------------------------------------------------------------------------
 
     def end(self, reason: str) -> None:
         """Stop the node without leaving. The `open_node` block raises `NodeEnded` with `reason` as its message."""
-        self._components.end(reason)
+        self._lifetime.end(reason)
 
     @property
     def ended(self) -> NodeEnded | None:
         """The error if the node cannot continue, otherwise None."""
-        return self._components.ended
+        return self._lifetime.error
 
     async def wait_ended(self) -> None:
-        """Wait until the node has left for good or cannot continue.
+        """Wait until the node has left for good, cannot continue or has stopped.
 
         Raises:
             NodeEnded: if it cannot continue.
@@ -612,6 +642,7 @@ class Node:
 
     # --- deprecated names -----------------------------------------------------------------------
 
+    @while_open
     async def invite_address(self, address: Address) -> Attempt:
         """Invite the node at a gossip address to join. Deprecated name for `caller.invite`."""
         warn_deprecated("Node.invite_address", "Node.caller.invite")
@@ -622,6 +653,7 @@ class Node:
         warn_deprecated("Node.say", "Node.publish")
         self.publish(key, value)
 
+    @while_open
     async def configure_tags(self, configured: Mapping[str, str]) -> None:
         """Apply a new set of configured tags. Deprecated: use `set_tags` or `prepare_tags`."""
         warn_deprecated("Node.configure_tags", "Node.set_tags or Node.prepare_tags")

@@ -21,7 +21,9 @@ from shoal.node.node import Node
 from shoal.node.process import log_queue
 from shoal.node.process.green_threads import reject_green_threads
 from shoal.node.process.inherited_loop import close_event_loop_in_children
+from shoal.node.process.lifetime import NodeEnded
 from shoal.node.process.repeat_limit import REPEATS
+from shoal.node.process.service_nursery import open_service_nursery, start_service
 from shoal.node.runtime.host import current_host, new_rng, random_bytes, run_in_thread, wall_time
 from shoal.node.storage.secret_file import is_placeholder
 from shoal.node.storage.state import Enrollment, State, open_state
@@ -68,27 +70,36 @@ async def run_node(
     *,
     serves_http: bool = False,
 ) -> AsyncIterator[N]:
-    """Start a node, call `prepare`, and join in the background. A single exception propagates without its group."""
+    """Start a node, call `prepare` with the nursery of its tasks, and join in the background.
+
+    A single exception propagates without its group.
+    """
     reject_green_threads()
     close_event_loop_in_children()
     only: BaseException
     try:
-        async with bring_up(config, node_type, serves_http=serves_http) as started, trio.open_nursery() as nursery:
+        async with _start(config, node_type, serves_http) as (started, services), trio.open_nursery() as nursery:
             node = cast(N, started)
             if prepare is not None:
-                await prepare(node, nursery)
-            nursery.start_soon(node.run_seeds)
-            nursery.start_soon(node.wait_ended)
+                await prepare(node, services)
+            # These two end the block with an error, and the node's tasks must survive that.
+            start_service(nursery, node.run_seeds)
+            start_service(nursery, node._lifetime.raise_when_ended)
             try:
                 yield node
             finally:
                 nursery.cancel_scope.cancel()
         return
     except BaseExceptionGroup as group:
-        only = group
+        only = group.split(_is_result_of_crash)[1] or group
         while isinstance(only, BaseExceptionGroup) and len(only.exceptions) == 1:
             only = only.exceptions[0]
     raise only
+
+
+def _is_result_of_crash(error: BaseException) -> bool:
+    """Return whether a call has failed because a task crashed. The crash is then in the same group."""
+    return isinstance(error, NodeEnded) and error.__cause__ is not None
 
 
 @asynccontextmanager
@@ -102,6 +113,13 @@ async def bring_up(config: Config, node_type: type[Node] = Node, *, serves_http:
     Raises:
         InvalidRequest, StoreError: as `open_node`.
     """
+    async with _start(config, node_type, serves_http) as (node, _):
+        yield node
+
+
+@asynccontextmanager
+async def _start(config: Config, node_type: type[Node], serves_http: bool) -> AsyncIterator[tuple[Node, trio.Nursery]]:
+    """Yield a running node and the nursery of its tasks, which outlive the block."""
     if config.discover is not None:
         await run_in_thread(require_mdns)  # other nodes may share this event loop
     if config.license is not None:
@@ -126,18 +144,19 @@ async def bring_up(config: Config, node_type: type[Node] = Node, *, serves_http:
             advertised = advertise_address(datagrams.address, config.advertise)
             node = await _make_node(config, state, datagrams, advertised, node_type, has_redeemed_token, serves_http)
             stream_listener = trio.SocketListener(current_host().to_trio_socket(listener))
-            async with _open_journal_nursery(state) as journal_nursery, trio.open_nursery() as nursery:
-                nursery.start_soon(REPEATS.run)
+            close = node._lifetime.close
+            async with _open_journal_nursery(state, close) as journal_nursery, open_service_nursery(close) as nursery:
+                start_service(nursery, REPEATS.run)
                 await node.run_components(nursery, stream_listener, journal_nursery)
                 try:
-                    yield node
+                    yield node, nursery
                 except* StartFailed:
                     if len(node.membership) == 1:  # otherwise a member already knows this identity
                         state.store.abandon_start()
                     raise
                 finally:
                     node.messaging.events.send_queued()
-                    nursery.cancel_scope.cancel()
+                    close()
     finally:
         await state.aclose()
         REPEATS.report(is_last=True)
@@ -155,9 +174,9 @@ def _choose_bind(config: Config, state: State) -> Address:
 
 
 @asynccontextmanager
-async def _open_journal_nursery(state: State) -> AsyncIterator[trio.Nursery]:
+async def _open_journal_nursery(state: State, on_crash: Callable[[BaseException], None]) -> AsyncIterator[trio.Nursery]:
     """Open a nursery whose tasks stop while the state is written, so that the two files' last fsyncs overlap."""
-    async with trio.open_nursery() as nursery:
+    async with open_service_nursery(on_crash) as nursery:
         try:
             yield nursery
         finally:

@@ -49,9 +49,9 @@ class ClusterOperations:
         )
 
     async def wait_joined(self, timeout_s: float) -> None:
-        """Wait until another member is alive, unless this node has no way to join and remembers no peers.
+        """Wait for another live member and the first sync, unless this node has no way to join and remembers no peers.
 
-        Other new nodes do not count while a seed rejects one of them.
+        Other new nodes do not count while a seed rejects one of them. At the timeout, a live member is enough.
 
         Raises:
             TimeoutError: with the reason.
@@ -63,7 +63,7 @@ class ClusterOperations:
         with trio.move_on_after(timeout_s) as scope:
             while node.membership.live_count <= 1:
                 await node.event_log.wait_above(node.event_log.index)
-            await node.presence.wait_established()
+            await node.presence.wait_for_members()
         has_joined = node.membership.live_count > 1 and not node.presence.join_failure  # a seed may still be silent
         if scope.cancelled_caught and not has_joined:
             raise TimeoutError(node.presence.join_failure or f"no other member is alive after {timeout_s:g} s")

@@ -63,14 +63,13 @@ async def serve_bare(app: ASGIFramework, task_status: trio.TaskStatus[int] = tri
 
 
 def fill(node: Node, count: int) -> None:
-    """Add fake members, and stop the node's probes, which would declare them failed."""
+    """Add fake members, and stop the node's timers, or its probes would declare them failed."""
     driver = node.driver
     authors = [replace(author, address=Address("127.0.0.1", 1)) for author in make_authors(driver.keyring, count - 1)]
     for begin in range(0, len(authors), CLAIMS_AT_ONCE):
         claims = tuple(Claim(author.record()) for author in authors[begin : begin + CLAIMS_AT_ONCE])
         driver.perform(node.engine.handle_packet(driver.now, authors[0].id, Packet((), claims)))
-    node.engine.context.silent = True
-    node.engine.prober.stop()
+    node.engine.next_deadline = lambda: None
 
 
 async def main(data_dir: str, member_count: int, paths: list[str]) -> None:

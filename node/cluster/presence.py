@@ -28,6 +28,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.refusal import IN_CLEAR, Refusal
 from shoal.protocol.swim.effects import Expelled, LeaveEnded, PersistPresence, RestartAnnounced, SteppedDown, Synced
 from shoal.protocol.swim.peer_table import PRESENT, SILENT, FirstSync
+from shoal.protocol.swim.standing import WAITING
 from shoal.protocol.ulid import MemberId
 
 JOIN_TIMEOUT_S = 10.0
@@ -53,6 +54,7 @@ class Presence:
         self._engine = driver.engine
         self._membership = driver.engine.membership
         self._peers = driver.engine.context.peers
+        self._standing = driver.engine.context.standing
         self._state = state
         self._configured_seeds = config.join
         self._dialer = dialer
@@ -128,7 +130,7 @@ class Presence:
 
     def choose_seeds(self) -> tuple[str, ...]:
         """Return the configured seeds, or else the stored ones unless the node has left."""
-        has_left = self._engine.local.has_left or self._engine.reconnector.waits
+        has_left = self._standing.has_left or self._standing.is_waiting
         return self._configured_seeds or (() if has_left else tuple(self._state.seeds))
 
     def start_catalog_sync(self) -> None:
@@ -175,20 +177,21 @@ class Presence:
             await self._state.flush("this node has joined")
         return attempts
 
-    async def wait_established(self) -> None:
-        """Wait while this node's peers may all be new nodes that the cluster rejects."""
-        while self._peers.is_provisional:
+    async def wait_for_members(self) -> None:
+        """Wait until this node knows who the members are. New nodes that the cluster may reject do not count."""
+        while not self._completeness.knows_members:
             await self._completeness.wait_changed()
 
-    async def announce_leave(self, *, stay: bool, why: str) -> None:
+    async def announce_leave(self, *, stay: bool, why: str, on_error: bool = False) -> None:
         """Gossip this node's leave, and wait until it has spread."""
         _log.info("leaving%s: %s", " and staying out" if stay else "", why)
         if self._leave_ended.is_set():  # otherwise a leave is in progress, and both callers share its event
             self._leave_ended = trio.Event()
         self.seeds.pause()
+        effects = self._engine.leave(self._driver.now, is_final=not stay, on_error=on_error)
+        self._driver.perform(effects)
         if not stay:
-            self._completeness.stop()
-        self._driver.perform(self._engine.leave(self._driver.now))
+            self._completeness.handle_exit()
         await self._leave_ended.wait()
 
     async def announce_restart(self, grace_s: float) -> None:
@@ -243,7 +246,7 @@ class Presence:
         """Return the peers that may be running as this node leaves, or None if any contact may be."""
         if peers := self._peers.ids(*PRESENT, SILENT):
             return peers
-        was_not_back = self._peers.first_sync is FirstSync.JOINING or self._engine.reconnector.waits
+        was_not_back = self._peers.first_sync is FirstSync.JOINING or self._standing.previous is WAITING
         return self._state.left_behind if was_not_back else []
 
     def _on_excluded(self, effect: Expelled | SteppedDown) -> None:

@@ -24,7 +24,7 @@ from shoal.protocol.catalog.check import SERF_HEALTH_ID, CheckStatus, is_pending
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind, OthersDropped
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.values.evidence import NOTES, Cause
+from shoal.protocol.swim.values.evidence import NOTES, Cause, leave_note
 from shoal.protocol.ulid import MemberId, format_ulid
 
 REPORT_S = 0.25
@@ -127,7 +127,7 @@ class Recorder:
                 return
 
     def _has_complete_view(self) -> bool:
-        return not (self._sync.is_partial or self._engine.local.has_left or self._engine.reconnector.waits)
+        return not (self._sync.is_partial or self._engine.local.has_left or self._engine.context.standing.is_waiting)
 
     def _start_over(self, _: OthersDropped) -> None:
         """Begin a new epoch, because this node has left and emptied its member list."""
@@ -215,7 +215,7 @@ class Recorder:
                 self._unreachable.add(change.id)
         else:
             text = self._describe(change, was_unreachable=was_unreachable)
-            note = "" if change.evidence is None else change.evidence.note
+            note = _note_of(change, member)
             self._unreachable.discard(change.id)
 
         entry = Entry(
@@ -326,3 +326,9 @@ class Recorder:
                 record("maintenance-enable", name, "was put in maintenance" + (reason and f": {reason}"), id)
             elif id not in edit.services:
                 record("maintenance-disable", name, "was taken out of maintenance", id)
+
+
+def _note_of(change: Change, member: Member | None) -> str:
+    if change.evidence is not None:
+        return change.evidence.note
+    return "" if member is None else leave_note(member.record)  # it left while this node was away

@@ -22,6 +22,7 @@ from shoal.node.messaging.values import (
     check_seconds,
     identify,
 )
+from shoal.node.process.lifetime import Lifetime
 from shoal.node.runtime.host import new_rng
 from shoal.node.transport.driver import Driver
 from shoal.protocol.bounded import put_bounded
@@ -89,11 +90,12 @@ class InboxEntry(NamedTuple):
 class Inbox(AsyncIterator[Message]):
     """The messages that no reader has taken yet, as an async iterator that is safe to cancel.
 
-    While it is full, senders get an error.
+    While it is full, senders get an error. The iteration ends once the node has stopped and the inbox is empty.
     """
 
-    def __init__(self, driver: Driver) -> None:
+    def __init__(self, driver: Driver, lifetime: Lifetime) -> None:
         self._driver = driver
+        self._lifetime = lifetime
         self._messages: OrderedDict[int, Message] = OrderedDict()
         self._size = 0
         self._lock = threading.Lock()
@@ -122,7 +124,7 @@ class Inbox(AsyncIterator[Message]):
             with self._lock:
                 if self._messages:
                     return InboxEntry(*next(iter(self._messages.items())))
-            await self._readers.park()
+            await self._wait()
 
     def peek(self) -> "InboxCursor":
         """Return an async iterator that yields each waiting or future message once, without removing it."""
@@ -134,6 +136,10 @@ class Inbox(AsyncIterator[Message]):
             with self._lock:
                 if ids := [one for one in self._messages if one > id]:
                     return ids
+            await self._wait()
+
+    async def _wait(self) -> None:
+        with self._lifetime.read():
             await self._readers.park()
 
     def get(self, id: int) -> Message | None:

@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import AsyncIterator
+from copy import copy
 from typing import Self, TypeVar
 
 import trio
@@ -18,7 +19,8 @@ class Mailbox(AsyncIterator[T]):
     def __init__(self) -> None:
         self._items: deque[T] = deque()
         self._readers = trio.lowlevel.ParkingLot()
-        self._is_ended = False
+        self._end: Exception | None = None
+        """What a reader gets after the last item."""
 
     def _put(self, item: T) -> None:
         self._items.append(item)
@@ -26,7 +28,11 @@ class Mailbox(AsyncIterator[T]):
 
     def close(self) -> None:
         """End the iteration after the items that are waiting."""
-        self._is_ended = True
+        self.fail(StopAsyncIteration())
+
+    def fail(self, error: Exception) -> None:
+        """Raise an error after the items that are waiting, unless the iteration has already ended."""
+        self._end = self._end or error
         self._readers.unpark_all()
 
     def __enter__(self) -> Self:
@@ -38,7 +44,7 @@ class Mailbox(AsyncIterator[T]):
     async def __anext__(self) -> T:
         await trio.lowlevel.checkpoint()
         while not self._items:
-            if self._is_ended:
-                raise StopAsyncIteration
+            if self._end is not None:
+                raise copy(self._end)  # each reader gets its own traceback
             await self._readers.park()
         return self._items.popleft()

@@ -13,6 +13,7 @@ from shoal.node.messaging.responding import PendingQuery, Responder, Responders
 from shoal.node.messaging.subscription import Subscription
 from shoal.node.messaging.user_events import UserEvents
 from shoal.node.messaging.values import as_payload
+from shoal.node.process.lifetime import Lifetime
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
@@ -25,7 +26,10 @@ CATCH_UP_NAMES_MAX = 1_024
 class Messaging:
     """Fires and receives events, asks and answers queries, and exchanges direct messages."""
 
-    def __init__(self, driver: Driver, state: State, bus: EventBus, services: ServiceRegistry) -> None:
+    def __init__(
+        self, driver: Driver, state: State, bus: EventBus, services: ServiceRegistry, lifetime: Lifetime
+    ) -> None:
+        self._lifetime = lifetime
         self._driver = driver
         self._bus = bus
         self._catch_up_until = driver.now + CATCH_UP_S if state.reserve else driver.now
@@ -34,7 +38,14 @@ class Messaging:
         self.asker = Asker(driver)
         self.responders = Responders(driver)
         self.outbox = Outbox(driver)
-        self.inbox = Inbox(driver)
+        self.inbox = Inbox(driver, lifetime)
+        lifetime.on_close(self._close)
+
+    def _close(self) -> None:
+        for responder in list(self.responders.responders):
+            responder.close()
+        for query in list(self.asker.open.values()):
+            query.fail(self._lifetime.closed_error())
 
     def lamport_times(self) -> tuple[int, int]:
         """Return the Lamport clocks of user events and of queries."""
@@ -64,11 +75,12 @@ class Messaging:
         """Return an iterator of user events. See `Node.subscribe`."""
         if name is not None:
             as_text("a name", name)
-        return Subscription(self._bus, self.start_index(name, replay=replay), name, self.events if replay else None)
+        index = self.start_index(name, replay=replay)
+        return Subscription(self._bus, self._lifetime, index, name, self.events if replay else None)
 
     def subscribe_from_now(self) -> Subscription:
         """Like `subscribe` for all names, but without catching up after a restart."""
-        return Subscription(self._bus, self._bus.last_index(USER), None)
+        return Subscription(self._bus, self._lifetime, self._bus.last_index(USER), None)
 
     def start_index(self, name: str | None = None, *, replay: bool = False) -> int:
         """Return the bus index at which a new subscription starts. The call counts as a subscription to `name`."""

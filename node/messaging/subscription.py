@@ -8,6 +8,7 @@ import trio
 from shoal.node.events.bus import EventBus
 from shoal.node.events.event import USER, EventKind, EventsLost, UserEvent
 from shoal.node.messaging.user_events import UserEvents
+from shoal.node.process.lifetime import Lifetime
 from shoal.node.storage.store import RunKey
 
 BATCH_MAX = 512
@@ -15,14 +16,17 @@ TOO_SLOW = "the reader fell behind the node's history"
 
 
 class Subscription(AsyncIterator[UserEvent | EventsLost]):
-    """An async iterator of user events and loss reports. It is safe to cancel, and needs no closing.
+    """An async iterator of user events and loss reports. It is safe to cancel, and ends when the node stops.
 
     A loss report counts events of all names, because the names of lost events are unknown.
     """
 
-    def __init__(self, bus: EventBus, index: int, name: str | None, replay: UserEvents | None = None) -> None:
+    def __init__(
+        self, bus: EventBus, lifetime: Lifetime, index: int, name: str | None, replay: UserEvents | None = None
+    ) -> None:
         """Yield the events after `index` on the bus, and the earlier ones from `replay` as the node fetches them."""
         self._bus = bus
+        self._lifetime = lifetime
         self._index = index
         self._position = bus.position(EventKind.USER, index)
         self._name = name
@@ -52,7 +56,8 @@ class Subscription(AsyncIterator[UserEvent | EventsLost]):
             elif self._bus.last_index(USER) > self._index:
                 self._read()
             else:
-                await self._bus.wait_woken(USER)
+                with self._lifetime.read():
+                    await self._bus.wait_woken(USER)
 
     def _read(self) -> None:
         lost_count = self._bus.position(EventKind.USER, self._index) - self._position

@@ -74,7 +74,6 @@ class Completeness:
         self._membership = driver.engine.membership
         self._peers = driver.engine.context.peers
         self._members = members
-        self._is_stopping = False
         self._counts = FactCounts(driver)
         self._datacenters = PeerDatacenters(self._peers)
         self._trusted_datacenters: frozenset[str] = frozenset()
@@ -100,7 +99,7 @@ class Completeness:
     @property
     def is_partial(self) -> bool:
         """Whether the catalog may lack whole nodes."""
-        return self.view is not View.COMPLETE or self._is_stopping
+        return self.view is not View.COMPLETE or self.is_stopping
 
     @property
     def is_isolated(self) -> bool:
@@ -125,7 +124,7 @@ class Completeness:
     @property
     def unreadable_reason(self) -> str:
         """Why cluster-wide reads fail now; empty if they do not."""
-        return STOPPING if self._is_stopping else NOT_SYNCED if self.view is View.WAITING else ""
+        return STOPPING if self.is_stopping else NOT_SYNCED if self.view is View.WAITING else ""
 
     @property
     def unready_reason(self) -> str:
@@ -137,11 +136,18 @@ class Completeness:
         if self.view is not View.WAITING:
             return NOT_SYNCED if has_peers and first_sync is not FirstSync.DONE else ""
         # If only facts are outstanding, they are on their way, and reads wait for them.
-        if first_sync is FirstSync.JOINING:
-            knows_members = has_peers
-        else:
-            knows_members = first_sync is FirstSync.DONE and all(map(self._membership.is_live, self.missing()))
+        knows_members = has_peers if first_sync is FirstSync.JOINING else self.knows_members
         return "" if knows_members else NOT_SYNCED
+
+    @property
+    def knows_members(self) -> bool:
+        """Whether a starting node has learned who the members are, or has stopped waiting for that."""
+        if self._peers.is_provisional:
+            return False
+        if self.view is not View.WAITING:
+            return True
+        # A peer that has just restarted too may not know them all.
+        return self._peers.first_sync is FirstSync.DONE and all(map(self._membership.is_live, self.missing()))
 
     @property
     def is_restored(self) -> bool:
@@ -150,8 +156,8 @@ class Completeness:
 
     @property
     def is_stopping(self) -> bool:
-        """Whether the node is leaving before it exits."""
-        return self._is_stopping
+        """Whether the node has left for good. All reads then fail, because the leave empties the catalog."""
+        return self._context.standing.is_exiting
 
     def missing(self) -> list[MemberId]:
         """Return the peers in doubt. Those of a large loss may have been reaped."""
@@ -176,7 +182,7 @@ class Completeness:
 
     async def wait_readable(self) -> None:
         """Wait while the node waits for its first sync, which takes `LOAD_WAIT_S_MAX` at most."""
-        while self.view is View.WAITING and not self._is_stopping:
+        while self.view is View.WAITING and not self.is_stopping:
             await self._changed.wait()
 
     async def wait_changed(self) -> None:
@@ -213,9 +219,8 @@ class Completeness:
         self._peers.stop_joining_at(self._driver.now + wait_s)
         self._update()
 
-    def stop(self) -> None:
-        """Fail all reads from now on, because the leave before an exit empties the catalog."""
-        self._is_stopping = True
+    def handle_exit(self) -> None:
+        """Wake the readers, now that `is_stopping` is true."""
         self._update()
 
     def dismiss(self, id: MemberId) -> None:
@@ -437,7 +442,7 @@ class Completeness:
     def _summarize(self) -> tuple[object, ...]:
         peers = self._peers
         doubts = (peers.doubted_count, self._doubt, self._trusted_datacenters)
-        return self.view, peers.first_sync, peers.is_provisional, doubts, self._is_stopping
+        return self.view, peers.first_sync, peers.is_provisional, doubts, self.is_stopping
 
     @property
     def _doubt(self) -> Doubt:

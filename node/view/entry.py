@@ -11,7 +11,7 @@ from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.members.member import EVIDENCE_MAX, Member
 from shoal.protocol.swim.members.merge import MemberState
 from shoal.protocol.swim.peer_table import PeerState
-from shoal.protocol.swim.values.evidence import Evidence
+from shoal.protocol.swim.values.evidence import Evidence, leave_note
 from shoal.protocol.wire.statement import Record, decode_statement
 
 MISSING: Final = "missing"
@@ -139,7 +139,8 @@ def combine(member: Member, past: ListEntry | None, reported: Evidence | None = 
         reported = Evidence(member.gone_at, REPORTED, member.incarnation, Status.SUSPECT)
     elif arrived_left and not evidence:
         # The engine logs no leave for a member that it never listed as live.
-        evidence.append(Evidence(since, ChangeKind.LEAVE.value, member.incarnation, status, by=member.id))
+        note = leave_note(member.record)
+        evidence.append(Evidence(since, ChangeKind.LEAVE.value, member.incarnation, status, by=member.id, note=note))
 
     is_report_stored = past is not None and reported in past.evidence
     if reported is not None and not is_report_stored:

@@ -10,7 +10,8 @@ Read in this order:
     updates             merging claims into the member list; dispatch handles the other messages
     fact_inbox          merging the facts that arrive through the relay tree
     reaper              removing members; revocation_handler applies revocations
-    lifecycle, leave    starting, rejoining and leaving
+    standing            whether this node is a newcomer, is a member or has left
+    lifecycle, leave    what it does when it starts, rejoins and leaves
     stop                announcing a restart
     reconnect           retrying failed members, which heals partitions
     peer_table          whether this node's view of the cluster is complete

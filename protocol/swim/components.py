@@ -109,7 +109,7 @@ class Components:
         self.leave_sequence = LeaveSequence(context, gossip, local, pinger, prober, suspicions, self.watches)
         self.duplicates = DuplicateCheck(context, pinger)
         self.join_check = JoinCheck(context, gossip, pinger, suspicions, self.duplicates, updates, keys)
-        self.seat_conflict = SeatConflict(context, gossip, local, streams, self.leave_sequence)
+        self.seat_conflict = SeatConflict(context, gossip, streams, self.leave_sequence)
         self.events = EventLog(context, gossip, self.tunnels, local, prober, sign)
         self.public_key = gossip.public_key
         """Returns the public key of any known peer, by ID."""

@@ -29,6 +29,7 @@ from shoal.protocol.swim.members.peer_times import TimesTable
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
 from shoal.protocol.swim.peer_table import PeerTable
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.standing import OwnStanding
 from shoal.protocol.swim.timers import TimerQueue
 from shoal.protocol.swim.values.delivery import UnicastCounters
 from shoal.protocol.swim.values.evidence import NOTES, Evidence
@@ -114,8 +115,7 @@ class Context:
         """The driver maintains it. The engine syncs eagerly with the peers in doubt."""
         self.stored_verdicts: set[tuple[MemberId, int]] = set()
         """The members and incarnations that an earlier run declared failed. The driver fills it at the start."""
-        self.silent = False
-        """True after this node has left. It then neither probes nor gossips."""
+        self.standing = OwnStanding(settings)
         self.stalled_at = float("-inf")
         self.stall_s = 0.0
         """The time and duration of this process's last stall."""
@@ -130,6 +130,11 @@ class Context:
         """When facts last passed through this node. While they are in flight, views differ."""
         self._last_stream = 0
         self._outbox: list[Effect] = []
+
+    @property
+    def silent(self) -> bool:
+        """Whether this node has left, and therefore neither probes nor gossips."""
+        return self.standing.has_left
 
     @property
     def slowdown(self) -> float:

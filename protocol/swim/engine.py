@@ -28,6 +28,7 @@ from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
 from shoal.protocol.swim.messaging.unicast import TIMERS
 from shoal.protocol.swim.own_record import Profile
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.standing import Input, initial_standing
 from shoal.protocol.swim.sync.join_check import Candidate
 from shoal.protocol.swim.sync.reasons import SyncReason
 from shoal.protocol.swim.timers import Timer
@@ -80,6 +81,7 @@ class Engine(Components):
         forget_path = (self.datagram_check.forget, self.tunnels.close_with, self.fact_tree.forget)
         return {
             MemberEvent.ALIVE: (
+                self._meet_peer,
                 self.reconnector.handle_alive,
                 self.prober.watch,
                 self.watches.handle_alive,
@@ -87,7 +89,6 @@ class Engine(Components):
                 self.tunnels.handle_alive,
                 self.fact_tree.handle_alive,
                 self.fact_fallback.track,
-                self.seat_conflict.handle_alive,
             ),
             MemberEvent.SUSPECTED: (
                 self.prober.handle_suspected,
@@ -102,6 +103,7 @@ class Engine(Components):
                 self.watches.forget,
                 self.datagram_check.forget,
                 self.fact_tree.forget,
+                self.leave_sequence.forget,
             ),
             MemberEvent.REVOKED: (self.streams.close_with, self.reconnector.forget, self.watches.forget, *forget_path),
             MemberEvent.REMOVED: (
@@ -181,6 +183,7 @@ class Engine(Components):
         contacts: Sequence[Contact] = (),
         *,
         left: bool = False,
+        rejoins: bool = False,
         stays_out: bool = False,
         revocations: Sequence[Revocation] = (),
         former_members: Mapping[MemberId, float] = MappingProxyType({}),
@@ -191,6 +194,7 @@ class Engine(Components):
 
         Args:
             left: the node had left. It does not contact former peers until it joins or another node joins it.
+            rejoins: although it had left, it contacts them at once. It has no seat until it is admitted again.
             stays_out: start in the left state and stay there until a join. A revoked node always does.
             revocations: the stored revocations, already verified.
             former_members: the revoked IDs that were once on this node's list, and for how many seconds.
@@ -199,11 +203,13 @@ class Engine(Components):
         """
         for revocation in revocations:
             self.membership.restore_revocation(revocation, former_members.get(revocation.subject))
+        is_revoked = self.membership.revocations.is_revoked(self.context.own_id)
         was_member = bool(contacts) or self.context.own_id in self.context.shared_view.rows
         self.events.start(now, cursors, joined_at if was_member and not left else None)
-        if joined_at is None and not left:  # it rejoins by starting
+        if joined_at is None and (rejoins or not left):  # it joins by starting
             self.events.record_join(now)
-        lifecycle.start(self, now, contacts, left=left, stays_out=stays_out)
+        initial = initial_standing(had_left=left, rejoins=rejoins, stays_out=stays_out or is_revoked)
+        lifecycle.start(self, now, contacts, initial)
         return self.context.drain()
 
     def join(self, now: float, address: Address) -> tuple[int, list[Effect]]:
@@ -213,11 +219,8 @@ class Engine(Components):
         handshake succeeds.
         """
         self.check_stall(now)
-        if self.local.has_left and not self.membership.revocations.is_revoked(self.context.own_id):
+        if not self.membership.revocations.is_revoked(self.context.own_id):
             lifecycle.rejoin(self, now)
-        elif self.reconnector.waits:
-            self.events.record_join(now)
-        self.reconnector.stop_waiting(now)
         return self.streams.dial_join(address), self.context.drain()
 
     def invite(self, now: float, address: Address) -> tuple[int, list[Effect]]:
@@ -238,13 +241,22 @@ class Engine(Components):
         del id
         lifecycle.rejoin(self, now)
 
-    def leave(self, now: float) -> list[Effect]:
-        """Leave the cluster. `LeaveEnded` follows within 5 s. The node can join again later."""
+    def _meet_peer(self, now: float, id: MemberId) -> None:
+        del id
+        lifecycle.meet_peer(self, now)
+
+    def leave(self, now: float, *, is_final: bool = False, on_error: bool = False) -> list[Effect]:
+        """Leave the cluster. `LeaveEnded` follows within 5 s.
+
+        Args:
+            is_final: the process is about to end, so neither a join nor an invitation brings the node back.
+            on_error: tell the members that an error caused the leave.
+        """
         self.check_stall(now)
         self.streams.cancel_joins(now)
         self.events.writer.flush(now)
         self._flush_facts(now)
-        self.leave_sequence.begin(now)
+        self.leave_sequence.begin(now, Input.EXIT if is_final else Input.LEAVE, on_error=on_error)
         return self.context.drain()
 
     def announce_restart(self, now: float, grace_s: float) -> list[Effect]:
@@ -303,6 +315,8 @@ class Engine(Components):
 
     def change_terms(self, terms: Terms) -> None:
         """Apply new terms of the same license."""
+        if terms.seats != self.membership.admission.terms.seats:
+            self.context.standing.handle_new_seat_count()
         self.membership.admission.change_terms(terms)
 
     def check_tags(self, set_: dict[str, str], delete: tuple[str, ...]) -> None:
@@ -585,7 +599,10 @@ class Engine(Components):
         self.duplicates.handle_stream_failed(now, stream, refused=False)
         self.watches.handle_closed(now, stream, reason)
         self.tunnels.handle_closed(stream)
+        peer = self.streams.dialed_peer(stream)
         self.streams.handle_closed(now, stream, refusal, reason, own_echo=own_echo)
+        if refusal is Refusal.NODE_LIMIT and peer is not None:
+            self.seat_conflict.handle_refusal(now, peer)
         lifecycle.finish_join(self, now)
         return self.context.drain()
 

@@ -1,11 +1,13 @@
 """Graceful leave: send the leave record directly to a sample of members, and retry until enough acknowledge it.
 
-The sequence takes at most 5 s. Afterward all other members are removed from the list, because a node that has stopped
-probing cannot report their status. They stay in the address book, and a sync restores the list when the node rejoins.
+The sequence takes at most 5 s, and does not wait for members that are known to be down. Afterward all other members are
+removed from the list, because a node that has stopped probing cannot report their status. They stay in the address
+book, and a sync restores the list when the node rejoins.
 """
 
 from functools import partial
 
+from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.probe import Prober
@@ -15,7 +17,9 @@ from shoal.protocol.swim.effects import Expelled, LeaveEnded, OthersDropped, Per
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.own_record import OwnRecord
+from shoal.protocol.swim.standing import Input
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.evidence import PathResult
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 
@@ -28,10 +32,12 @@ LEAVE_ANSWERS_MIN = 3
 """Acks required, if the cluster is large enough. A single recipient could crash before it spreads the leave."""
 LEAVE_ROUNDS_MIN = 2
 """Attempts before giving up on members that do not respond. They may be failing themselves."""
+LEAVE_ROUNDS_ACKED_MAX = 4
+"""Attempts after which one ack is enough. The silent members have probably failed without anyone noticing yet."""
 
 
 class LeaveSequence:
-    """A leave in progress. Whether the node has left is kept in `OwnRecord.has_left`."""
+    """Delivers this node's leave. Whether the node has left is part of its standing."""
 
     def __init__(
         self,
@@ -61,32 +67,55 @@ class LeaveSequence:
         """Whether a leave is in progress."""
         return self._ends_at is not None
 
-    def begin(self, now: float) -> None:
-        """Publish the leave and stop probing and gossiping. `LeaveEnded` follows."""
+    def begin(self, now: float, input: Input = Input.LEAVE, *, on_error: bool = False) -> None:
+        """Apply an input that makes this node leave, and stop probing and gossiping. `LeaveEnded` follows."""
         context = self._context
-        if self.under_way or self._local.has_left:
+        had_left = context.silent
+        context.standing.apply(now, input)
+        if had_left:
             if not self.under_way:
                 context.emit(LeaveEnded())
             return
         is_reconnecting = context.timers.deadline(Timer.RETRY) is not None
-        self._fall_silent(now)
-        without = frozenset((context.own_id,))
-        self._unanswered = set(context.membership.sample_live(context.rng, LEAVE_FANOUT, without))
-        self._unanswered.update(filter(context.membership.is_live, self._watches.watchers))  # or they would accuse it
+        self._fall_silent(now, on_error=on_error)
+        self._choose_recipients(now, is_reconnecting=is_reconnecting)
         self._answer_count = 0
         self._rounds = 0
-        self._wanted = min(LEAVE_ANSWERS_MIN, len(self._unanswered))
-        if is_reconnecting and not self._unanswered:
-            self._unanswered.update(self._unlisted_contacts())  # no ack is required, because all may be gone
         self._ends_at = now + LEAVE_LONGEST_S
         self.handle_timer(now)
 
+    def _choose_recipients(self, now: float, *, is_reconnecting: bool) -> None:
+        """Choose whose acks to wait for. Members that have probably failed are sent the leave only once."""
+        context = self._context
+        membership = context.membership
+        recipients = set(membership.sample_live(context.rng, LEAVE_FANOUT, frozenset((context.own_id,))))
+        recipients.update(filter(membership.is_live, self._watches.watchers))  # or they would accuse it
+        members = [member for member in map(membership.get, recipients) if member is not None]
+        responsive = {one.id for one in members if one.status is Status.ALIVE and membership.is_available(one.id)}
+        self._wanted = min(LEAVE_ANSWERS_MIN, len(responsive))
+        self._unanswered = responsive
+        if is_reconnecting and not responsive:
+            self._unanswered = set(self._unlisted_contacts())  # no ack is required, because all may be gone
+        for id in sorted(recipients - responsive):
+            self._gossip.send(now, id, (), (Claim(self._local.record),), piggyback=False)
+
     def _unlisted_contacts(self) -> list[MemberId]:
-        """Return the most recent contacts that are not on the list.
+        """Return the most recent contacts that are not on the list, and that no earlier run has declared failed.
 
         After a restart they consider this node alive as soon as it has greeted them, before it knows of any member.
         """
-        return [id for id in self._context.book.ids() if self._context.membership.get(id) is None][-LEAVE_FANOUT:]
+        context = self._context
+        failed = {id for id, _ in context.stored_verdicts}
+        unlisted = [id for id in context.book.ids() if context.membership.get(id) is None]
+        return [id for id in unlisted if id not in failed][-LEAVE_FANOUT:]
+
+    def forget(self, now: float, id: MemberId) -> None:
+        """Stop waiting for a member whose process has exited, or that has left too and may exit before it responds."""
+        if self.under_way and id in self._unanswered:
+            self._unanswered.discard(id)
+            self._wanted = min(self._wanted, self._answer_count + len(self._unanswered))
+            if not self._unanswered:  # not at once: the caller may still be merging that member's record
+                self._context.timers.arm(now, Timer.LEAVE)
 
     def handle_revoked(self, now: float, id: MemberId) -> None:
         """Stop all activity without announcing a leave, because members ignore a revoked node."""
@@ -94,12 +123,12 @@ class LeaveSequence:
         if revocation is None:
             return
         self.cancel(now)
-        if not self._local.has_left:
+        if self._context.standing.apply(now, Input.LEAVE):
             self._fall_silent(now)
             self.drop_others(now)
         self._context.emit(Expelled(revocation))
 
-    def _fall_silent(self, now: float) -> None:
+    def _fall_silent(self, now: float, *, on_error: bool = False) -> None:
         context = self._context
         context.persist_first(PersistPresence(left=True))
         self._prober.stop()
@@ -107,8 +136,7 @@ class LeaveSequence:
             context.timers.disarm(timer)
         for member in list(context.membership):
             self._suspicion_table.clear(member.id)
-        self._local.publish_leave(now)
-        context.silent = True
+        self._local.publish_standing(now, on_error=on_error)
         context.timers.disarm(Timer.GOSSIP)
 
     def cancel(self, now: float) -> None:
@@ -124,14 +152,30 @@ class LeaveSequence:
         if now >= self._ends_at or not self._unanswered or self._repeated_enough():
             self._end(now)
             return
+        if self._rounds == 1 and self._answer_count < self._wanted and context.settings.stream_fallback:
+            for id in sorted(self._unanswered)[:LEAVE_ANSWERS_MIN]:
+                self._check_port(id)
         self._rounds += 1
         wait_s = context.settings.probe_timeout_s
         for id in sorted(self._unanswered):
             self._pinger.ask(now, id, wait_s, partial(self._handle_answer, id), claims=(Claim(self._local.record),))
         context.timers.arm(min(self._ends_at, now + wait_s), Timer.LEAVE)
 
+    def _check_port(self, id: MemberId) -> None:
+        """Find out whether a silent member's process has exited. This node no longer probes, so nothing else would."""
+
+        def done(now: float, result: PathResult, _detail: str) -> None:
+            if result is PathResult.REFUSED:
+                self.forget(now, id)
+            elif stream is not None:
+                self._pinger.cancel_dial(stream)
+
+        stream = self._pinger.dial(id, done)
+
     def _repeated_enough(self) -> bool:
-        return self._answer_count >= self._wanted and self._rounds >= LEAVE_ROUNDS_MIN
+        if self._answer_count >= self._wanted:
+            return self._rounds >= LEAVE_ROUNDS_MIN
+        return self._answer_count > 0 and self._rounds >= LEAVE_ROUNDS_ACKED_MAX
 
     def _handle_answer(self, id: MemberId, now: float, answered: bool) -> None:
         if answered and id in self._unanswered:

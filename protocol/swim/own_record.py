@@ -28,6 +28,7 @@ from shoal.protocol.wire.message import Claim, Forgotten, Packet, Ping
 from shoal.protocol.wire.statement import (
     CAN_WATCH,
     CAPABILITIES,
+    LEFT_ON_ERROR,
     OTHER_STATEMENTS,
     RECORD_SIZE_MAX,
     SIGNATURE_SIZE,
@@ -111,7 +112,7 @@ class OwnRecord:
         self._sign = sign
         self.profile = profile
         self.incarnation = incarnation
-        self.has_left = False
+        self._left_on_error = False
         self._reserve = incarnation + RESERVE_STEP
         self._begun = incarnation
         self._twin = 0
@@ -129,6 +130,11 @@ class OwnRecord:
         counted = context.shared_view.rows.get(profile.id)
         if counted is not None and counted.record.raw == self.record.raw:
             self.record = counted.record  # share the object
+
+    @property
+    def has_left(self) -> bool:
+        """Whether this node has left, as its records say."""
+        return self._context.standing.has_left
 
     @property
     def process(self) -> Process:
@@ -171,15 +177,12 @@ class OwnRecord:
         Raises:
             InvalidRequest: as `__init__`; nothing changed.
         """
-        self._publish(now, profile, self.incarnation + 1, has_left=self.has_left)
+        self._publish(now, profile, self.incarnation + 1)
 
-    def publish_leave(self, now: float) -> None:
-        """Publish a record that says that this node has left."""
-        self._publish(now, self.profile, self.incarnation + 1, has_left=True)
-
-    def publish_return(self, now: float) -> None:
-        """Publish a record that supersedes this node's leave."""
-        self._publish(now, self.profile, self.incarnation + 1, has_left=False)
+    def publish_standing(self, now: float, *, on_error: bool = False) -> None:
+        """Publish a record, because this node has left or returned. `on_error` says that an error made it leave."""
+        self._left_on_error = on_error
+        self.update(now, self.profile)
 
     def announce(self, now: float) -> None:
         """Send this node's record directly to a sample of members. Gossip delivers it to the rest."""
@@ -207,18 +210,17 @@ class OwnRecord:
             if id != context.own_id and (address := context.address(id)) is not None:
                 context.emit(Send(id, address, Packet((), ()), introduce=True))
 
-    def _publish(self, now: float, profile: Profile, incarnation: int, *, has_left: bool) -> None:
+    def _publish(self, now: float, profile: Profile, incarnation: int) -> None:
         if incarnation > INCARNATION_MAX:
             raise InvalidRequest("this identity has used up its incarnations: start with a new data directory")
         back_by = self._context.timers.deadline(Timer.STOP)
         grace_s = 0 if back_by is None else max(0, round(back_by - now))
-        record, large_tags = self._compose(profile, incarnation, has_left=has_left, stop_grace_s=grace_s)
+        record, large_tags = self._compose(profile, incarnation, has_left=self.has_left, stop_grace_s=grace_s)
         if large_tags or self.large_tags:
             self.publish_tags(now, encode_tags(profile.tags) if large_tags else None)
         self.large_tags = large_tags
         self.profile = profile
         self.incarnation = incarnation
-        self.has_left = has_left
         self.record = record
         if incarnation + RESERVE_STEP // 2 > self._reserve:
             self._reserve = incarnation + RESERVE_STEP
@@ -266,6 +268,8 @@ class OwnRecord:
             # space for tags. They only fail to fit in a full record that has a twin and a much higher incarnation.
             unused = 0 if self._context.settings.watch_connections else CAN_WATCH
             capabilities = profile.capabilities & ~unused
+            if self._left_on_error:
+                capabilities |= LEFT_ON_ERROR
             announce = partial(encode, tags=tags, capabilities=capabilities, stop_grace_s=stop_grace_s)
             changed_version = self._context.membership.facts.digest(profile.id).changed_version
             for fact_version in (changed_version, 0):
@@ -330,7 +334,7 @@ class OwnRecord:
     def answer_record_req(self, now: float, incarnation: int) -> None:
         """Publish a fresh record to prove liveness to a member that can only reach this node through relays."""
         if incarnation == self.incarnation and not self.has_left and self._proofs.take(now):
-            self._publish(now, self.profile, self.incarnation + 1, has_left=False)
+            self._publish(now, self.profile, self.incarnation + 1)
 
     def _answer_record(self, now: float, record: Record) -> bool:
         """Supersede another record of this ID, or stop if it was signed by a newer process that knows of this one.
@@ -356,7 +360,7 @@ class OwnRecord:
             digest = blake2b(self.record.raw + record.raw, digest_size=8).digest()  # differs on the clone
             profile = replace(profile, start=int.from_bytes(digest, "big"))
         self._context.emit(StartRaised(record.incarnation + 1))
-        self._publish(now, profile, record.incarnation + 1, has_left=self.has_left)
+        self._publish(now, profile, record.incarnation + 1)
         if is_duplicate:
             self._context.emit(DuplicateFound(record.address))
         return True
@@ -373,7 +377,7 @@ class OwnRecord:
             self._context.emit(DuplicateFound(address))
             if twin < self.process:
                 self._twin = twin.start
-                self._publish(now, self.profile, self.incarnation + 1, has_left=False)
+                self._publish(now, self.profile, self.incarnation + 1)
         return True
 
     def handle_timer(self, now: float) -> None:
@@ -391,7 +395,7 @@ class OwnRecord:
             return False
         context.counters.refutations += 1
         context.emit(Refuted())
-        self._publish(now, self.profile, self.incarnation + 1, has_left=False)
+        self._publish(now, self.profile, self.incarnation + 1)
         return True
 
     def renamed(self, display_name: str) -> Profile:

@@ -10,7 +10,7 @@ from functools import partial
 from shoal.protocol.address import Address
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.ping import Pinger
-from shoal.protocol.swim.effects import Contact, ForgetContact, PersistContact, PersistPresence, Send
+from shoal.protocol.swim.effects import Contact, ForgetContact, PersistContact, Send
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.peer_table import AWAITED
 from shoal.protocol.swim.sync.reasons import SyncReason
@@ -36,8 +36,6 @@ class Reconnector:
         self._pinger = pinger
         self._syncs = syncs
         self._last_at = float("-inf")
-        self.waits = False
-        """True while retries are suspended: the node had left before this run, and has met no member since."""
 
     def restore(self, contacts: Sequence[Contact]) -> None:
         """Load the stored address book, skipping members that are already live."""
@@ -55,16 +53,8 @@ class Reconnector:
                 self._book.try_from(id, now)
         self.arm(now)
 
-    def stop_waiting(self, now: float) -> None:
-        """Resume retries, because this node was asked to join or has met another member."""
-        if self.waits:
-            self.waits = False
-            self._context.persist_first(PersistPresence(left=False))
-            self.seek(now)
-
     def handle_alive(self, now: float, id: MemberId) -> None:
         """Store a live member's address and stop retrying it. Sync with it if its facts are awaited."""
-        self.stop_waiting(now)
         member = self._context.membership.get(id)
         if member is not None:
             self._store(member.record)
@@ -108,7 +98,7 @@ class Reconnector:
         """Schedule the next attempt, at most one per probe interval."""
         context = self._context
         due = self._book.next_due_at()
-        if due is None or context.silent or self.waits:
+        if due is None or not self._is_seeking:
             context.timers.disarm(Timer.RETRY)
             return
         pace = context.settings.probe_interval_s * (ALONE_PACE if context.membership.live_count <= 1 else 1.0)
@@ -168,7 +158,7 @@ class Reconnector:
 
     @property
     def _is_seeking(self) -> bool:
-        return not (self._context.silent or self.waits)
+        return not (self._context.silent or self._context.standing.is_waiting)
 
     def _is_reused(self, address: Address) -> bool:
         """Return whether an address belongs to this node, or to a live member that has responded there."""

@@ -7,13 +7,17 @@ are more members than seats.
 
 A node that is still joining, or has just joined, cannot tell who was there first. It never sends `NoSeat` to a lower
 ID.
+
+A member that does not list the loser cannot send it a `NoSeat`. That happens if the loser has found its former peers
+without a join, or came in through a node that was returning itself. Such a member rejects the loser's syncs instead,
+and the loser leaves if that still happens after the race is over.
 """
 
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import SteppedDown
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.leave import LeaveSequence
-from shoal.protocol.swim.own_record import OwnRecord
+from shoal.protocol.swim.standing import Input
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim, Message, NoSeat
@@ -26,21 +30,13 @@ NOTHING: Answer = ((), [])
 class SeatConflict:
     """Sends `NoSeat` to the losers of a race for a seat, and obeys one that this node receives."""
 
-    def __init__(
-        self, context: Context, gossip: Gossiper, local: OwnRecord, streams: Streams, leave_sequence: LeaveSequence
-    ) -> None:
+    def __init__(self, context: Context, gossip: Gossiper, streams: Streams, leave_sequence: LeaveSequence) -> None:
         self._context = context
         self._gossip = gossip
-        self._local = local
         self._streams = streams
         self._leave_sequence = leave_sequence
         self._deferred: tuple[MemberId, MemberId] | None = None
         """The sender and winner of a `NoSeat` that arrived during this node's join."""
-
-    def handle_alive(self, now: float, id: MemberId) -> None:
-        """Record that this node has met another member."""
-        del id
-        self._context.membership.admission.record_in_cluster(now)
 
     def settle(self, now: float, id: MemberId) -> None:
         """Notify every new member that has lost its seat."""
@@ -55,9 +51,9 @@ class SeatConflict:
         """Return the messages and claims that tell a member that it has lost its seat. They are empty if it has not."""
         membership = self._context.membership
         admission = membership.admission
-        if not admission.excess or self._streams.is_joining:
+        if not admission.excess or self._streams.is_joining or self._context.silent:
             return NOTHING
-        if admission.on_probation(now) and id < self._context.own_id:
+        if self._context.standing.is_on_probation(now) and id < self._context.own_id:
             return NOTHING
         if id not in admission.losers(now):
             return NOTHING
@@ -79,11 +75,24 @@ class SeatConflict:
         if deferred is not None and not self._streams.is_joining:
             self._step_down_if_confirmed(now, *deferred)
 
+    def handle_refusal(self, now: float, peer: MemberId) -> None:
+        """Handle a peer that has rejected a stream because it has no seat for this node."""
+        standing = self._context.standing
+        membership = self._context.membership
+        if membership.admission.terms.seats is None or not standing.obeys(peer):
+            return
+        if not membership.is_live(peer):
+            standing.apply(now, Input.TURNED_AWAY)
+        else:  # if a sync has shown that there are enough seats, the peer has only missed a leave
+            self._step_down(now, Input.OVER_LIMIT if membership.admission.excess else Input.NOT_ADMITTED)
+
     def _step_down_if_confirmed(self, now: float, sender: MemberId, winner: MemberId) -> None:
         context = self._context
-        admission = self._context.membership.admission
-        if self._local.has_left or not admission.on_probation(now) or not admission.excess:
-            return
-        if admission.obeys(sender) and winner < context.own_id and context.membership.is_live(winner):
-            context.emit(SteppedDown())
-            self._leave_sequence.begin(now)
+        has_lost = winner < context.own_id and context.membership.is_live(winner)
+        if has_lost and context.membership.admission.excess and context.standing.obeys(sender):
+            self._step_down(now, Input.LOST_RACE)
+
+    def _step_down(self, now: float, input: Input) -> None:
+        if self._context.standing.accepts(now, input):
+            self._context.emit(SteppedDown())
+            self._leave_sequence.begin(now, input)

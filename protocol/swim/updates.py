@@ -24,6 +24,7 @@ from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.reaper import Reaper
 from shoal.protocol.swim.revocation_handler import RevocationHandler
 from shoal.protocol.swim.timers import Timer
+from shoal.protocol.swim.values.evidence import leave_note
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact, fact_id
 from shoal.protocol.wire.key_change import KeyChange
@@ -425,7 +426,7 @@ class UpdateHandler:
             self._reaper.schedule(now, member)
             is_departure = not is_new_member and applied.status_before is not Status.LEFT
             if is_departure:
-                context.change(now, ChangeKind.LEAVE, member, by=member.id)
+                context.change(now, ChangeKind.LEAVE, member, by=member.id, note=leave_note(record))
             self._reaper.retire_predecessors(now, member)
             self._reaper.reap_surplus(now)
             return

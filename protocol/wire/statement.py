@@ -100,6 +100,8 @@ SIGNS_CERTIFICATES = 64
 """The capability bit of a node that has the key of the cluster's CA."""
 EXPORTS_CATALOG = 256
 """The capability bit of a node that serves HTTP, and can be chosen to export the metrics of the catalog."""
+LEFT_ON_ERROR = 512
+"""Set among the capability bits of a leave that an error caused. Older releases see an ordinary leave."""
 STOP_GRACE_MAX_S = 600
 """The longest restart that a record can announce. A larger value is read as this."""
 _RECORD_FIELD_COUNT = 15
@@ -157,6 +159,11 @@ class Record:
     def process(self) -> Process:
         """The process that signed it."""
         return Process(self.begun, self.start)
+
+    @property
+    def left_on_error(self) -> bool:
+        """Whether the member has left because its program ended with an error."""
+        return self.has_left and bool(self.capabilities & LEFT_ON_ERROR)
 
     @property
     def goodbye(self) -> bool:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast, overload
 
 from shoal.embedding.change import BaseChanges, Lost, MemberChange, Watched
 from shoal.embedding.cluster import BaseCluster, Raised, join
+from shoal.embedding.exit_cause import is_error
 from shoal.embedding.feed import BaseStream
 from shoal.embedding.instance import Instance
 from shoal.embedding.member import Member, identify
@@ -57,20 +58,26 @@ class Cluster(BaseCluster):
     async def close(self) -> None:
         """Stop the node. Unless it has left, other members declare it failed. Calling this twice is safe."""
         await asyncio.to_thread(self._engine.stop)
+        self._engine.stop()  # returns at once; only the main thread can remove the handler of SIGTERM
 
     async def __aenter__(self) -> Self:
         return await self.start()
 
     async def __aexit__(self, *raised: *Raised) -> None:
-        """Leave the cluster, and stop."""
+        """Leave the cluster, and stop. The members learn whether an error has ended the block."""
         try:
             with suppress(NodeEnded):
-                await self.leave()
+                if any(map(is_error, raised)):
+                    await asyncio.wrap_future(self._engine.leave(on_error=True))
+                await self.leave()  # a subclass may extend it
         finally:
             await self.close()
 
     async def joined(self, timeout: float = JOIN_TIMEOUT_S) -> None:  # noqa: ASYNC109  # unlike a cancel, it gives a reason
-        """Wait until another member is alive. Returns immediately if the node has no seeds and remembers no peers.
+        """Wait until another member is alive, and the first sync has shown who else is.
+
+        Returns immediately if the node has no seeds and remembers no peers. If no sync is possible, a live member is
+        enough at the timeout.
 
         Raises:
             TimeoutError: no other member is alive after `timeout` seconds; the message gives the reason.
@@ -87,7 +94,7 @@ class Cluster(BaseCluster):
 
     async def leave(self) -> None:
         """Announce a leave; return when it has spread, after 5 s at most. `join` brings the node back."""
-        await self.ask(lambda node: node.facade.cluster.leave(stay=True))
+        await asyncio.wrap_future(self._engine.leave())
 
     async def close_for_restart(self, grace_s: float | None = None) -> None:
         """Announce a restart, and stop the node without leaving.

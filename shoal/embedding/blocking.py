@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast, overload
 
 from shoal.embedding.change import BaseChanges, Lost, MemberChange, Watched
 from shoal.embedding.cluster import BaseCluster, Raised, join
+from shoal.embedding.exit_cause import is_error
 from shoal.embedding.feed import BaseStream, Feed, T_co
 from shoal.embedding.instance import Instance
 from shoal.embedding.member import Member, identify
@@ -64,15 +65,20 @@ class Cluster(BaseCluster):
         return self.start()
 
     def __exit__(self, *raised: *Raised) -> None:
-        """Leave the cluster, and stop."""
+        """Leave the cluster, and stop. The members learn whether an error has ended the block."""
         try:
             with suppress(NodeEnded):
-                self.leave()
+                if any(map(is_error, raised)):
+                    self._engine.leave(on_error=True).result()
+                self.leave()  # a subclass may extend it
         finally:
             self.close()
 
     def joined(self, timeout: float = JOIN_TIMEOUT_S) -> None:
-        """Wait until another member is alive. Returns immediately if the node has no seeds and remembers no peers.
+        """Wait until another member is alive, and the first sync has shown who else is.
+
+        Returns immediately if the node has no seeds and remembers no peers. If no sync is possible, a live member is
+        enough at the timeout.
 
         Raises:
             TimeoutError: no other member is alive after `timeout` seconds; the message gives the reason.
@@ -89,7 +95,7 @@ class Cluster(BaseCluster):
 
     def leave(self) -> None:
         """Announce a leave; return when it has spread, after 5 s at most. `join` brings the node back."""
-        self.ask(lambda node: node.facade.cluster.leave(stay=True))
+        self._engine.leave().result()
 
     def close_for_restart(self, grace_s: float | None = None) -> None:
         """Announce a restart, and stop the node without leaving.

@@ -38,6 +38,9 @@ class BaseCluster:
     should pass `is_temporary=True`: each then gets a temporary directory and a unique name suffix, and joins as a new
     member.
 
+    A temporary node leaves before SIGTERM ends the process, and so does any node with `leave_on_terminate`. That needs
+    a start in the main thread. A program that handles the signal itself keeps its handler.
+
     With `serve_http=True`, the node serves the HTTP API and the dashboard, as `shoal.open_node` describes.
     """
 

@@ -18,8 +18,9 @@ import trio
 
 from shoal.api.facade import Facade
 from shoal.embedding import process_exit
+from shoal.embedding.exit_cause import is_exiting_on_error
 from shoal.embedding.temporary import temporary_directory
-from shoal.embedding.trio_node import Node, open_node
+from shoal.embedding.trio_node import Node, open_ignoring_signals
 from shoal.embedding.view import MembersView
 from shoal.node.config.config import Config
 from shoal.node.node import NodeEnded
@@ -28,8 +29,6 @@ from shoal.protocol.wire.statement import NAME_LENGTH_MAX
 
 T = TypeVar("T")
 
-LEAVE_LONGEST_S = 6.0
-"""How long an exiting program waits for its leave, which itself takes at most 5 s."""
 STOP_LONGEST_S = 3.0
 """How long an exiting program waits for the thread. A signal handler may have interrupted a holder of its locks."""
 SUFFIX_SIZE = 3
@@ -65,8 +64,8 @@ class EngineThread:
         self._node: Node | None = None
         self._nursery: trio.Nursery | None = None
         self._pending: set[Future[Any]] = set()
-        self._stopping = trio.Event()
-        self._is_stopping = False
+        self._scope = trio.CancelScope()
+        self._is_stop_requested = False
         self._is_over = False
         self._reason = "the cluster is closed"
 
@@ -81,7 +80,8 @@ class EngineThread:
             raise RuntimeError("the cluster was already started: create another one")
         self._pid = os.getpid()
         self._thread = threading.Thread(target=self._main, name=f"shoal {self._config.name}", daemon=True)
-        process_exit.register(self._leave_at_exit)
+        is_temporary = self._configure is not None  # it can never return, so it must not stay listed as failed
+        process_exit.register(self._leave_at_exit, on_terminate=is_temporary or self._config.leave_on_terminate)
         self._thread.start()
         return self._started
 
@@ -117,22 +117,26 @@ class EngineThread:
             self.check().run_sync_soon(function)
 
     def stop(self, timeout_s: float | None = None) -> None:
-        """Stop the node, and wait until its thread has ended; a second call does nothing."""
+        """Stop the node, even if it is still starting, and wait for its thread. A second call does nothing."""
         if self._thread is None or self._pid != os.getpid():
             return
-        self._is_stopping = True  # before the token is read: `_run` does the two in the opposite order
+        self._is_stop_requested = True  # before the token is read: `_run` does the two in the opposite order
         if self._token is not None:
             with suppress(trio.RunFinishedError):
-                self._token.run_sync_soon(self._stopping.set)
+                self._token.run_sync_soon(self._scope.cancel)
         if self._thread.is_alive():
             self._thread.join(timeout_s)
         if not self._thread.is_alive():
             process_exit.unregister(self._leave_at_exit)
 
+    def leave(self, *, on_error: bool = False) -> Future[None]:
+        """Leave the cluster, and keep running. Raises as `submit`."""
+        return self.submit(lambda node: node.leave(stay=True, on_error=on_error))
+
     def _leave_at_exit(self) -> None:
         """Leave and stop when a program exits without having closed its cluster."""
         with suppress(Exception):
-            self.submit(lambda _: self.facade.cluster.leave(stay=True)).result(LEAVE_LONGEST_S)
+            self.leave(on_error=is_exiting_on_error()).result(process_exit.LEAVE_LONGEST_S)
         self.stop(STOP_LONGEST_S)
         if self._temporary_directory is not None and not self._is_over:
             shutil.rmtree(self._temporary_directory, ignore_errors=True)
@@ -140,7 +144,7 @@ class EngineThread:
     @property
     def ended_node(self) -> Node | None:
         """The node, once `stop` has ended it in this process. Any thread may then read its last state."""
-        return self._node if self._is_over and self._is_stopping and self._pid == os.getpid() else None
+        return self._node if self._is_over and self._is_stop_requested and self._pid == os.getpid() else None
 
     @property
     def node(self) -> Node:
@@ -178,6 +182,8 @@ class EngineThread:
                 self._started.set_exception(error)
         finally:
             self._is_over = True
+            if not self._started.done():
+                self._started.set_exception(NodeEnded(self._reason))
             self.view.end()
             for future in [*self._pending]:
                 if future.set_running_or_notify_cancel():
@@ -185,14 +191,15 @@ class EngineThread:
 
     async def _run(self) -> None:
         self._token = trio.lowlevel.current_trio_token()
-        if self._is_stopping:
-            self._stopping.set()
-        with ExitStack() as stack:
+        if self._is_stop_requested:
+            self._scope.cancel()
+        with self._scope, ExitStack() as stack:
             config = self._config
             if self._configure is not None:
                 self._temporary_directory = stack.enter_context(temporary_directory())
                 config = self._configure(config, self._temporary_directory)
-            async with open_node(config, serve_http=self._serve_http) as node, trio.open_nursery() as nursery:
+            opened = open_ignoring_signals(config, serve_http=self._serve_http)
+            async with opened as node, trio.open_nursery() as nursery:
                 facade = node.facade
                 self.view.start(facade)
                 self._node = node
@@ -201,10 +208,9 @@ class EngineThread:
                 nursery.start_soon(self.view.follow_catalog, facade)
                 self._started.set_result(None)
                 try:
-                    await self._stopping.wait()
+                    await trio.sleep_forever()
                 finally:
                     self._nursery = None  # from now on, `_main` fails any pending call
-                    nursery.cancel_scope.cancel()
 
     def start_soon(self, function: Callable[..., Awaitable[object]], *arguments: object) -> None:
         """Start a task that runs until it returns or the node stops. An exception in it stops the node."""

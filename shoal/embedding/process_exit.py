@@ -1,42 +1,104 @@
-"""Stops the nodes that are still running when the process ends.
+"""Lets the nodes that are still running leave when the process ends.
 
-`atexit` is enough for an ordinary program. A pool worker never gets that far: it ends through `os._exit`, or its pool
-terminates it with SIGTERM. So in a worker, the callbacks also run from the exit hooks of multiprocessing and billiard,
-and from a SIGTERM handler unless the program has its own. The process still ends with the status it would have had.
+`atexit` is enough for an ordinary exit. A pool worker never gets that far, because it ends through `os._exit`, so the
+callbacks also run from the exit hooks of multiprocessing and billiard.
+
+SIGTERM ends a process without any of those. While a node wants to leave on that signal, this module handles it, unless
+the program does. After the leave, the signal ends the process as it would have.
 """
 
 import atexit
+import logging
 import os
 import signal
 import sys
 import threading
-from collections.abc import Callable
-from contextlib import suppress
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from types import FrameType
-from typing import Any
+from typing import Any, NoReturn
 
-_callbacks: list[Callable[[], None]] = []
+import trio
+
+LEAVE_LONGEST_S = 6.0
+"""How long an exiting program waits for its leave, which itself takes at most 5 s."""
+
+_callbacks: dict[Callable[[], None], bool] = {}
+"""What to call before the process ends, and whether to call it on SIGTERM too."""
+_trio_leaves: list[Callable[[], threading.Event]] = []
+"""Each starts a leave on a Trio loop, and returns an event that is set when it is over."""
 _importing_pid = os.getpid()
 
+_log = logging.getLogger("shoal.node")
 
-def register(callback: Callable[[], None]) -> None:
-    """Call a function before this process ends. Forked children do not inherit the registration."""
-    _callbacks.append(callback)
+
+def register(callback: Callable[[], None], *, on_terminate: bool = False) -> None:
+    """Call a function before this process exits. Forked children do not inherit the registration.
+
+    With `on_terminate`, it is also called on SIGTERM. That always holds in a worker, since pools stop them that way.
+    """
+    is_worker = _is_worker()
+    _callbacks[callback] = on_terminate or is_worker
     atexit.register(callback)
-    if _is_worker():
+    if is_worker:
         for pool in filter(None, map(sys.modules.get, ("multiprocessing.util", "billiard.util"))):
             pool.Finalize(None, _run_callbacks, exitpriority=0)
-        _replace_handler(signal.SIG_DFL, _terminate)
         _hook_billiard_worker()
+    if _callbacks[callback]:
+        _handle_termination()
 
 
 def unregister(callback: Callable[[], None]) -> None:
     """Undo `register`. Calling this twice is safe."""
     atexit.unregister(callback)
-    with suppress(ValueError):
-        _callbacks.remove(callback)
-    if not _callbacks:
+    _callbacks.pop(callback, None)
+    _release_termination()
+
+
+@contextmanager
+def leave_on_terminate(nursery: trio.Nursery, leave: Callable[[], Awaitable[None]]) -> Iterator[None]:
+    """While the block runs, delay the effect of SIGTERM until `leave` has run in a nursery of the current Trio loop."""
+    token = trio.lowlevel.current_trio_token()
+    is_over = threading.Event()
+
+    async def run() -> None:
+        try:
+            await leave()
+        finally:
+            is_over.set()
+
+    def start() -> None:
+        try:
+            nursery.start_soon(run)
+        except RuntimeError:  # the node has just stopped
+            is_over.set()
+
+    def begin() -> threading.Event:
+        with suppress(trio.RunFinishedError):
+            token.run_sync_soon(start)
+        return is_over
+
+    _trio_leaves.append(begin)
+    _handle_termination()
+    try:
+        yield
+    finally:
+        is_over.set()
+        with suppress(ValueError):  # a forked child has forgotten it
+            _trio_leaves.remove(begin)
+        _release_termination()
+
+
+def _handle_termination() -> None:
+    _replace_handler(signal.SIG_DFL, _terminate)
+    if signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
+        _log.warning("this node cannot leave on SIGTERM, because it was not started in the main thread")
+
+
+def _release_termination() -> None:
+    if not (_trio_leaves or any(_callbacks.copy().values())):
         _replace_handler(_terminate, signal.SIG_DFL)
 
 
@@ -76,25 +138,40 @@ def _ignore_termination() -> None:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)  # pools also terminate workers that are already exiting
 
 
-def _run_callbacks() -> None:
-    for callback in _callbacks.copy():
-        _ignore_termination()
-        callback()
+def _run_callbacks(*, is_signal: bool = False) -> None:
+    for callback, on_terminate in _callbacks.copy().items():
+        if on_terminate or not is_signal:
+            _ignore_termination()
+            callback()
 
 
 def _terminate(number: int, _: FrameType | None) -> None:
     if signal.getsignal(number) is not _terminate:  # called by a later handler, which decides how the process ends
         return
+    leaves = [begin() for begin in _trio_leaves.copy()]
     try:
-        _run_callbacks()
+        _run_callbacks(is_signal=True)
     finally:
         signal.signal(number, signal.SIG_DFL)
-        signal.raise_signal(number)
+        if not leaves:
+            _die_after([])
+        # This handler has probably interrupted the loop that has to run them.
+        threading.Thread(target=_die_after, args=(leaves,), name="shoal SIGTERM").start()
+
+
+def _die_after(leaves: list[threading.Event]) -> NoReturn:
+    deadline = time.monotonic() + LEAVE_LONGEST_S
+    for is_over in leaves:
+        is_over.wait(max(0.0, deadline - time.monotonic()))
+    signal.raise_signal(signal.SIGTERM)
+    os._exit(128 + signal.SIGTERM)  # the first process of a container survives that, but its nodes are gone
 
 
 def _reset_in_child() -> None:
+    _trio_leaves.clear()
     for callback in _callbacks.copy():
         unregister(callback)
+    _release_termination()
 
 
 os.register_at_fork(after_in_child=_reset_in_child)

@@ -19,6 +19,7 @@ from shoal.embedding.change import BaseChanges, Lost, MemberChange, Watched
 from shoal.embedding.instance import Instance, InstanceWatch, list_instances
 from shoal.embedding.member import Member as Snapshot
 from shoal.embedding.member import identify
+from shoal.embedding.process_exit import leave_on_terminate
 from shoal.embedding.view import MembersView
 from shoal.node.arguments import (
     Addresses,
@@ -35,9 +36,12 @@ from shoal.node.events.event import Kinds, parse_kinds
 from shoal.node.messaging.direct import SEND_TIMEOUT_S
 from shoal.node.node import Node as BaseNode
 from shoal.node.node import NodeEnded
+from shoal.node.process.lifetime import Lifetime, UntilClosed, while_open
+from shoal.node.process.service_nursery import start_service
 from shoal.node.runtime.host import run_in_thread
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.startup import run_node
+from shoal.node.storage.error import StoreError
 from shoal.node.view.completeness import CatalogUnavailable
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.definition import CheckDefinition
@@ -78,7 +82,9 @@ async def open_node(config: Config, *, serve_http: bool = False) -> AsyncIterato
 
     The node joins in the background, through the configured seeds or the members that it remembers from its last run.
     Exiting the block stops the node without announcing it, so others will declare it failed. Call `Node.leave` first
-    for a graceful exit.
+    for a graceful exit. The node outlives a cancellation of the block, so that call can be in a shielded `finally`.
+
+    With `leave_on_terminate`, the node leaves before SIGTERM ends the process, unless the program handles that signal.
 
     An exception from the block propagates as it is, not wrapped in an `ExceptionGroup`.
 
@@ -96,6 +102,16 @@ async def open_node(config: Config, *, serve_http: bool = False) -> AsyncIterato
         NodeEnded: if the node cannot continue, for example because a copy of its data directory is in use.
         RuntimeError: if gevent or eventlet has patched the standard library.
     """
+    with ExitStack() as stack:
+        async with open_ignoring_signals(config, serve_http=serve_http) as node:
+            if config.leave_on_terminate:
+                stack.enter_context(leave_on_terminate(node._nursery, node._leave_before_dying))
+            yield node
+
+
+@asynccontextmanager
+async def open_ignoring_signals(config: Config, *, serve_http: bool = False) -> AsyncIterator["Node"]:
+    """Like `open_node`, for a caller that deals with `leave_on_terminate` itself."""
     check_config(config)
     if serve_http:
         from shoal.embedding import http  # an import would stall a running node
@@ -113,10 +129,7 @@ async def open_node(config: Config, *, serve_http: bool = False) -> AsyncIterato
 
     with ExitStack() as hooks:
         async with run_node(config, Node, prepare, serves_http=serve_http) as node:
-            try:
-                yield node
-            finally:
-                node._end_watches()
+            yield node
 
 
 class Node(BaseNode):
@@ -125,6 +138,9 @@ class Node(BaseNode):
     Synchronous methods read from memory and never block. When an async method returns, its changes are on disk. Like
     other Trio objects, a node is not thread-safe.
 
+    Once the node has stopped, `members`, `member`, `local` and `tags` return its last state, iterators end, and other
+    calls raise `NodeEnded`.
+
     Attributes:
         config: The node's `Config`.
         http_url: The URL of the HTTP API and the dashboard, or None without `serve_http`.
@@ -132,14 +148,15 @@ class Node(BaseNode):
     """
 
     services: "Services"  # type: ignore[assignment]  # it delegates to the registry that it replaces
+    _nursery: trio.Nursery
+    """Has the node's own tasks. `open_node` sets it."""
 
     def __init__(self, *arguments: Any, **keywords: Any) -> None:
         super().__init__(*arguments, **keywords)
         self.facade = Facade(self)
         self.facade.cluster = _StayingCluster(self)
-        self.services = Services(self.facade.services, self.facade)
+        self.services = Services(self.facade.services, self.facade, self._lifetime)
         self.http_url: str | None = None
-        self._nursery: trio.Nursery | None = None
         self._view: MembersView | None = None
         """Created on first use, because keeping it current costs time."""
 
@@ -148,12 +165,17 @@ class Node(BaseNode):
         found = self.member_list.find(identify(name or ""))
         return None if found is None else self.member_list.member(found.id)
 
+    @while_open
     async def joined(self, timeout: float = JOIN_TIMEOUT_S) -> None:  # noqa: ASYNC109  # unlike a cancel, it gives a reason
-        """Wait until another member is alive. Returns immediately if the node has no seeds and remembers no peers.
+        """Wait until another member is alive, and the first sync has shown who else is.
+
+        Returns immediately if the node has no seeds and remembers no peers. If no sync is possible, a live member is
+        enough at the timeout.
 
         Raises:
             TimeoutError: no other member is alive after `timeout` seconds; the message gives the reason.
         """
+        self._require_able_to_join()
         await self.facade.cluster.wait_joined(as_timeout(timeout))
 
     async def join(
@@ -170,8 +192,15 @@ class Node(BaseNode):
 
         Raises:
             StoreError: if the node joined but could not record it, so it may not rejoin after a restart.
+            NodeEnded: if the node has left without `stay=True`.
         """
+        self._require_able_to_join()
         return await super().join(as_addresses(addresses), as_timeout(timeout_s if timeout is None else timeout))
+
+    def _require_able_to_join(self) -> None:
+        self._lifetime.require_open()
+        if self.engine.context.standing.is_exiting:
+            raise NodeEnded("the node has left for good: call leave(stay=True) if it should be able to join again")
 
     async def force_leave(
         self,
@@ -207,6 +236,7 @@ class Node(BaseNode):
         """
         await super().send(identify(member), payload, timeout=timeout)
 
+    @while_open
     async def wait(
         self,
         *,
@@ -232,6 +262,7 @@ class Node(BaseNode):
                 return
             members = 1
         count = as_count("members", members or 0)
+        self._require_able_to_join()
         reason = "the catalog has not synced"
         with trio.move_on_after(max(as_timeout(timeout), POLL_S)):
             while reason := await self._unmet_condition(count, service, datacenter):  # noqa: ASYNC110  # no one event covers both
@@ -239,6 +270,7 @@ class Node(BaseNode):
             return
         raise TimeoutError(f"timed out after {timeout:g} s: {reason}")
 
+    @while_open
     async def register(self, /, name: str | Service, port: int = 0, **fields: object) -> None:
         """Register a service, replacing any service with the same ID and its checks. The node runs the checks.
 
@@ -254,10 +286,12 @@ class Node(BaseNode):
         """
         await registration.register(self.facade, name, port, fields)
 
+    @while_open
     async def deregister(self, service_id: str) -> bool:
         """Remove one of this node's services and its checks. Returns False if it was not registered."""
         return await self.services.deregister_service(as_text("service_id", service_id))
 
+    @while_open
     async def heartbeat(self, service_id: str, status: str = "passing", output: str = "") -> None:
         """Report "passing", "warning" or "critical" to the TTL checks of one of this node's services.
 
@@ -266,10 +300,12 @@ class Node(BaseNode):
         """
         await registration.heartbeat(self.facade, service_id, status, output)
 
+    @while_open
     async def set_maintenance(self, enabled: bool, reason: str = "") -> None:
         """Turn maintenance mode on or off. While it is on, all of this node's services are critical."""
         await registration.set_maintenance(self.facade, None, enabled, reason)
 
+    @while_open
     async def set_service_maintenance(self, service_id: str, enabled: bool, reason: str = "") -> None:
         """Turn maintenance mode on or off for one of this node's services.
 
@@ -278,6 +314,7 @@ class Node(BaseNode):
         """
         await registration.set_maintenance(self.facade, as_text("service_id", service_id), enabled, reason)
 
+    @while_open
     async def instances(
         self, service: str, *, tags: Iterable[str] = (), passing: bool = False, failover: bool = False
     ) -> list[Instance]:
@@ -298,6 +335,7 @@ class Node(BaseNode):
         """
         return await list_instances(self.facade, service, passing, tags, failover)
 
+    @while_open
     async def status(self) -> "StatusAnswer":
         """Ask all members for their health. Return a verdict, and each problem with what to do about it.
 
@@ -309,6 +347,7 @@ class Node(BaseNode):
 
         return await status(self.facade)
 
+    @while_open
     async def search_journal(
         self,
         name: str = "",
@@ -389,7 +428,7 @@ class Node(BaseNode):
         self, name: str, *, tags: Iterable[str] = (), passing: bool = False, failover: bool = False
     ) -> AsyncIterator[list[Instance]]:
         """Return an iterator that yields what `instances` returns: at once, and again whenever it changes."""
-        return InstanceWatch(self.facade, name, passing, tags, failover)
+        return UntilClosed(self._lifetime, InstanceWatch(self.facade, name, passing, tags, failover))
 
     @overload
     def watch(self) -> "Changes[MemberChange]": ...
@@ -413,42 +452,46 @@ class Node(BaseNode):
         return self._current_view().members()
 
     def _current_view(self) -> MembersView:
-        if self._nursery is None:
-            raise NodeEnded("the node has stopped")
+        self._lifetime.require_open()
         if self._view is None:
             self._view = MembersView()
             self._view.start(self.facade)
-            self._nursery.start_soon(self._view.follow_members, self.facade)
-            self._nursery.start_soon(self._view.follow_catalog, self.facade)
+            self._lifetime.on_close(self._view.end)
+            start_service(self._nursery, self._view.follow_members, self.facade)
+            start_service(self._nursery, self._view.follow_catalog, self.facade)
         self._view.catch_up(self.facade)  # so that a new reader gets no earlier change
         return self._view
 
-    def _end_watches(self) -> None:
-        self._nursery = None
+    async def _leave_before_dying(self) -> None:
+        """Leave on SIGTERM. The program runs meanwhile, and is not woken to find its member list empty."""
         if self._view is not None:
-            self._view.end()
+            self._view.drop_readers()
+        with suppress(NodeEnded, StoreError):
+            await self.leave(stay=True, why="SIGTERM")
 
 
 class Services:
     """Lists instances when called, and delegates everything else to the node's `ServiceRegistry`."""
 
-    def __init__(self, registry: ServiceRegistry, facade: Facade) -> None:
+    def __init__(self, registry: ServiceRegistry, facade: Facade, lifetime: Lifetime) -> None:
         self._registry = registry
         self._facade = facade
+        self._lifetime = lifetime
         self.services = registry.services
         self.service = registry.service
         self.checks = registry.checks
         self.check = registry.check
-        self.register_service = registry.register_service
-        self.register_check = registry.register_check
-        self.deregister_service = registry.deregister_service
-        self.deregister_check = registry.deregister_check
-        self.set_maintenance = registry.set_maintenance
-        self.update_ttl = registry.update_ttl
+        self.register_service = lifetime.guard(registry.register_service)
+        self.register_check = lifetime.guard(registry.register_check)
+        self.deregister_service = lifetime.guard(registry.deregister_service)
+        self.deregister_check = lifetime.guard(registry.deregister_check)
+        self.set_maintenance = lifetime.guard(registry.set_maintenance)
+        self.update_ttl = lifetime.guard(registry.update_ttl)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._registry, name)
 
+    @while_open
     async def __call__(self, name: str, *, passing: bool = False) -> list[Instance]:
         """Deprecated name for `Node.instances`."""
         return await list_instances(self._facade, name, passing)

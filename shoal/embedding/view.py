@@ -142,6 +142,11 @@ class MembersView:
         else:
             self._members[new.id] = new
 
+    def drop_readers(self) -> None:
+        """Pass nothing more to the current subscriptions, not even their end."""
+        with self._lock:
+            self._subscriptions.clear()
+
     def end(self) -> None:
         """End all subscriptions."""
         self._is_over = True

@@ -119,7 +119,6 @@ def simulate(
                     result = await script(cluster)
                 finally:
                     for machine in cluster.machines:
-                        machine.end_programs()
                         machine.resume()
                 nursery.cancel_scope.cancel()
         return result

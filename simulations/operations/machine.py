@@ -2,6 +2,7 @@
 
 import shutil
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import count
@@ -13,7 +14,7 @@ import trio
 import trio.testing
 
 from shoal.embedding.ring import Ring
-from shoal.embedding.trio_node import Node, open_node
+from shoal.embedding.trio_node import Node, open_ignoring_signals
 from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.config import Config
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
@@ -64,9 +65,9 @@ class _Process:
     front_ends: FrontEnds
     scope: trio.CancelScope
     exited: trio.Event
+    programs: trio.Nursery
+    """It is inside the node's block, as in a real program."""
     pause: Pause | None = None
-    programs: trio.CancelScope | None = None
-    """Set if it runs programs. Canceling it ends them first, and then the node."""
 
 
 class Machine:
@@ -159,16 +160,17 @@ class Machine:
         services = [] if self.data_dir.exists() else self.services
         try:
             with running_on(host), trio.CancelScope() as scope:
-                async with open_node(config) as node:
+                async with open_ignoring_signals(config) as node, trio.open_nursery() as programs:
                     node.driver.verifier.check = _is_signed
                     for service in services:
                         await node.register(service, SERVICE_PORT)
                     token = read_admin_token(self.data_dir) or ""
-                    self._process = _Process(host, node, FrontEnds(node.facade, token), scope, exited)
+                    self._process = _Process(host, node, FrontEnds(node.facade, token), scope, exited, programs)
                     for callback in self.on_start:
                         callback()
                     task_status.started()
                     await node.ending.wait()
+                    programs.cancel_scope.cancel()
         except (JoinRefused, NodeEnded) as error:
             self.exit_error = error
         finally:
@@ -180,16 +182,8 @@ class Machine:
     def spawn(self, program: Callable[[Node], Awaitable[object]]) -> None:
         """Run a function in the node's process. It is paused and canceled with the node."""
         process = self._running
-        if (nursery := process.node._nursery) is not None:  # else the process is exiting
-            # A program's cleanup may wait for its node, as `leave` does, so the node must outlive it.
-            process.scope.shield = True
-            process.programs = nursery.cancel_scope
-            nursery.start_soon(program, process.node)
-
-    def end_programs(self) -> None:
-        """End the process if it runs programs, which shield it from the cancellation of the cluster."""
-        if self._process is not None and self._process.programs is not None:
-            self._process.programs.cancel()
+        with suppress(RuntimeError):  # the process is exiting
+            process.programs.start_soon(program, process.node)
 
     async def stop(self) -> None:
         """Announce a restart and exit, as on SIGTERM."""
@@ -217,7 +211,7 @@ class Machine:
         # The tasks write as they unwind, so the next process gets a copy of the directory as it is now.
         self.data_dir = shutil.copytree(self.data_dir, next(self._directories))
         process.host.disconnect()
-        (process.programs or process.scope).cancel()
+        process.scope.cancel()
         self.resume()
         self._process = None
         await trio.lowlevel.checkpoint()

@@ -540,8 +540,8 @@ class MemoryNode(Facade):
         """Skip the five seconds for which a leave waits for acknowledgments."""
         engine, begin = self.node.engine, self.node.engine.leave
 
-        def leave(now: float) -> list[Any]:
-            effects = begin(now)
+        def leave(now: float, **keywords: bool) -> list[Any]:
+            effects = begin(now, **keywords)
             engine.leave_sequence.handle_timer(self._tick(5.0))
             return effects + engine.context.drain()
 

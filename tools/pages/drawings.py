@@ -4,8 +4,10 @@ Run `python -m tools.pages.drawings` to update the text between each `<!-- drawn
 """
 
 import re
+from collections import defaultdict
 from collections.abc import Callable
 
+from shoal.protocol.swim.standing import TIME_LIMITS, TRANSITIONS, Standing
 from shoal.simulations.checkers import ALL_CHECKERS, Checker
 from shoal.simulations.checkers.false_positives import FalsePositives
 from tests.protocol.swim.bench import ME, started
@@ -25,6 +27,20 @@ def draw_reactions() -> str:
     return "\n".join(rows) + "\n"
 
 
+def draw_standings() -> str:
+    """Return the table of a node's standings, and the table of the inputs that change them."""
+    rows = ["| Standing | Meaning | Time limit, in probe intervals |", "|---|---|---|"]
+    rows += [f"| {one.name} | {one.value} | {TIME_LIMITS.get(one, '')} |" for one in Standing]
+    rows += ["", "| Input | Meaning | Transitions |", "|---|---|---|"]
+    for input, transitions in TRANSITIONS.items():
+        sources = defaultdict(list)
+        for before, after in transitions.items():
+            sources[after].append(before.name)
+        arrows = "<br>".join(f"{', '.join(names)} → {after.name}" for after, names in sources.items())
+        rows.append(f"| {input.name} | {input.value} | {arrows} |")
+    return "\n".join(rows) + "\n"
+
+
 def draw_laws() -> str:
     """Return the table of the invariants that the simulator checks in every run."""
     checkers: list[type[Checker]] = [*ALL_CHECKERS, FalsePositives]
@@ -33,7 +49,12 @@ def draw_laws() -> str:
     return "".join(["| Name | Invariant |\n|---|---|\n", *(f"| {name} | {law} |\n" for name, law in laws)])
 
 
-DRAWINGS: dict[str, Callable[[], str]] = {"reactions": draw_reactions, "laws": draw_laws, "tokens": draw_tokens}
+DRAWINGS: dict[str, Callable[[], str]] = {
+    "reactions": draw_reactions,
+    "standings": draw_standings,
+    "laws": draw_laws,
+    "tokens": draw_tokens,
+}
 
 
 def redraw(page: str) -> str:

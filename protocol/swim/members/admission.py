@@ -14,7 +14,6 @@ must converge on one list:
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
-from math import inf
 
 from shoal.protocol.bounded import put_bounded
 from shoal.protocol.refusal import Refusal
@@ -63,13 +62,6 @@ class Admission:
         self._recent: OrderedDict[MemberId, float] = OrderedDict()
         self._promised: OrderedDict[MemberId, float] = OrderedDict()
         self._healed_at = float("-inf")
-        self._joined_at = float("-inf")
-        """When this node's probation began. inf while it is returning after a leave and has met no member."""
-        self._member_since = inf
-        """When this run first had other members, reset by a leave. -inf once one of its joins has completed."""
-        self._was_member = False
-        """Whether this node was a member in its previous run. Only its seed knows whether it was pruned since."""
-        self._seed: MemberId | None = None
 
     # --- events ---------------------------------------------------------------------------------
 
@@ -79,42 +71,9 @@ class Admission:
             return
         put_bounded(self._recent, id, now, RECENT_MAX)
 
-    def record_in_cluster(self, now: float) -> None:
-        """Record that this node has other members. Only the first call counts."""
-        self._member_since = min(self._member_since, now)
-        self._joined_at = min(self._joined_at, now)
-
-    def record_restart(self) -> None:
-        """Remember that this node was a member when it last ran."""
-        self._was_member = True
-
-    def record_return(self) -> None:
-        """Record that this node is returning after a leave, which gave up its seat.
-
-        Its probation begins with the first member that it meets, because its address book may bring it back without a
-        join.
-        """
-        self._joined_at = inf
-        self._member_since = inf
-        self._was_member = False
-
-    def record_join(self, now: float, own_id: MemberId, began_at: float, seed: MemberId | None) -> None:
-        """Record that this node has just joined. For a short time it will give up its seat to a rival.
-
-        A node that was already a member before the join keeps its seat, because it rejoins its seeds regularly and an
-        insider could invent a rival. `seed` is the member that it joined through, or None if it was invited.
-        """
-        self._recent.clear()  # every member learned from the join was there first
-        if began_at - self._member_since <= self._race_s:
-            self._joined_at = now
-            self._seed = seed
-        self._member_since = -inf
-        if self.on_probation(now):
-            self.record_newcomer(now, own_id)
-
-    def obeys(self, sender: MemberId) -> bool:
-        """Return whether to obey a member's `NoSeat`. A restarted node obeys only its seed."""
-        return not self._was_member or sender == self._seed
+    def forget_newcomers(self) -> None:
+        """Stop treating the members that this node's own join has brought as rivals. They were there first."""
+        self._recent.clear()
 
     def promise(self, now: float, id: MemberId) -> None:
         """Remember a peer that passed the handshake. If its seat is taken first, it becomes a rival."""
@@ -127,18 +86,11 @@ class Admission:
         if terms.seats != self.terms.seats:
             self._recent.clear()
             self._promised.clear()
-            is_returning = self._joined_at == inf
-            if not is_returning:  # a returning node has no seat to keep
-                self._joined_at = float("-inf")
         self.terms = terms
 
     def record_heal(self, now: float) -> None:
         """Remember that a partition healed, or may have."""
         self._healed_at = now
-
-    def on_probation(self, now: float) -> bool:
-        """Return whether this node joined so recently that it could still lose a seat conflict."""
-        return now - self._joined_at <= self._race_s
 
     # --- checks ---------------------------------------------------------------------------------
 

@@ -17,6 +17,7 @@ from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.own_record import OwnRecord
+from shoal.protocol.swim.standing import Input
 from shoal.protocol.swim.sync.anti_entropy import AntiEntropy
 from shoal.protocol.swim.sync.load import PAUSE_MAX_S
 from shoal.protocol.swim.sync.push_pull import PushPullSync, SyncStage
@@ -42,6 +43,7 @@ STREAMS_MAX = 256
 """Open streams in total. Further incoming streams are closed immediately."""
 PEER_STREAMS_MAX = 8
 """Incoming streams per peer, so that one peer cannot occupy all of them."""
+EXITING_REASON = "this node has left its cluster for good, and is shutting down"
 
 
 class Streams:
@@ -78,7 +80,18 @@ class Streams:
 
     def dial_join(self, address: Address, purpose: Purpose = Purpose.JOIN) -> int:
         """Dial an address to join it, or to invite it into this cluster. Return the stream number."""
+        if self._context.standing.is_exiting:
+            stream = self._context.new_stream()
+            self._context.emit(JoinEnded(stream, None, None, EXITING_REASON))
+            return stream
         return self._dial(purpose, None, address)
+
+    def dialed_peer(self, stream: int) -> MemberId | None:
+        """Return the peer that this node has dialed on a stream, if it is known."""
+        state = self._streams.get(stream)
+        if state is None or state.accepted_for is not None:
+            return None
+        return state.met or state.peer
 
     def close_with(self, now: float, peer: MemberId) -> None:
         """Close every stream with a revoked peer."""
@@ -117,6 +130,9 @@ class Streams:
         context = self._context
         if context.membership.revocations.is_revoked(peer):  # revoked since the handshake
             self.handle_closed(now, stream, Refusal.REVOKED, "", own_echo=False)
+            context.emit(StreamClose(stream))
+            return
+        if purpose is Purpose.INVITE and context.standing.is_exiting:  # it has left since the handshake
             context.emit(StreamClose(stream))
             return
         if self._pinger.handle_dial_result(now, stream, PathResult.ACK):
@@ -311,13 +327,22 @@ class Streams:
         """Complete a join once the members are known. Their facts may still be in transit."""
         state.has_joined = True
         if state.comes_in:
-            seed = state.peer if state.purpose is Purpose.JOIN else None
-            self._context.membership.admission.record_join(now, self._context.own_id, state.opened_at, seed)
+            self._record_own_arrival(now, state)
             self._local.announce(now)
+        else:
+            self._context.standing.apply(now, Input.SYNCED)
         if state.purpose in JOINS:
             peer = state.peer
             reach = state.datagrams_reach
             self._context.emit(JoinEnded(stream, peer, datagrams_reach=reach, met=peer, was_live=state.was_live))
+
+    def _record_own_arrival(self, now: float, state: StreamState) -> None:
+        context = self._context
+        seed = state.peer if state.purpose is Purpose.JOIN else None
+        context.standing.handle_joined(now, state.opened_at, seed)
+        context.membership.admission.forget_newcomers()
+        if context.standing.is_on_probation(now):
+            context.membership.admission.record_newcomer(now, context.own_id)
 
     def _close(self, stream: int) -> None:
         self._streams.pop(stream, None)

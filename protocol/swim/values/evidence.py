@@ -5,6 +5,7 @@ from enum import Enum
 
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.statement import Record
 
 
 class Cause(Enum):
@@ -23,6 +24,13 @@ NOTES: dict[Cause | None, str] = {
     Cause.HOST_SILENT: "no response from its host",
     None: "",
 }
+LEFT_ON_ERROR_NOTE = "its program ended with an error"
+"""This has no `Cause`, because older releases could not read a stored member that has an unknown one."""
+
+
+def leave_note(record: Record) -> str:
+    """Return the note for the leave that a record announces."""
+    return LEFT_ON_ERROR_NOTE if record.left_on_error else ""
 
 
 class PathKind(Enum):

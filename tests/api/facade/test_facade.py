@@ -56,7 +56,7 @@ async def test_overview_is_cached_until_a_change(node: Node) -> None:
     assert view.members.overview() is first
     await node.set_tags({"role": "web"})
     assert next(view.members.all()).tags == {"role": "web"}
-    node.engine.context.silent = True
+    node.engine.next_deadline = lambda: None
     others = {number: author(number) for number in (1, 2, 3)}
     for (number, who), region in zip(others.items(), ("gone", "far", "far"), strict=True):
         node.membership.apply(0.0, Claim(who.record(1, name=f"m{number}", tags={"region": region})))

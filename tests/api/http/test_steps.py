@@ -112,7 +112,6 @@ async def _crowd(folder: Path, size: int) -> AsyncIterator[Callable[[], dict[str
             return {"http": build_http_app(view), "consul": build_consul_app(view)}
 
         yield apps
-        node.engine.context.silent = False
 
 
 async def _longest_steps(folder: Path, size: int, targets: list[tuple[str, str]]) -> list[int]:

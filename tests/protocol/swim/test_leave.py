@@ -230,7 +230,7 @@ def test_start_after_a_leave_contacts_nobody() -> None:
     """A node that restarts after a leave is alive and accepts joins, but does not contact its former members."""
     engine = started_again()
     assert engine.own_member.status is Status.ALIVE
-    assert engine.reconnector.waits
+    assert engine.context.standing.is_waiting
     assert only(Send, advance(engine, 600.0)) == []
     effects = engine.handle_stream_proposed(NOW, 7, candidate(STRANGER, Purpose.JOIN), dialled=False)
     assert only(StreamVerdict, effects) == [StreamVerdict(7, None)]

@@ -7,15 +7,15 @@ from tests.protocol.swim.bench import FIRST, ME, PEER, deliver_claim, started
 
 TABLE = {
     "ALIVE": (
-        "Reconnector.handle_alive, Prober.watch, Watches.handle_alive, AntiEntropy.handle_alive, Tunnels.handle_alive,"
-        " FactTree.handle_alive, Fallback.track, SeatConflict.handle_alive"
+        "Engine._meet_peer, Reconnector.handle_alive, Prober.watch, Watches.handle_alive, AntiEntropy.handle_alive, "
+        "Tunnels.handle_alive, FactTree.handle_alive, Fallback.track"
     ),
     "SUSPECTED": (
         "Prober.handle_suspected, Corroborator.begin, RingCheck.handle_suspected, SyncScheduler.handle_suspected"
     ),
     "FAILED": "Watches.forget, DatagramCheck.forget, Tunnels.close_with, FactTree.forget, Reaper.handle_failed",
     "UNREACHABLE": "Reconnector.handle_failed",
-    "LEFT": "Reconnector.forget, Watches.forget, DatagramCheck.forget, FactTree.forget",
+    "LEFT": "Reconnector.forget, Watches.forget, DatagramCheck.forget, FactTree.forget, LeaveSequence.forget",
     "REVOKED": (
         "Streams.close_with, Reconnector.forget, Watches.forget, DatagramCheck.forget, Tunnels.close_with, "
         "FactTree.forget"

@@ -290,11 +290,11 @@ def test_slow_join_starts_no_second_probation() -> None:
     slow, _ = engine.join(0.0, X.record(FIRST).address)
     engine.handle_stream_opened(0.0, slow, X.id)
     join(engine, 0.0)
-    assert engine.membership.admission.on_probation(0.0)
+    assert engine.context.standing.is_on_probation(0.0)
     engine.handle_stream_message(60.0, slow, JoinAnswer(Claim(X.record(FIRST)), True))
     engine.handle_stream_message(60.0, slow, SyncEnd())
     assert not engine.streams.is_joining
-    assert not engine.membership.admission.on_probation(60.0)
+    assert not engine.context.standing.is_on_probation(60.0)
 
 
 def test_newcomer_that_lost_leaves_once() -> None:

@@ -51,8 +51,8 @@ def test_own_status_reports_an_engine_that_merges_accusations_of_itself(monkeypa
 def test_persisted_first_reports_a_leave_that_is_sent_before_it_is_stored(monkeypatch: pytest.MonkeyPatch) -> None:
     begin = LeaveSequence.begin
 
-    def send_before_storing(self: LeaveSequence, now: float) -> None:
-        begin(self, now)
+    def send_before_storing(self: LeaveSequence, now: float, *arguments, **keywords) -> None:
+        begin(self, now, *arguments, **keywords)
         self._context._outbox.sort(key=lambda effect: isinstance(effect, PersistPresence))
 
     monkeypatch.setattr(LeaveSequence, "begin", send_before_storing)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import ChangeKind, RevocationMerged
 from shoal.protocol.swim.members import revocations as revocations_module
 from shoal.protocol.swim.members.membership import Membership
@@ -153,7 +154,7 @@ def test_silent_after_leave_reports_a_revoked_node_that_contacts_peers(monkeypat
 
     def go_on(self: RevocationHandler, now: float, revocation: Revocation, *, relay: bool) -> None:
         take(self, now, revocation, relay=relay)
-        self._context.silent = False
+        monkeypatch.setattr(Context, "silent", False)
         for node in harness.nodes:
             if node.engine.context is self._context:
                 node.engine.reconnector.seek(now)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.leave import LeaveSequence
 from shoal.protocol.swim.members import address_book
 from shoal.protocol.swim.sync.streams import Streams
@@ -13,9 +14,9 @@ from tests.simulations.checkers.checker_harness import CheckerHarness
 def test_silent_after_leave_reports_continued_gossip(monkeypatch: pytest.MonkeyPatch) -> None:
     begin = LeaveSequence.begin
 
-    def talk(self: LeaveSequence, now: float) -> None:
-        begin(self, now)
-        self._context.silent = False
+    def talk(self: LeaveSequence, now: float, *arguments, **keywords) -> None:
+        begin(self, now, *arguments, **keywords)
+        monkeypatch.setattr(Context, "silent", False)
         self._gossip.arm(now)
 
     monkeypatch.setattr(LeaveSequence, "begin", talk)

@@ -7,6 +7,7 @@ import pytest
 
 from shoal.protocol.swim.effects import ChangeKind, JoinEnded, SteppedDown
 from shoal.protocol.swim.members.admission import Terms
+from shoal.protocol.swim.standing import Input
 from shoal.simulations.faults import AnyFault, Invite, Revoke
 from shoal.simulations.run import Run
 from shoal.simulations.scenarios import SCENARIOS
@@ -49,7 +50,7 @@ def test_revocation_judge_reports_a_revoked_node_that_stays_active() -> None:
             subject = run.nodes[fault.concerns[0]]
             if is_out(run, fault) and subject.running and subject.engine.local.has_left:
                 assert verdict(run) == ""
-                subject.engine.local.has_left = False
+                subject.engine.context.standing.apply(0.0, Input.JOIN)
                 if "still acts as a member" in verdict(run):
                     return
     raise LookupError("no id is revoked")
@@ -139,5 +140,5 @@ def test_last_seat_judge_reports_an_unenforced_license(expired: bool, wrong: str
     late = run.nodes[-1 if expired else -2]
     late.running = expired
     if expired:
-        late.engine.local.has_left = False
+        late.engine.context.standing.apply(0.0, Input.JOIN)
     assert wrong in verdict(run)

@@ -181,17 +181,6 @@ def test_newcomers_remembered_are_bounded() -> None:
     assert unlimited.admission.rivals(LATE) == []
 
 
-def test_probation_begins_with_the_own_join_and_ends() -> None:
-    """A node is on probation for 10 probe intervals after its join; members that were there before do not compete."""
-    rules = Rules()
-    assert not rules.admission.on_probation(LATE)
-    rules.admission.record_newcomer(LATE, Z.id)
-    rules.admission.record_join(LATE, Y.id, LATE, None)
-    assert rules.admission.rivals(LATE) == [Y.id]
-    assert rules.admission.on_probation(LATE + RACE_S)
-    assert not rules.admission.on_probation(LATE + RACE_S + 0.1)
-
-
 # --- seats --------------------------------------------------------------------------------------
 
 
