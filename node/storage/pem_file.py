@@ -40,6 +40,11 @@ def first_certificate(pem: str) -> str:
     return f"{found[0]}\n" if found else ""
 
 
+def all_certificates(pem: str) -> list[str]:
+    """Return each certificate in a text, with Unix line endings, and without any key or comment beside it."""
+    return ["\n".join(found.splitlines()) + "\n" for found in _CERTIFICATE.findall(pem)]
+
+
 def read_private_key(path: Path) -> str:
     """Return a file's text. Raise BadPem unless it has an unencrypted private key that other users cannot read."""
     pem, status = _read(path, CHAIN_SIZE_MAX)

@@ -13,6 +13,7 @@ import click
 from shoal.api.native.answers import ReloadAnswer
 from shoal.cli.agent import BadSetting
 from shoal.cli.lazy_group import CommandGroup
+from shoal.cli.monitoring import monitoring
 from shoal.cli.output import json_option, print_json, print_table, print_text
 from shoal.cli.parameter import PathParam
 from shoal.cli.session import Session, agent_command
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 
 @click.group(cls=CommandGroup)
 def config() -> None:
-    """Validate, show or import the agent's configuration.
+    """Validate, show or import the agent's configuration, or write the files for monitoring.
 
     `check` and `show` accept the agent's flags and read the same environment variables and files. No command here
     starts a node.
@@ -42,7 +43,11 @@ def config() -> None:
     Examples:
       shoal config check --config /etc/shoal/shoal.toml
       shoal config show --config-dir /etc/shoal/conf.d
+      shoal config monitoring
     """
+
+
+config.add_command(monitoring)
 
 
 @config.command(short_help="Validate the configuration.")

@@ -28,7 +28,7 @@ SECTIONS: dict[str, Table] = {
         "init": ("shoal.cli.init:init", "Create the keys and settings of a secured cluster."),
         "agent": ("shoal.cli.agent:agent", "Run a node in the foreground."),
         "join-token": ("shoal.cli.join_token:join_token", "Create, list and revoke join tokens for new hosts."),
-        "config": ("shoal.cli.config:config", "Validate or show the agent's configuration."),
+        "config": ("shoal.cli.config:config", "Validate or show the configuration, or set up monitoring."),
         "reload": ("shoal.cli.config:reload", "Reload the agent's configuration."),
     },
     "Manage members": {

@@ -9,6 +9,8 @@ import pytest
 
 import shoal
 from shoal.client import AsyncClient
+from tests.shoal.cli.fake_agent import serve
+from tests.shoal.cli.scrape_targets import describe_cluster, target
 from tests.support import ROOT
 from tests.support.environment import install
 from tests.support.programs import run
@@ -125,6 +127,16 @@ def test_simulation_example_runs(installed: Path, name: str, arguments: list[str
 def test_manual_pages_are_installed(installed: Path) -> None:
     pages = installed / "environment" / "share" / "man" / "man1"
     assert {"shoal.1", "shoal-agent.1", "shoal-keys.1"} <= {page.name for page in pages.iterdir()}
+
+
+def test_installed_command_writes_the_monitoring_files(installed: Path) -> None:
+    program = installed / "environment" / "bin" / "shoal"
+    with serve() as agent:
+        describe_cluster(agent, [target(1)])
+        done = run(program, "config", "monitoring", "--http", agent.url, cwd=installed, env={})
+    assert done.returncode == 0, done.stderr
+    for name in ("alerts.yml", "alertmanager.yml", "grafana.json"):
+        assert (installed / "monitoring" / name).read_bytes() == (ROOT / "shoal" / "monitoring" / name).read_bytes()
 
 
 @pytest.mark.parametrize("module", ["shoal", "shoal.simulations", "shoal.benchmarks"])

@@ -1,0 +1,79 @@
+"""The `config monitoring` command, which writes the files for Prometheus, Alertmanager and Grafana."""
+
+from pathlib import Path
+
+import click
+from click.core import ParameterSource
+
+from shoal.cli.output import print_json, print_text
+from shoal.cli.parameter import PathParam
+from shoal.cli.session import AGENT_OPTIONS, Session, agent_command
+from shoal.protocol.escape import escape
+
+DEFAULT_DIRECTORY = Path("monitoring")
+OUTCOMES = {
+    "created": "created {path}",
+    "unchanged": "{path} is up to date",
+    "updated": "updated {path}",
+    "kept": "kept your {path}",
+    "conflict": "kept your {path}, and wrote the new version to {path}.new",
+}
+
+
+@click.command(short_help="Write the files for Prometheus, Alertmanager and Grafana.")
+@click.argument("directory", metavar="[DIR]", type=PathParam(), required=False)
+@agent_command
+def monitoring(session: Session, directory: Path | None) -> None:
+    """Write the files with which Prometheus, Alertmanager and Grafana monitor the agent's cluster.
+
+    DIR, which defaults to ./monitoring, receives prometheus.yml, alerts.yml, alertmanager.yml and grafana.json, and
+    shoal-ca.pem if the cluster uses TLS. The command writes no secrets and changes nothing in the cluster. It ends with
+    a list of the remaining steps, such as creating Prometheus's token.
+
+    Run it again after upgrading Shoal, or after retiring a host that prometheus.yml names. A file that you have edited
+    is kept, and any new version is written beside it as NAME.new.
+
+    \b
+    Examples:
+      shoal config monitoring
+      shoal config monitoring /etc/prometheus --http https://10.0.0.1:4646 --ca-file ca.pem
+    """
+    from shoal.monitoring.directory import write_directory
+    from shoal.monitoring.files import render_files
+    from shoal.monitoring.next_steps import list_steps, list_warnings
+    from shoal.monitoring.survey import survey_cluster
+
+    ctx = click.get_current_context()
+    directory = directory or DEFAULT_DIRECTORY
+    has_client_certificate = ctx.params["client_cert"] is not None
+    survey = survey_cluster(session.client, ctx.params["ca_file"], has_client_certificate=has_client_certificate)
+    outcomes = write_directory(directory, render_files(survey))
+    steps = list(list_steps(survey, directory, outcomes, _repeat_connection_options(ctx)))
+    warnings = list(list_warnings(survey))
+
+    if session.as_json:
+        print_json({"directory": str(directory), "files": outcomes, "steps": steps, "warnings": warnings})
+        return
+    for name, outcome in outcomes.items():
+        print_text(escape(OUTCOMES[outcome].format(path=directory / name)))
+    sources = ", ".join(agent.name for agent in survey.sources)
+    print_text(escape(f"Prometheus will discover its targets through {sources}"))
+    for warning in warnings:
+        print_text(f"shoal: warning: {escape(warning)}", err=True)
+    print_text("\nNext steps:")
+    for number, step in enumerate(steps, start=1):
+        print_text(f"{number}. {escape(step)}", hanging=3)
+
+
+def _repeat_connection_options(ctx: click.Context) -> str:
+    """Return the connection options of this command line for use in another, except for a token."""
+    from shoal.node.process.shell import quote_path
+
+    repeatable = AGENT_OPTIONS - {"token"}
+    words = []
+    for option in ctx.command.params:
+        name = option.name or ""
+        is_typed = ctx.get_parameter_source(name) is ParameterSource.COMMANDLINE
+        if name in repeatable and is_typed and ctx.params[name]:
+            words += [option.opts[0], quote_path(ctx.params[name])]
+    return " ".join(words)
