@@ -41,6 +41,7 @@ from shoal.node.runtime.host import new_rng, wall_time
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.external_registry import ExternalRegistry
+from shoal.node.services.loss_marks import LossMarks
 from shoal.node.services.ordered_facts import OrderedFacts
 from shoal.node.services.raw_values import RawValues
 from shoal.node.services.registry import ServiceRegistry
@@ -48,7 +49,7 @@ from shoal.node.services.restore import restore_services
 from shoal.node.services.split_facts import SplitFacts
 from shoal.node.storage.external import ExternalStore
 from shoal.node.storage.new_files import JOURNAL_NAME
-from shoal.node.storage.services import ServiceStore
+from shoal.node.storage.services import Edit, ServiceStore
 from shoal.node.storage.state import PersistEffect, State
 from shoal.node.tls.authority import Authority
 from shoal.node.transport import idle_loop
@@ -122,6 +123,7 @@ class Components:
         self._recorder = Recorder(self.history, driver, self.member_list, self.completeness, self.unix_time)
         events.taps.append(self._recorder.handle_event)
 
+        self.loss_marks = LossMarks(driver.engine, self.catalog, state, self._publish_entry, new_rng(), self.unix_time)
         require_large = partial(require_large_values, membership)
         publish_output = partial(self._publish_entry, priority=Priority.OUTPUT)
         self.services = services = ServiceRegistry(
@@ -133,7 +135,8 @@ class Components:
             aliases=Aliases(self.catalog, membership, self.completeness),
             require_large_values=require_large,
             require_unused_keys=self.raw_values.require_unused,
-            on_edit=self._recorder.handle_edit,
+            on_edit=self._on_edit,
+            retire_lost=self.loss_marks.retire,
         )
         self.external = ExternalRegistry(
             ExternalStore(state.store),
@@ -230,6 +233,7 @@ class Components:
         self.catalog.nodes.update_member(engine.context.own_id)
         self.services.publish_all()
         self.external.publish_all()
+        self.loss_marks.publish_all()
         self.completeness.publish_count()
         self.member_list.restore()
         if stays_out:
@@ -251,6 +255,7 @@ class Components:
         start_service(nursery, self._ordered_facts.run)
         start_service(nursery, self.completeness.run)
         start_service(nursery, self.external.run)
+        start_service(nursery, self.loss_marks.run)
         start_service(nursery, idle_loop.serve, self.driver)
         await nursery.start(self.streams.run, stream_listener)  # else a join made at once could not dial
         # After the last checkpoint, so that the caller can attach a journal before any event is delivered.
@@ -297,6 +302,7 @@ class Components:
 
         on_event(self.catalog.nodes.handle_change)
         on_effect(self.catalog.nodes.handle_members_changed, MembersChanged)
+        on_effect(self.catalog.losses.handle_members_changed, MembersChanged)
         self.driver.datagrams.batch = self.catalog.batch
         on_effect(self._ordered_facts.handle_fact, FactMerged, FactDropped)
 
@@ -305,6 +311,10 @@ class Components:
             self.event_log.handle_changed(effect)
         else:
             self.catalog.nodes.handle_change(effect.change)
+
+    def _on_edit(self, edit: Edit) -> None:
+        self._recorder.handle_edit(edit)
+        self.loss_marks.handle_edit(edit)
 
     def _persist(self, effect: PersistEffect) -> None:
         self.change_count += 1

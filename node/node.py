@@ -102,6 +102,7 @@ class Node:
         self.catalog = components.catalog
         self.services = components.services
         self.external = components.external
+        self.loss_marks = components.loss_marks
         self.messaging = components.messaging
         self.presence = components.presence
         self.seeds = components.seeds

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import NotRequired, TypedDict
 
 from shoal.api.answers.members import InMaintenanceAnswer
+from shoal.api.answers.times import Moment
 from shoal.protocol.catalog.check import CheckStatus
 
 
@@ -20,6 +21,8 @@ class ServiceCountsAnswer(TypedDict):
     """How many of the critical instances are in maintenance. Older agents omit it."""
     maintenance_reasons: NotRequired[Sequence[str]]
     """Up to eight different reasons for their maintenance."""
+    required_tags: NotRequired[Sequence[str]]
+    """Present if its definitions name tags that must each have a passing instance."""
     datacenter: NotRequired[str]
     """Present if only the instances in this datacenter are counted."""
 
@@ -31,6 +34,18 @@ class ServiceAnswer(ServiceCountsAnswer):
     """If the cluster has several datacenters, the counts for each one in which the service has instances."""
 
 
+class ServiceProblemAnswer(TypedDict):
+    """A service that is not passing in one datacenter, as the cluster's status judges it. Names are in lowercase."""
+
+    name: str
+    datacenter: str
+    state: str
+    """`degraded`, `down`, or `unknown` if this node cannot reach the hosts."""
+    summary: str
+    lost_at: Moment | None
+    """Set if the service is lost. It then has no instance in that datacenter."""
+
+
 class ServicesAnswer(TypedDict):
     """The services by name."""
 
@@ -38,6 +53,8 @@ class ServicesAnswer(TypedDict):
     services: Sequence[ServiceAnswer]
     datacenters: NotRequired[Sequence[str]]
     """All datacenters in lowercase, beginning with this node's. Older agents omit it."""
+    problems: NotRequired[Sequence[ServiceProblemAnswer]]
+    """By name and datacenter. Older agents omit it."""
     partial: NotRequired[bool]
     """Present and true while the node serves its local view, because it has not synced or is cut off."""
 

@@ -23,7 +23,7 @@ from shoal.node.services.listings import NodeFacts
 from shoal.node.services.topic_index import Topic
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.address import Address
-from shoal.protocol.catalog.check import NODE_MAINTENANCE_ID, Check, serf_health
+from shoal.protocol.catalog.check import NODE_MAINTENANCE_ID, Check, CheckStatus, serf_health
 from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.registration import OWN_SERVICE
@@ -194,6 +194,13 @@ class CatalogView:
         """Return a node's services in ID order."""
         held = self._catalog.of(MemberId(_parse_id(node.member_id))).services
         return [held[id] for id in sorted(held)]
+
+    def snapshot(self, node: CatalogNode) -> tuple[list[Indexed[Service]], list[Check]]:
+        """Return a node's services and those of its checks that are not passing, unsorted and without serfHealth."""
+        facts = self._catalog.of(MemberId(_parse_id(node.member_id)))
+        passing = CheckStatus.PASSING
+        failing = [held.value for held in facts.checks.values() if held.value.status is not passing]
+        return list(facts.services.values()), failing
 
     def instances(self, service: str) -> Iterator[Offer]:
         """Yield the nodes that offer a service, in name order, each with its instances. Case-insensitive.

@@ -1,22 +1,22 @@
 """The metrics that describe whole datacenters. Only a datacenter's exporters have samples for it."""
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 
 from shoal.api.facade.exporters import choose_exporters, read_candidates
 from shoal.api.facade.members import MemberView
-from shoal.api.facade.metric_types import LargeGauge, Metric, Sample, gauge, gauge_by
+from shoal.api.facade.metric_types import LargeGauge, Metric, Row, gauge, gauge_by
 from shoal.api.facade.status.self_check import Subjects
 from shoal.api.facade.status.services import ServiceHealth
+from shoal.api.facade.status.tally import ServiceKey, Tally
 from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps, gather
-from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.status import Status
 
 
 class CatalogMetrics:
-    """Counts services as `shoal status` does. Datacenters are in lowercase."""
+    """Counts services as `shoal status` does. The names of services and datacenters are in lowercase."""
 
     def __init__(self, node: Node, facade: Subjects) -> None:
         self._node = node
@@ -27,15 +27,10 @@ class CatalogMetrics:
         sync = self._facade.catalog.sync
         return sync.is_readable and not self._facade.away_reason and not sync.cut_off_reason_in(datacenter)
 
-    def read_health(self, includes: Callable[[str], bool]) -> Steps[ServiceHealth]:
+    def read_health(self, includes: Callable[[str], bool] = lambda _: True) -> Steps[ServiceHealth]:
         """Count the instances in some datacenters."""
         health = ServiceHealth()
-        yield from health.read(self._facade.catalog, includes)
-        for name, services in list(self._node.history.earlier_services.items()):
-            member = self._facade.members.named(name)
-            if member is not None and member.serf_status is Status.FAILED and includes(member.datacenter.lower()):
-                health.add_lost(name, services, member.datacenter)
-            yield
+        yield from health.read(self._node, self._facade.catalog, includes)
         return health
 
     def measure(self, *, with_services: bool) -> Steps[tuple[Metric | LargeGauge, ...]]:
@@ -64,10 +59,14 @@ class CatalogMetrics:
         return (_failed_members(members, trusted), *_datacenters(members, health, counted), *services)
 
 
-def _failed_members(members: list[MemberView], datacenters: set[str]) -> Metric:
-    failed = (member for member in members if member.serf_status is Status.FAILED)
-    names = {member.name: 1 for member in failed if member.datacenter.lower() in datacenters}
-    return gauge_by("shoal_member_failed", "1 for each failure in an exported datacenter, by member.", "member", names)
+def _failed_members(members: list[MemberView], datacenters: set[str]) -> LargeGauge:
+    failed = ((one.datacenter.lower(), one.name) for one in members if one.serf_status is Status.FAILED)
+    return LargeGauge(
+        "shoal_member_failed",
+        "1 for each failure in an exported datacenter, by datacenter and member.",
+        ("datacenter", "member"),
+        ((datacenter, name, 1) for datacenter, name in failed if datacenter in datacenters),
+    )
 
 
 def _datacenters(members: list[MemberView], health: ServiceHealth, datacenters: set[str]) -> tuple[Metric, ...]:
@@ -89,26 +88,40 @@ def _datacenters(members: list[MemberView], health: ServiceHealth, datacenters: 
     )
 
 
-def _instances(health: ServiceHealth, datacenters: set[str]) -> Iterator[Sample]:
-    for key, tally in health.tallies.items():
-        if key.datacenter in datacenters:
-            labels = key._asdict()
-            for status in CheckStatus:
-                yield Sample(tally.statuses[status], labels | {"health": status.value})
-            yield Sample(tally.in_maintenance, labels | {"health": "maintenance"})
+def _instances(tallies: Iterable[tuple[ServiceKey, Tally]]) -> Iterator[Row]:
+    for (service, datacenter), tally in tallies:
+        yield datacenter, "passing", service, tally.passing
+        yield datacenter, "warning", service, tally.warning
+        yield datacenter, "critical", service, tally.critical
+        yield datacenter, "maintenance", service, tally.in_maintenance
 
 
 def _services(health: ServiceHealth, datacenters: set[str]) -> tuple[LargeGauge, ...]:
-    tallies = health.tallies.items()
+    def tallies() -> Iterator[tuple[ServiceKey, Tally]]:
+        return (item for item in health.tallies.items() if item[0].datacenter in datacenters)
+
     return (
         LargeGauge(
             "shoal_service_instances",
-            "Instances in the catalog, by service, datacenter and health. Those on failed nodes are critical.",
-            _instances(health, datacenters),
+            "Instances in the catalog, by service, datacenter and health. Those on failed nodes are critical, "
+            "and a lost service has one critical instance.",
+            ("datacenter", "health", "service"),
+            _instances(tallies()),
         ),
         LargeGauge(
             "shoal_service_failing_nodes",
             "Live nodes on which an instance's own checks are not passing, by service and datacenter.",
-            (Sample(len(tally.failing_on), key._asdict()) for key, tally in tallies if key.datacenter in datacenters),
+            ("datacenter", "service"),
+            ((key.datacenter, key.service, len(tally.failing_on)) for key, tally in tallies()),
+        ),
+        LargeGauge(
+            "shoal_service_missing_tags",
+            "Required tags that no passing or warning instance has, by service and datacenter.",
+            ("datacenter", "service"),
+            (
+                (key.datacenter, key.service, len(tally.missing_tags) if tally.total else 0)
+                for key, tally in tallies()
+                if tally.missing_tags is not None
+            ),
         ),
     )

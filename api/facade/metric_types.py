@@ -43,13 +43,18 @@ class Metric:
     samples: tuple[Sample | Histogram, ...]
 
 
+Row = tuple[*tuple[str, ...], int]
+"""The values of a sample's labels, followed by its own value."""
+
+
 @dataclass(frozen=True, slots=True)
 class LargeGauge:
     """A gauge whose samples are made as they are written. Holding them all would trigger full garbage collections."""
 
     name: str
     help: str
-    samples: Iterator[Sample]
+    labels: tuple[str, ...]
+    rows: Iterator[Row]
 
 
 def gauge(name: str, help: str, value: float, labels: Mapping[str, str] | None = None) -> Metric:

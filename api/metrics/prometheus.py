@@ -20,8 +20,6 @@ from shoal.node.runtime.scheduler import Steps
 
 VARY: Final = (("Vary", "Accept"),)
 SAMPLES_PER_STEP: Final = 128
-HEADER_LINES: Final = 2
-"""HELP and TYPE, which may appear only once for each metric."""
 
 
 def http_metrics(counter: RequestCounter) -> tuple[Metric, ...]:
@@ -56,14 +54,32 @@ def write_gauges(metrics: Iterable[Metric | LargeGauge]) -> Steps[bytes]:
     """Write gauges of any size in steps. The text is valid in both formats, if no help text has a double quote."""
     parts = []
     for metric in metrics:
-        samples = iter(metric.samples)
-        skipped_lines = 0
-        while batch := tuple(islice(samples, SAMPLES_PER_STEP)):
-            text = generate_latest(_Snapshot((Metric(metric.name, metric.help, "gauge", batch),)))
-            parts.append(text.split(b"\n", skipped_lines)[-1])
-            skipped_lines = HEADER_LINES
-            yield
+        if isinstance(metric, LargeGauge):
+            parts += yield from _write_rows(metric)
+        elif metric.samples:
+            parts.append(generate_latest(_Snapshot((metric,))))
+        yield
     return b"".join(parts)
+
+
+def _write_rows(metric: LargeGauge) -> Steps[list[bytes]]:
+    """Write the text directly. prometheus-client sorts, validates and escapes the label names of every sample."""
+    labels = ",".join(f'{label}="%s"' for label in metric.labels)
+    line = f"{metric.name}{{{labels}}} %d.0\n"
+    parts = []
+    while rows := tuple(islice(metric.rows, SAMPLES_PER_STEP)):
+        text = "".join([line % row for row in rows])
+        is_plain = text.count('"') == 2 * len(metric.labels) * len(rows) and text.count("\n") == len(rows)
+        if not is_plain or "\\" in text:
+            text = "".join([line % (*map(_escape, row[:-1]), row[-1]) for row in rows])
+        parts.append(text.encode())
+        yield
+    header = f"# HELP {metric.name} {metric.help}\n# TYPE {metric.name} gauge\n"
+    return [header.encode(), *parts] if parts else []
+
+
+def _escape(value: str) -> str:
+    return value.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"')
 
 
 class _Snapshot:

@@ -40,6 +40,8 @@ class ServiceRegistration(msgspec.Struct, frozen=True, forbid_unknown_fields=Tru
     tagged_addresses: dict[str, dict[str, Any]] = {}
     enable_tag_override: bool = False
     socket_path: str = ""
+    required_tags: list[str] = []
+    """The tags that must each have a passing instance, or else the service is reported as down."""
 
 
 class Heartbeat(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -81,7 +83,7 @@ class RegistrationRoutes(Handlers):
 
     @operation(Scope.SERVICE_WRITE, PRETTY, answer=DeregistrationAnswer)
     async def deregister(self, request: Request, service_id: str) -> Response:
-        """Remove a service and its checks from this node."""
+        """Remove a service and its checks from this node, or retire a lost service of this datacenter."""
         if not await self._facade.services.deregister_service(service_id):
             raise _not_found(service_id)
         return json_response(request, {"deregistered": service_id})

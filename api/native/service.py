@@ -45,7 +45,7 @@ from shoal.api.native.answers import (
     NodesAnswer,
     ServicesAnswer,
 )
-from shoal.api.native.service_summary import datacenter_names, summarize_services
+from shoal.api.native.service_summary import datacenter_names, list_problems, summarize_services
 from shoal.api.openapi.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
 from shoal.node.runtime.scheduler import Backoff, Steps, gather
 from shoal.protocol.catalog.check import Check, CheckStatus, maintenance_reason
@@ -81,7 +81,7 @@ class ServiceListRoutes(Handlers):
         index = self._index_when_due(request, LIST_WATCHES)
         is_pretty = request.query().is_pretty
         if is_pretty not in self._lists or self._lists[is_pretty][0] != index:
-            response = yield from self._build(request, LIST_WATCHES, index, list_services(self._facade.catalog))
+            response = yield from self._build(request, LIST_WATCHES, index, list_services(self._facade))
             self._lists[is_pretty] = (index, response)
         return self._lists[is_pretty][1]
 
@@ -166,18 +166,24 @@ def _write(
     was_partial = catalog.sync.is_partial
     is_pretty = request.query().is_pretty
     fields = {"index": index, **(yield from build)}
-    if NOTHING in fields.values():
+    if any(value is NOTHING for value in fields.values()):
         require_certainty(request, catalog.sync.cut_off_reason if failover is None else failover.cut_off_reason())
     if was_partial or catalog.sync.is_partial:
         fields["partial"] = True
     return (yield from write_response(JsonObject(fields.items()), is_pretty))
 
 
-def list_services(catalog: CatalogView) -> Steps[Fields]:
+def list_services(facade: Facade) -> Steps[Fields]:
     """Return all services by name, each a `ServiceAnswer`; each instance is counted once, by its status."""
+    catalog = facade.catalog
     datacenters = datacenter_names(catalog, catalog.datacenters())
     services = yield from summarize_services(catalog, by_datacenter=len(datacenters) > 1)
-    return {"services": JsonList(services) if services else NOTHING, "datacenters": datacenters}
+    problems = yield from list_problems((yield from facade.catalog_metrics.read_health()))
+    return {
+        "services": JsonList(services) if services else NOTHING,
+        "datacenters": datacenters,
+        "problems": JsonList(problems),
+    }
 
 
 def list_instances(

@@ -4,10 +4,15 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from shoal.api.answers.services import ServiceProblemAnswer
 from shoal.api.facade.catalog import CatalogView
+from shoal.api.facade.moments import format_moment
 from shoal.api.facade.service_health import NodeChecks, TagsByService
+from shoal.api.facade.status.service_findings import describe_service
+from shoal.api.facade.status.services import ServiceHealth
+from shoal.api.facade.status.tally import ServiceKey
 from shoal.api.http.encoding import JsonList, JsonObject
-from shoal.node.runtime.scheduler import Steps
+from shoal.node.runtime.scheduler import Steps, gather, sort
 from shoal.protocol.catalog.check import CheckStatus, maintenance_reason
 from shoal.protocol.catalog.service import Service
 
@@ -22,17 +27,20 @@ class _Tally:
         self.tags = TagsByService()
         self._counts: defaultdict[str, Counter[CheckStatus]] = defaultdict(Counter)
         self._reasons: defaultdict[str, list[str]] = defaultdict(list)
+        self._required_tags: defaultdict[str, set[str]] = defaultdict(set)
 
     def add(self, service: Service, checks: NodeChecks) -> None:
         self.tags.add(service)
         self._counts[service.name][checks.status(service)] += 1
+        if service.required_tags:
+            self._required_tags[service.name].update(service.required_tags)
         if maintenance := checks.maintenance(service):
             self._reasons[service.name].append(maintenance_reason(maintenance.notes))
 
     def fields(self, name: str, sorted_tags: Sequence[str]) -> dict[str, object]:
         count = self._counts[name]
         reasons = self._reasons[name]
-        return {
+        fields: dict[str, object] = {
             "name": name,
             "tags": JsonList(sorted_tags),
             "instances": count.total(),
@@ -42,6 +50,9 @@ class _Tally:
             "maintenance": len(reasons),
             "maintenance_reasons": sorted(set(reasons) - {""})[:REASONS_MAX],
         }
+        if name in self._required_tags:
+            fields["required_tags"] = sorted(self._required_tags[name])
+        return fields
 
 
 def datacenter_names(catalog: CatalogView, names: Iterable[str]) -> list[str]:
@@ -80,3 +91,20 @@ def summarize_services(catalog: CatalogView, *, by_datacenter: bool) -> Steps[li
         summaries.append(JsonObject(fields.items()))
         yield
     return summaries
+
+
+def list_problems(health: ServiceHealth) -> Steps[list[ServiceProblemAnswer]]:
+    """Return the services that are not passing in some datacenter, as status judges them, sorted by name."""
+    keys = yield from gather(health.tallies, lambda key: health.tallies[key].state not in ("passing", "maintenance"))
+    return (yield from gather(_problem(health, key) for key in (yield from sort(keys))))
+
+
+def _problem(health: ServiceHealth, key: ServiceKey) -> ServiceProblemAnswer:
+    tally = health.tallies[key]
+    return {
+        "name": key.service,
+        "datacenter": key.datacenter,
+        "state": tally.state,
+        "summary": describe_service(health, key),
+        "lost_at": None if tally.loss is None else format_moment(tally.loss.at),
+    }

@@ -16,6 +16,8 @@ Supporting modules:
     node_list           which nodes are listed, and under which names
     address_index       nodes and instances by IP address, for reverse lookups
     removal_queue       spreads large removals over several loop iterations
+    losses              the instances that went away although nobody deregistered them
+    loss_marks          publishes this node's losses, and dismisses those of others
     raw_values          keeps the keys of `Node.publish` apart from the node's own
     restore             loads the registry at startup
     timers              many named timers served by one task

@@ -16,11 +16,13 @@ from shoal.node.clock import unix_ms
 from shoal.node.services.changes import ChangeReporter, OnChange
 from shoal.node.services.external_entries import AHEAD_MAX_MS, ExternalEntries
 from shoal.node.services.listings import Listings, NodeFacts
+from shoal.node.services.losses import Losses
 from shoal.node.services.node_list import NodeList
 from shoal.node.services.removal_queue import Removal, RemovalQueue
 from shoal.protocol.catalog.check import CHECK_PREFIX, Check, check_key
 from shoal.protocol.catalog.external import EXTERNAL_PREFIX, ExternalEntry, ExternalKey, ExternalNode, Part, external_id
 from shoal.protocol.catalog.listed import Indexed
+from shoal.protocol.catalog.loss import DISMISSAL_PREFIX, LOSS_PREFIXES, Reaping
 from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY, NODE_SCOPE, Manifest, decode_token, external_token
 from shoal.protocol.catalog.service import SERVICE_PREFIX, Service, service_key, with_default_weights
 from shoal.protocol.error import MalformedMessage
@@ -54,6 +56,7 @@ class Catalog:
         self.topics = self.listings.topics
         self.external = ExternalEntries()
         self.nodes = NodeList(membership, self.listings, self.external)
+        self.losses = Losses(membership, self.listings)
         self.removals = RemovalQueue()
         self._membership = membership
         self._unix_ms = unix_ms
@@ -111,6 +114,10 @@ class Catalog:
         """Return the datacenters of the listed members."""
         return {member.datacenter for member in self.nodes.members.values()}
 
+    def datacenter_of(self, id: MemberId) -> str:
+        """Return the datacenter of a listed node, in lowercase."""
+        return (self.external_node(id) or self.nodes.members[id]).datacenter.lower()
+
     def alive_in(self, datacenter: str) -> list[MemberId]:
         """Return the listed members of a datacenter that have not failed."""
         name = datacenter.lower()
@@ -162,6 +169,16 @@ class Catalog:
         elif key.startswith(CHECK_PREFIX) and (id := _decode_id(key)):
             check = _decode(value, partial(Check.decode, id))
             listings.put_check(owner, id, check, decode_token(metadata), is_lost=is_lost)
+        elif key.startswith(LOSS_PREFIXES):
+            self._put_loss_mark(owner, key, value)
+
+    def _put_loss_mark(self, owner: MemberId, key: bytes, value: bytes) -> None:
+        if value and key.startswith(DISMISSAL_PREFIX):
+            self.losses.put_dismissal(owner, key)
+        elif (reaping := _decode(value, Reaping.decode)) is not None:
+            self.losses.put_reaping(owner, key, reaping)
+        else:
+            self.losses.remove(owner, key)
 
     def _put_external(self, owner: MemberId, key: ExternalKey, value: bytes, metadata: bytes, *, is_lost: bool) -> None:
         """Store a member's entry for an external node, and list the newest entry under that key."""
@@ -198,6 +215,7 @@ class Catalog:
         """Catch up after the whole member list changed, and wake every blocking query."""
         self.nodes.rebuild()
         owners = [id for id, facts in self.listings.nodes.items() if not facts.is_external] + self.external.owners()
+        owners += self.losses.owners()
         others = (id for id in dict.fromkeys(owners) if id != self._membership.own_id)
         self.removals.add(removal for id in others for removal in self._removals_of(id))
 
@@ -208,6 +226,7 @@ class Catalog:
         facts = self.of(owner)
         yield from (remove(service_key(id)) for id in tuple(facts.services))
         yield from (remove(check_key(id)) for id in tuple(facts.checks))
+        yield from map(remove, self.losses.keys_of(owner))
         if facts.has_manifest:
             yield remove(NODE_MANIFEST_KEY)
         if facts.coordinate is not None:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from shoal.node.services.publisher import Publish
 from shoal.protocol.catalog.check import CHECK_PREFIX
 from shoal.protocol.catalog.external import EXTERNAL_PREFIX
+from shoal.protocol.catalog.loss import LOSS_PREFIXES
 from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY
 from shoal.protocol.catalog.parts import head_id
 from shoal.protocol.catalog.service import SERVICE_PREFIX
@@ -84,4 +85,6 @@ def _reserved_for(key: bytes) -> str:
         return "a part of a large value"
     if key.startswith(RECORD_PREFIX) and len(key) == len(RECORD_PREFIX) + ID_SIZE:
         return "a cluster token"
+    if key.startswith(LOSS_PREFIXES):
+        return "a lost service"
     return RESERVED_KEYS.get(key, "")

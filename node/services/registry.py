@@ -5,7 +5,7 @@ scheduled. If the write fails, nothing changes.
 """
 
 import logging
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from random import Random
@@ -71,6 +71,7 @@ class ServiceRegistry:
         require_large_values: Callable[[str], None] = lambda _: None,
         require_unused_keys: Callable[[Iterable[bytes]], None] = lambda _: None,
         on_edit: Callable[[Edit], None] = lambda _: None,
+        retire_lost: Callable[[str], Awaitable[bool]] | None = None,
     ) -> None:
         self.scripts_enabled = scripts_enabled
         self.result_count = 0
@@ -83,6 +84,7 @@ class ServiceRegistry:
         """Given the services that a caller's edit affects, returns False to ignore the edit, or raises to reject it."""
         self._on_edit = on_edit
         """Called for each change, once it is stored."""
+        self._retire_lost = retire_lost
         self.store = store
         self._inventory = Inventory()
         self._publisher = ServicePublisher(publish, unix_time, publish_output)
@@ -182,9 +184,11 @@ class ServiceRegistry:
         return changes
 
     async def deregister_service(self, service_id: str) -> bool:
-        """Remove a service and its checks, and return whether it existed."""
+        """Remove a service and its checks, or else retire a lost service. Return whether there was either."""
         async with self._lock:
             edit = self._inventory.plan_removal(service_id)
+            if not edit and self._retire_lost is not None:
+                return await self._retire_lost(service_id)
             await self._apply_if_permitted(edit)
             return bool(edit)
 
@@ -445,7 +449,7 @@ class ServiceRegistry:
         name = ascii(local.check.service_id)
         duration = format_duration(round(local.critical_s) * SECOND)
         try:
-            if await self._apply(self._inventory.plan_removal(local.check.service_id)):
+            if await self._apply(replace(self._inventory.plan_removal(local.check.service_id), is_reaping=True)):
                 _log.info("deregistered service %s: check %s critical for %s", name, ascii(check_id), duration)
         except StoreError as error:
             _log.warning("service %s cannot be deregistered: %s", name, error)

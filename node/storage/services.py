@@ -48,6 +48,8 @@ class Edit:
     """The reason by service id."""
     token_id: str = ""
     """The id of the token that the new entries were registered with, or `CONFIGURED`; empty: without --acl."""
+    is_reaping: bool = False
+    """Whether the node removes the services by itself, because a check stayed critical."""
 
     def __bool__(self) -> bool:
         return bool(self.services or self.checks or self.states or self.maintenance)

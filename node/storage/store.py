@@ -33,7 +33,7 @@ TRIM_EVERY = 1_024
 
 MetaKey = Literal[
     "reserve", "left", "joined_ms", "lone", "dismissed", "tags", "configured_tags", "display_name", "license",
-    "inheritance", "member_clock", "address", "founder", "left_behind",
+    "inheritance", "member_clock", "address", "founder", "left_behind", "loss_marks",
 ]  # fmt: skip
 RunKey = tuple[MemberId, int]
 """A sender of user events, and one start of its process."""
@@ -241,6 +241,14 @@ class Store(Database):
     def load_left_behind(self) -> list[MemberId] | None:
         """Read the peers that this node had when it last left, or None if they are unknown."""
         return self._load_json("left_behind", list[MemberId])
+
+    def load_loss_marks(self) -> list[tuple[bytes, bytes, float]]:
+        """Read the key, value and Unix time of each of this node's facts about lost services."""
+        return self._load_json("loss_marks", list[tuple[bytes, bytes, float]]) or []
+
+    def put_loss_marks(self, marks: list[tuple[bytes, bytes, float]]) -> None:
+        """Queue those facts."""
+        self.put_meta("loss_marks", msgspec.json.encode(marks) if marks else None)
 
     def load_seeds(self) -> list[str]:
         """Read the addresses that this node joined through, in their order."""

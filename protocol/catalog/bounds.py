@@ -14,6 +14,7 @@ TAGS_MAX = 512
 TAG_LENGTH_MAX = 4_096
 """Routers are configured by tags: Traefik's example of basic authentication has 137 characters."""
 META_MAX = 64
+REQUIRED_TAGS_MAX = 16
 META_KEY_LENGTH_MAX = 128
 META_VALUE_LENGTH_MAX = 512
 NOTES_LENGTH_MAX = 512

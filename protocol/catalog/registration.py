@@ -37,7 +37,7 @@ OWN_SERVICE: Final = "consul"
 SHELL: Final = "/bin/sh"
 SERVICE_FIELDS: Final = (
     *("name", "id", "tags", "address", "port", "meta", "weights", "tagged_addresses", "enable_tag_override"),
-    *("socket_path", "check", "checks", "namespace"),
+    *("socket_path", "required_tags", "check", "checks", "namespace"),
 )
 """The supported fields of a service, in snake_case."""
 CHECK_FIELDS: Final = (
@@ -213,6 +213,7 @@ def read_common_fields(fields: Fields, id: str, name: str) -> Service:
         port=_read_service_port(fields),
         meta=tuple(sorted(fields.text_map("meta").items())),
         socket_path=_read_socket_path(fields),
+        required_tags=fields.texts("requiredtags"),
         enable_tag_override=fields.flag("enabletagoverride"),
         tagged_addresses=tuple(
             sorted(

@@ -12,6 +12,7 @@ from shoal.protocol.catalog.bounds import (
     META_MAX,
     META_VALUE_LENGTH_MAX,
     PORT_MAX,
+    REQUIRED_TAGS_MAX,
     SERVICE_ID_LENGTH_MAX,
     SERVICE_ID_SIZE_MAX,
     SERVICE_NAME_LENGTH_MAX,
@@ -67,6 +68,8 @@ class Service:
     """(network, address, port), sorted by network and without duplicates."""
     socket_path: str = ""
     """The Unix socket that it listens on, if any."""
+    required_tags: tuple[str, ...] = ()
+    """The tags that must each have a passing instance in its datacenter, or else monitoring reports it as down."""
 
     @property
     def has_dns_name(self) -> bool:
@@ -87,7 +90,9 @@ class Service:
     def encode(self) -> bytes:
         """Return the value of its fact."""
         fields = (self.name, self.tags, self.address, self.port, self.meta, self.enable_tag_override, self.weights)
-        added = (self.socket_path,) if self.socket_path else ()
+        added: tuple[object, ...] = (self.socket_path,) if self.socket_path else ()
+        if self.required_tags:
+            added = (self.socket_path, self.required_tags)
         return pack((*fields, self.tagged_addresses, *added))
 
     @classmethod
@@ -105,7 +110,7 @@ class Service:
         value = unpack(data, _ARRAY_MAX)
         fields = expect_fields(value, "service", _FIELD_COUNT)
         name, tags, address, port, meta, enable_tag_override, weights, tagged_addresses = fields
-        socket_path = value[_FIELD_COUNT] if len(value) > _FIELD_COUNT else ""
+        socket_path, required_tags = (*value[_FIELD_COUNT:], "", "")[:2]
         passing, warning = expect_fields(weights, "weights", 2)
         return cls(
             id,
@@ -118,6 +123,7 @@ class Service:
             (expect_int(passing, "weight", WEIGHT_MAX), expect_int(warning, "weight", WEIGHT_MAX)),
             _read_tagged_addresses(tagged_addresses),
             socket_path if type(socket_path) is str else "",  # older members accept any type here, and all must agree
+            _read_required_tags(required_tags),
         )
 
     def checked(self) -> Self:
@@ -130,6 +136,8 @@ class Service:
             for what, values, count_max in (("tags", self.tags, TAGS_MAX), ("meta entries", self.meta, META_MAX)):
                 if len(values) > count_max:
                     raise MalformedMessage(f"too many {what}: {len(values)} (the limit is {count_max})")
+            for tag in expect_array(tuple(self.required_tags), "required tags", REQUIRED_TAGS_MAX):
+                expect_any_text(tag, "required tag", TAG_LENGTH_MAX, 1)
             return self.decode(self.id, self.encode())
 
 
@@ -156,6 +164,12 @@ def with_default_weights(service: Service) -> Service:
     """
     passing, _ = service.weights
     return service if passing else replace(service, weights=DEFAULT_WEIGHTS)
+
+
+def _read_required_tags(value: Any) -> tuple[str, ...]:
+    """Skip what is not a tag, because older members accept a service with any value here."""
+    tags = value[:REQUIRED_TAGS_MAX] if type(value) is tuple else ()
+    return tuple(tag for tag in tags if type(tag) is str)
 
 
 def _read_tagged_addresses(value: Any) -> tuple[tuple[str, str, int], ...]:

@@ -366,8 +366,8 @@ class Client(HttpClient):
 
             client.register("web", 8080, tags=["v1"], checks=[{"tcp": "127.0.0.1:8080", "interval": "5s"}])
 
-        `fields` are `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses`, `socket_path` and
-        `enable_tag_override`, as in a configuration file.
+        `fields` are `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses`, `socket_path`,
+        `required_tags` and `enable_tag_override`, as in a configuration file.
         """
         body = as_definition(name, port, fields)
         return self.request("PUT", "/v1/cluster/registrations", body=body, answer=answers.RegistrationAnswer)

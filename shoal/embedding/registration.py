@@ -30,6 +30,7 @@ async def register(facade: Facade, name: str | Service, port: int, fields: Mappi
         meta: Any = name.meta
         pairs = tuple(meta.items() if isinstance(meta, Mapping) else meta)
         service = replace(name, tags=tuple(as_texts("tags", name.tags)), meta=pairs)
+        service = replace(service, required_tags=tuple(as_texts("required_tags", name.required_tags)))
     await facade.services.register_service(service, [*checks, *typed], replace_checks=True)
     for warning in warnings:
         _log.warning("service %r: %s", service.name, warning)

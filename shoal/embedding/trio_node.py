@@ -277,9 +277,9 @@ class Node(BaseNode):
         Args:
             name: The service's name, or a whole `Service`, which can be combined only with `checks`.
             port: The port that it listens on.
-            **fields: `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses`, `socket_path` and
-                `enable_tag_override`, as in a configuration file. A check is a mapping such as `{"ttl": "30s"}`, or a
-                `CheckDefinition`.
+            **fields: `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses`, `socket_path`,
+                `required_tags` and `enable_tag_override`, as in a configuration file. A check is a mapping such as
+                `{"ttl": "30s"}`, or a `CheckDefinition`.
 
         Raises:
             InvalidRequest: a field is invalid or a limit is exceeded; nothing changed.
@@ -288,7 +288,7 @@ class Node(BaseNode):
 
     @while_open
     async def deregister(self, service_id: str) -> bool:
-        """Remove one of this node's services and its checks. Returns False if it was not registered."""
+        """Remove one of this node's services, or retire a lost one. Returns False if there was neither."""
         return await self.services.deregister_service(as_text("service_id", service_id))
 
     @while_open

@@ -3,13 +3,14 @@
 Nothing here runs until someone asks. The asking node then queries all members for their reports, and combines them with
 its own member list and catalog. Causes are examined before their symptoms, so that each cause gives one finding.
 
-    finding        the kinds of problem, with their severity and advice
-    report         what a member says about itself, and its encoding
-    self_check     the problems that a node can see on its own
-    survey         collecting and caching the reports
-    outages        noticing members that keep going down
-    reachability   failed, flapping and unreachable members, and faulty paths
-    differences    settings and clocks that should agree
-    services       services with failing instances
-    status         the verdict, and the metric
+    finding            the kinds of problem, with their severity and advice
+    report             what a member says about itself, and its encoding
+    self_check         the problems that a node can see on its own
+    survey             collecting and caching the reports
+    outages            noticing members that keep going down
+    reachability       dead datacenters, failed, flapping and unreachable members, and faulty paths
+    differences        settings and clocks that should agree
+    tally, services    counting and judging the instances of each service
+    service_findings   what to say about them
+    status             the verdict, and the metric
 """

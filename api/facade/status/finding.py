@@ -18,6 +18,7 @@ class Kind(StrEnum):
     ISOLATED = "isolated"
     NOT_JOINED = "not-joined"
     NOT_SYNCED = "not-synced"
+    DATACENTER_DOWN = "datacenter-down"
     MEMBER_FAILED = "member-failed"
     MEMBER_FLAPPING = "member-flapping"
     MEMBER_UNRESPONSIVE = "member-unresponsive"
@@ -30,6 +31,7 @@ class Kind(StrEnum):
     NAME_CONFLICT = "name-conflict"
     CLOCK_SKEW = "clock-skew"
     SERVICE_DOWN = "service-down"
+    SERVICE_LOST = "service-lost"
     SERVICE_DEGRADED = "service-degraded"
     NODE_CHECK_FAILING = "node-check-failing"
     VERSIONS_DIFFER = "versions-differ"
@@ -57,6 +59,10 @@ ADVICE: Final[dict[str, str]] = {
     Kind.ISOLATED: "Check its network and firewall. If its peers are gone for good, `shoal force-leave` each of them.",
     Kind.NOT_JOINED: "See `shoal logs` for details, and join through a live member with `shoal join ADDRESS`.",
     Kind.NOT_SYNCED: "Try again in a few seconds. If an awaited member is gone for good, `shoal force-leave` it.",
+    Kind.DATACENTER_DOWN: (
+        "Check the site's power and its link, and see `shoal explain {member}`. "
+        "If the site was retired, `shoal force-leave` each of its members."
+    ),
     Kind.MEMBER_FAILED: (
         "See `shoal explain {member}`. Check its agent, host and network, or run `shoal force-leave {member}`."
     ),
@@ -71,6 +77,10 @@ ADVICE: Final[dict[str, str]] = {
     Kind.SMALL_MTU: "Allow UDP payloads of 1,400 bytes: raise the MTU to 1,448, or let IP fragments through.",
     Kind.CLOCK_SKEW: "Synchronize the clocks with NTP. Expiry dates and the times in the history depend on them.",
     Kind.SERVICE_DOWN: "Run `shoal services {service}` to see the failing checks.",
+    Kind.SERVICE_LOST: (
+        "See `shoal history {service}`, and start the service again. "
+        "If it is gone for good, run `shoal services deregister {service}` on an agent in its datacenter."
+    ),
     Kind.SERVICE_DEGRADED: "Run `shoal services {service}` to see the failing checks.",
     Kind.NODE_CHECK_FAILING: "See `shoal history {member}`. A node check counts for every service on its node.",
     Kind.VERSIONS_DIFFER: "Finish the upgrade, one member at a time.",

@@ -3,11 +3,12 @@
 One fault often shows up in several ways. A member with a wrong advertised address also fails, flaps, misses the survey
 and finds UDP blocked to everyone. Each member therefore gets only the first diagnosis that fits:
 
-    unreachable address > flapping > failed > blocked path > blocked TCP > blocked UDP > small MTU > unresponsive
+    unreachable address > datacenter down > flapping > failed
+    > blocked path > blocked TCP > blocked UDP > small MTU > unresponsive
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -68,6 +69,12 @@ def diagnose_members(
         summary = f"{member.name} is running, but is unreachable at its advertised address, {member.address}."
         yield Finding(Kind.ADDRESS_UNREACHABLE, summary, (member.name,))
 
+    for datacenter, ids in sorted(dead_datacenters(members).items()):
+        if failed := pending.pop(ids):
+            finding = _finding(Kind.DATACENTER_DOWN, failed, f"failed {_describe_when(failed)}.")
+            summary = f"Datacenter {datacenter} is down or unreachable: {finding.summary}"
+            yield replace(finding, summary=summary, is_critical=True)
+
     # Late timers explain why a member flaps, and are a finding already.
     if flapping := pending.pop(outages.flapping() - _reporting(reports, Kind.TIMERS_LATE)):
         yield _flapping_finding(flapping)
@@ -76,6 +83,18 @@ def diagnose_members(
         yield _failed_finding(failed, outages)
 
     yield from _diagnose_paths(pending, reports, silent)
+
+
+def dead_datacenters(members: Iterable[MemberView]) -> dict[str, set[str]]:
+    """Return the IDs of the failed members of each datacenter that has no live one, by its lowercase name."""
+    failed: defaultdict[str, set[str]] = defaultdict(set)
+    live = set()
+    for member in members:
+        if member.serf_status is Status.FAILED:
+            failed[member.datacenter.lower()].add(member.id)
+        elif member.serf_status is Status.ALIVE:
+            live.add(member.datacenter.lower())
+    return {datacenter: ids for datacenter, ids in failed.items() if datacenter not in live}
 
 
 def _diagnose_paths(pending: _Undiagnosed, reports: Mapping[str, Report], silent: set[str]) -> Iterator[Finding]:

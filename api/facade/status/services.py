@@ -1,53 +1,49 @@
-"""Services with failing instances. Each datacenter is judged separately, because lookups stay within one.
+"""Counts the instances of each service. Each datacenter is judged separately, because lookups stay within one.
 
-Instances in maintenance do not count. An instance that fails because of its node, which has failed or has a failing
-check, is a consequence of the node's finding and does not get another one. The agent's own metrics service on such a
-node does not count either, because it would only repeat that finding.
+Status, the metrics, the dashboard and the Alertmanager handler all use these counts. A scrape reads the whole catalog,
+so a healthy instance costs no more than a lookup and an increment.
+
+The agent's own metrics service does not count on a failing node, because it would only repeat that node's finding.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field, replace
-from typing import Literal, NamedTuple
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Final
 
 from shoal.api.facade.catalog import CatalogNode, CatalogView
-from shoal.api.facade.service_health import NodeChecks, worst_status
-from shoal.api.facade.status.finding import Finding, Kind, list_names
+from shoal.api.facade.service_health import Instance, read_instances
+from shoal.api.facade.status.tally import STATES_BEST_FIRST, ServiceKey, ServiceState, Tally
+from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps
-from shoal.protocol.catalog.check import CheckStatus
+from shoal.node.services.losses import Loss
+from shoal.node.view.datacenters import datacenter_of
+from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
+from shoal.protocol.catalog.manifest import NODE_SCOPE
 from shoal.protocol.catalog.service import Service
+from shoal.protocol.status import Status
+from shoal.protocol.ulid import format_ulid
 
-ServiceState = Literal["passing", "degraded", "down", "maintenance"]
-STATES_BEST_FIRST = ("maintenance", "passing", "degraded", "down")
-NODE_CAUSES = (Kind.MEMBER_FAILED, Kind.MEMBER_FLAPPING, Kind.ADDRESS_UNREACHABLE, Kind.NODE_CHECK_FAILING)
-
-
-class ServiceKey(NamedTuple):
-    """A service in one datacenter, whose name is in lowercase."""
-
-    service: str
-    datacenter: str
+INSTANCES_PER_STEP: Final = 64
 
 
 @dataclass(slots=True)
-class Tally:
-    """The instances of a service in one datacenter."""
+class _Failures:
+    """The checks of one node that are not passing, as sets of service IDs. `NODE_SCOPE` stands for the node."""
 
-    in_maintenance: int = 0
-    statuses: Counter[CheckStatus] = field(default_factory=Counter)
-    failing_on: set[str] = field(default_factory=set)
-    """The live nodes on which an instance's own checks are not passing."""
+    failing: set[str]
+    critical: set[str]
+    in_maintenance: set[str]
 
-    @property
-    def state(self) -> ServiceState:
-        """The verdict. An instance with a warning still gets traffic, so its service is not down."""
-        total = self.statuses.total()
-        if not total:
-            return "maintenance"
-        if self.statuses[CheckStatus.PASSING] == total:
-            return "passing"
-        return "down" if self.statuses[CheckStatus.CRITICAL] == total else "degraded"
+    @classmethod
+    def of(cls, node: CatalogNode, checks: Sequence[Check]) -> "_Failures":
+        failed = {NODE_SCOPE} if node.is_failed else set()
+        return cls(
+            failing=failed | {check.service_id for check in checks},
+            critical=failed | {check.service_id for check in checks if check.status is CheckStatus.CRITICAL},
+            in_maintenance={check.service_id for check in checks if check.is_maintenance},
+        )
 
 
 class ServiceHealth:
@@ -56,65 +52,40 @@ class ServiceHealth:
     def __init__(self) -> None:
         self.in_maintenance: set[str] = set()
         """Nodes, and instances as "SERVICE on NODE"."""
-        self.tallies: defaultdict[ServiceKey, Tally] = defaultdict(Tally)
+        self.tallies: dict[ServiceKey, Tally] = {}
         self.datacenters: set[str] = set()
         self.failing_node_checks: Counter[str] = Counter()
         """By datacenter."""
-        self._affected: defaultdict[str, set[ServiceKey]] = defaultdict(set)
+        self.node_checks: defaultdict[str, set[str]] = defaultdict(set)
+        """The nodes on which a node check is failing, by the check's name."""
+        self.affected: defaultdict[str, set[ServiceKey]] = defaultdict(set)
         """The services on each node that is failing as a whole."""
+        self._by_datacenter: defaultdict[str, defaultdict[str, Tally]] = defaultdict(lambda: defaultdict(Tally))
         self._providers: set[str] = set()
         """The nodes that have instances in the catalog."""
-        self._node_checks: defaultdict[str, set[str]] = defaultdict(set)
-        """The nodes on which a node check is failing, by the check's name."""
+        self._required_tags: defaultdict[ServiceKey, set[str]] = defaultdict(set)
 
-    def read(self, catalog: CatalogView, includes: Callable[[str], bool] = lambda _: True) -> Steps[None]:
+    def read(self, node: Node, catalog: CatalogView, includes: Callable[[str], bool] = lambda _: True) -> Steps[None]:
         """Count the instances in the datacenters that `includes` selects by their lowercase names."""
-        for node in catalog.nodes():
-            datacenter = node.datacenter.lower()
-            if not includes(datacenter):
-                yield
-                continue
-            self.datacenters.add(datacenter)
-            services = catalog.services_of(node)
-            checks = NodeChecks(catalog.checks_of(node))
-            failing = [one.check for one in checks.of_node if one.check.status is not CheckStatus.PASSING]
-            if checks.node_maintenance:
-                self.in_maintenance.add(node.name)
-            elif not node.is_failed:  # a failed node has its own finding
-                self.failing_node_checks[datacenter] += len(failing)
-                for check in failing:
-                    self._node_checks[check.name or check.id].add(node.name)
+        for listed in catalog.nodes():
+            if includes(listed.datacenter.lower()):
+                yield from self._read_node(catalog, listed)
             yield
-            for listed in services:
-                self._providers.add(node.name)
-                repeats_node_finding = bool(failing) and listed.value.id == METRICS_ID
-                if not repeats_node_finding:
-                    self._count(listed.value, node, checks, is_node_failing=bool(failing))
+        for name, services in list(node.history.earlier_services.items()):
+            self._add_earlier(node, catalog, name, services, includes)
+            yield
+        for loss in node.loss_marks.pending():
+            if includes(loss.datacenter):
+                self._add_loss(catalog, loss)
+            yield
+        for datacenter, tallies in self._by_datacenter.items():
+            for service, tally in tallies.items():
+                self.tallies[ServiceKey(service, datacenter)] = tally
+                if not len(self.tallies) % INSTANCES_PER_STEP:
                     yield
-
-    def _count(self, service: Service, node: CatalogNode, checks: NodeChecks, *, is_node_failing: bool) -> None:
-        key = ServiceKey(service.name, node.datacenter.lower())
-        tally = self.tallies[key]
-        if checks.maintenance(service):
-            tally.in_maintenance += 1
-            if not checks.node_maintenance:  # otherwise the node is listed instead
-                self.in_maintenance.add(f"{service.name} on {node.name}")
-            return
-        tally.statuses[checks.status(service)] += 1
-        if is_node_failing:
-            self._affected[node.name].add(key)
-        fails_own_checks = worst_status(checks.of_service(service)) is not CheckStatus.PASSING
-        if fails_own_checks and not node.is_failed:  # the results from a failed node are stale
-            tally.failing_on.add(node.name)
-
-    def add_lost(self, node: str, services: Iterable[str], datacenter: str) -> None:
-        """Count a failed node's instances from before this node started, unless the catalog has its instances."""
-        if node not in self._providers:
-            for name in (name for name in services if name != AGENT_SERVICE):
-                key = ServiceKey(name, datacenter.lower())
-                self.datacenters.add(key.datacenter)
-                self.tallies[key].statuses[CheckStatus.CRITICAL] += 1
-                self._affected[node].add(key)
+        self.datacenters.update(self._by_datacenter)
+        for key, tags in self._required_tags.items():
+            yield from self._judge_roles(catalog, key, tags)
 
     def counts(self) -> Counter[ServiceState]:
         """Count the services in each state. A service has the state of its worst datacenter."""
@@ -124,34 +95,121 @@ class ServiceHealth:
             worst[key.service] = max(state, worst.get(key.service, state), key=STATES_BEST_FIRST.index)
         return Counter(worst.values())
 
-    def _describe(self, key: ServiceKey) -> str:
-        return f"{key.service} in {key.datacenter}" if len(self.datacenters) > 1 else key.service
+    # --- the catalog ----------------------------------------------------------------------------
 
-    def findings(self) -> Iterator[Finding]:
-        """Yield the failing node checks, and the services whose own checks are failing."""
-        for name, nodes in sorted(self._node_checks.items()):
-            summary = f"Node check {name} is not passing on {list_names(nodes)}."
-            yield Finding(Kind.NODE_CHECK_FAILING, summary, tuple(sorted(nodes)))
-        for key in sorted(key for key, tally in self.tallies.items() if tally.failing_on):
-            tally = self.tallies[key]
-            passing = tally.statuses[CheckStatus.PASSING]
-            is_down = tally.state == "down"
-            share = "no passing instance" if is_down else f"{passing} of {tally.statuses.total()} instances passing"
-            if warning := tally.statuses[CheckStatus.WARNING]:
-                share += f" and {warning} with a warning"
-            summary = f"Service {self._describe(key)} has {share}: see its checks on {list_names(tally.failing_on)}."
-            kind = Kind.SERVICE_DOWN if is_down else Kind.SERVICE_DEGRADED
-            yield Finding(kind, summary, tuple(sorted(tally.failing_on)), (key.service,), is_down)
+    def _read_node(self, catalog: CatalogView, node: CatalogNode) -> Steps[None]:
+        services, failing_checks = catalog.snapshot(node)
+        failures = _Failures.of(node, failing_checks)
+        self._count_node_checks(node, failures, failing_checks)
+        if services:
+            self._providers.add(node.name)
+        is_unconfirmed = node.is_failed and catalog.is_unconfirmed(node.member_id)
+        datacenter = node.datacenter.lower()
+        tallies = self._by_datacenter[datacenter]
+        failing = failures.failing
+        is_node_failing = NODE_SCOPE in failing
+        for start in range(0, len(services), INSTANCES_PER_STEP):
+            yield
+            for listed in services[start : start + INSTANCES_PER_STEP]:
+                service = listed.value
+                if is_node_failing or service.id in failing:
+                    self._count_failing(service, node, failures, is_unconfirmed=is_unconfirmed)
+                else:
+                    tallies[service.name.lower()].passing += 1
+                if service.required_tags:
+                    self._required_tags[ServiceKey(service.name.lower(), datacenter)].update(service.required_tags)
 
-    def add_consequences(self, finding: Finding) -> Finding:
-        """Add the services that a finding about nodes affects. It becomes critical if one of them is down."""
-        affected = {key for node in finding.members for key in self._affected.get(node, ())}
-        if finding.kind not in NODE_CAUSES or not affected:
-            return finding
-        down = {key for key in affected if self.tallies[key].state == "down"}
-        summary = finding.summary
-        for state, keys in (("down", down), ("degraded", affected - down)):
-            if keys:
-                summary += f" Services {state}: {list_names(map(self._describe, keys))}."
-        names = {key.service for key in affected}
-        return replace(finding, summary=summary, services=tuple(sorted(names)), is_critical=bool(down))
+    def _count_node_checks(self, node: CatalogNode, failures: _Failures, failing: Sequence[Check]) -> None:
+        if NODE_SCOPE in failures.in_maintenance:
+            self.in_maintenance.add(node.name)
+        elif not node.is_failed:  # a failed node has its own finding
+            for check in failing:
+                if check.service_id == NODE_SCOPE:
+                    self.failing_node_checks[node.datacenter.lower()] += 1
+                    self.node_checks[check.name or check.id].add(node.name)
+
+    def _count_failing(self, service: Service, node: CatalogNode, failures: _Failures, *, is_unconfirmed: bool) -> None:
+        """Count an instance that has a check, or a node, that is not passing."""
+        is_node_failing = NODE_SCOPE in failures.failing
+        if is_node_failing and service.id == METRICS_ID:
+            return
+        key = ServiceKey(service.name.lower(), node.datacenter.lower())
+        tally = self._by_datacenter[key.datacenter][key.service]
+        scopes = (NODE_SCOPE, service.id)
+        if not failures.in_maintenance.isdisjoint(scopes):
+            tally.in_maintenance += 1
+            if NODE_SCOPE not in failures.in_maintenance:  # otherwise the node is listed instead
+                self.in_maintenance.add(f"{service.name} on {node.name}")
+            return
+        if failures.critical.isdisjoint(scopes):
+            tally.warning += 1
+        else:
+            tally.critical += 1
+        tally.is_in_doubt |= is_unconfirmed
+        if is_node_failing:
+            tally.has_failing_node = True
+            self.affected[node.name].add(key)
+        if service.id in failures.failing and not node.is_failed:  # the results from a failed node are stale
+            tally.failing_on.add(node.name)
+
+    # --- what the catalog lacks -----------------------------------------------------------------
+
+    def _add_earlier(
+        self, node: Node, catalog: CatalogView, name: str, services: Iterable[str], includes: Callable[[str], bool]
+    ) -> None:
+        """Count the journal's instances of a member that failed before this node started."""
+        found = None if name in self._providers else node.member_list.find(name)
+        entry = None if found is None else node.member_list.get(found.id)
+        if entry is None or entry.serf_status is not Status.FAILED:
+            return
+        datacenter = datacenter_of(entry.member).lower()
+        if not includes(datacenter):
+            return
+        is_unconfirmed = catalog.is_unconfirmed(format_ulid(entry.member.id))
+        for service in (one.lower() for one in services if one != AGENT_SERVICE):
+            tally = self._by_datacenter[datacenter][service]
+            tally.critical += 1
+            tally.has_failing_node = True
+            tally.is_in_doubt |= is_unconfirmed
+            self.affected[name].add(ServiceKey(service, datacenter))
+
+    def _add_loss(self, catalog: CatalogView, loss: Loss) -> None:
+        """Count a service as lost if it has no instance. The latest of its losses describes it."""
+        tallies = self._by_datacenter[loss.datacenter]
+        counted = tallies.get(loss.service)
+        if counted is None:
+            is_in_doubt = catalog.sync.is_partial_in(loss.datacenter)
+            tallies[loss.service] = Tally(critical=1, is_in_doubt=is_in_doubt, loss=loss)
+        elif counted.loss is not None and loss.at > counted.loss.at:
+            counted.loss = loss
+
+    # --- required tags --------------------------------------------------------------------------
+
+    def _judge_roles(self, catalog: CatalogView, key: ServiceKey, required: set[str]) -> Steps[None]:
+        """Find the tags that have no usable instance, and excuse the instances that only lack their role."""
+        tally = self.tallies.get(key)
+        if tally is None:
+            return
+        offers = (offer for offer in catalog.instances(key.service) if offer[0].datacenter.lower() == key.datacenter)
+        instances = yield from read_instances(offers, lambda node: catalog.checks_of(node, key.service))
+        by_node: defaultdict[str, list[Instance]] = defaultdict(list)
+        missing = set(required)
+        for instance in instances:
+            if instance.status is not CheckStatus.CRITICAL:
+                missing.difference_update(instance.service.value.tags)
+            if not instance.node_checks.maintenance(instance.service.value):
+                by_node[instance.node.name].append(instance)
+            yield
+        tally.missing_tags = tuple(sorted(missing))
+        for name in sorted(tally.failing_on):
+            if key not in self.affected.get(name, ()) and (standby := _count_standby(by_node[name])):
+                tally.standby += standby
+                tally.failing_on.remove(name)
+            yield
+
+
+def _count_standby(instances: Sequence[Instance]) -> int:
+    """Count a node's critical instances of a service with roles, unless it has a warning or fails in every role."""
+    statuses = Counter(instance.status for instance in instances)
+    fails_in_every_role = statuses[CheckStatus.CRITICAL] == len(instances) > 1
+    return 0 if fails_in_every_role or statuses[CheckStatus.WARNING] else statuses[CheckStatus.CRITICAL]

@@ -23,8 +23,10 @@ from shoal.api.facade.status.outages import Outages
 from shoal.api.facade.status.reachability import PATH_FAULTS, diagnose_members
 from shoal.api.facade.status.report import Problem, Report
 from shoal.api.facade.status.self_check import OWN_KINDS, Subjects, check_self
-from shoal.api.facade.status.services import ServiceHealth, ServiceState
+from shoal.api.facade.status.service_findings import add_consequences, find_problems
+from shoal.api.facade.status.services import ServiceHealth
 from shoal.api.facade.status.survey import Survey, Surveyor
+from shoal.api.facade.status.tally import ServiceState
 from shoal.node.node import Node
 from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps, gather
@@ -86,7 +88,7 @@ class ClusterStatus:
         members = yield from gather(self._facade.members.all())
         services = ServiceHealth()
         if with_services:
-            yield from self._read_services(services, members)
+            yield from services.read(self._node, self._facade.catalog)
 
         own_id = self._facade.members.local_id
         names = {member.id: member.name for member in members}
@@ -105,7 +107,7 @@ class ClusterStatus:
         findings += compare_versions(live, responses.outdated)
         findings += compare_settings(by_name)
         findings += compare_names(live, self._disputed_names())
-        findings = yield from gather(map(services.add_consequences, findings))
+        findings = yield from gather(add_consequences(services, one) for one in findings)
         findings = [fit_advice(self._node, one, can_reload=self._facade.can_reload) for one in condense(findings)]
 
         notes = [*self._notes(live, by_name, services), *self._failover_notes(members)]
@@ -132,21 +134,13 @@ class ClusterStatus:
             },
         )
 
-    def _read_services(self, services: ServiceHealth, members: Sequence[MemberView]) -> Steps[None]:
-        yield from services.read(self._facade.catalog)
-        # The catalog lacks the services of a member that failed before this node started, but the journal has them.
-        for member in members:
-            if member.serf_status is Status.FAILED:
-                lost = self._node.history.earlier_services.get(member.name, ())
-                services.add_lost(member.name, lost, member.datacenter)
-
     def _find_faults(
         self, own_name: str, members: Sequence[MemberView], responses: _Responses, services: ServiceHealth
     ) -> Steps[list[Finding]]:
         """Diagnose the members and services, unless a fault at this node makes them all seem to be down."""
         own = responses.own
         was_rejected = own.has(Kind.NOT_JOINED) and bool(self._node.streams.refusals.latest)
-        service_faults = yield from gather(services.findings())
+        service_faults = yield from gather(find_problems(services))
         # A cut-off node still runs its own checks, and may be all that its datacenter has.
         local_faults = [finding for finding in service_faults if own_name in finding.members]
         if own.has(Kind.ISOLATED) or was_rejected:

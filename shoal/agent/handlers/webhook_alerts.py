@@ -1,4 +1,4 @@
-"""The Alertmanager format: an alert for each failed member and service that is down, or for this node's isolation.
+"""The Alertmanager format: alerts for failed members, for services and datacenters that are down, and for isolation.
 
 Alertmanager expects state, not events. It merges alerts with equal labels, and resolves one that is not repeated before
 its `endsAt`. The queue therefore holds one entry for each member, and the whole queue is sent on every change and every
@@ -18,11 +18,11 @@ import msgspec
 import trio
 
 from shoal.agent.handlers.event import HandlerEvent, Origin
-from shoal.agent.handlers.service_alerts import Outage, ServiceOutages
+from shoal.agent.handlers.service_alerts import WHOLE_DATACENTER, Outage, ServiceOutages
 from shoal.agent.handlers.webhook_courier import Courier
 from shoal.api.facade import Facade
 from shoal.api.facade.members import MemberView
-from shoal.api.facade.status.services import ServiceKey
+from shoal.api.facade.status.tally import ServiceKey
 from shoal.node.config.handlers import HandlerSpec
 from shoal.node.runtime.scheduler import run_job, yield_if_busy
 from shoal.protocol.status import Status
@@ -31,6 +31,7 @@ from shoal.protocol.ulid import MemberId, parse_ulid
 
 ALERT_NAME = "ShoalMemberFailed"
 SERVICE_ALERT_NAME = "ShoalServiceDown"
+DATACENTER_ALERT_NAME = "ShoalDatacenterDown"
 ISOLATED_ALERT_NAME = "ShoalNodeIsolated"
 ISOLATED_KEY = "isolated"
 """The queue key of that alert."""
@@ -57,7 +58,7 @@ class Alert(msgspec.Struct):
         labels = {
             "alertname": ALERT_NAME,
             "cluster": cluster_id,
-            "datacenter": member.datacenter,
+            "datacenter": member.datacenter.lower(),
             "member": name,
             "member_id": member.id,
         }
@@ -65,14 +66,12 @@ class Alert(msgspec.Struct):
 
     @classmethod
     def of_service(cls, key: ServiceKey, outage: Outage, cluster_id: str) -> "Alert":
-        """Return the alert of a service that is down in a datacenter."""
-        labels = {
-            "alertname": SERVICE_ALERT_NAME,
-            "cluster": cluster_id,
-            "datacenter": key.datacenter,
-            "service": key.service,
-        }
-        summary = f"Service {key.service} has no passing instance in {key.datacenter}"
+        """Return the alert of a service that is down in a datacenter, or of the datacenter itself."""
+        labels = {"alertname": DATACENTER_ALERT_NAME, "cluster": cluster_id, "datacenter": key.datacenter}
+        summary = f"Datacenter {key.datacenter} is down or unreachable"
+        if key.service != WHOLE_DATACENTER:
+            labels |= {"alertname": SERVICE_ALERT_NAME, "service": key.service}
+            summary = f"Service {key.service} has no passing instance in {key.datacenter}"
         return cls(labels, {"summary": summary}, outage.started_at, outage.resolved_at)
 
 

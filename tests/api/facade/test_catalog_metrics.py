@@ -4,7 +4,7 @@ import pytest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as parse_openmetrics
 
 from shoal.api.facade.exporters import Candidate, choose_exporters
-from shoal.api.facade.metric_types import gauge_by
+from shoal.api.facade.metric_types import LargeGauge
 from shoal.api.facade.tokens import Scope
 from shoal.api.metrics.prometheus import write_gauges
 from shoal.embedding.trio_node import open_node
@@ -78,7 +78,7 @@ async def test_dead_datacenter_is_critical_until_it_leaves(is_in_catalog):
     view.node.history.earlier_services = {"n3": ["db"]}
     view.set_status(3, Status.FAILED)
     assert await counts(view) == {("dc2", "critical"): 1}
-    assert [one.labels for one in await scrape(view, "shoal_member_failed")] == [{"member": "n3"}]
+    assert [one.labels for one in await scrape(view, "shoal_member_failed")] == [{"member": "n3", "datacenter": "dc2"}]
     view.set_status(3, Status.LEFT)
     assert await counts(view) == {}
     assert [one.value for one in await scrape(view, "shoal_datacenter_live_members")] == [2, 0]
@@ -115,11 +115,14 @@ async def test_services_need_their_scope(more):
 
 
 def test_large_gauge_is_written_in_steps_as_one_family():
-    values = {f'a"\n{number}': number for number in range(300)}
-    gauges = [gauge_by("large", "Help.", "name", values)]
-    (family,) = parse_openmetrics(finish(write_gauges(gauges)).decode() + "# EOF\n")
+    values = {f"a{odd}{number}": number for odd in ("", '"', "\n", "\\n", "%s") for number in range(200)}
+
+    def gauges():
+        return [LargeGauge("large", "Help.", ("name",), iter(values.items()))]
+
+    (family,) = parse_openmetrics(finish(write_gauges(gauges())).decode() + "# EOF\n")
     assert {one.labels["name"]: one.value for one in family.samples} == values
-    assert len(list(write_gauges(gauges))) > 1
+    assert len(list(write_gauges(gauges()))) > 1
 
 
 @pytest.mark.slow

@@ -1,0 +1,137 @@
+"""The losses that all members have published (`protocol.catalog.loss`). Lookups never see them."""
+
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+import trio
+
+from shoal.node.services.listings import Listings
+from shoal.node.services.topic_index import SERVICES
+from shoal.node.transport.driver import MembersChanged
+from shoal.node.view.datacenters import datacenter_of
+from shoal.protocol.bounded import discard_from
+from shoal.protocol.catalog.dns import METRICS_ID
+from shoal.protocol.catalog.loss import Reaping, dismissal_key
+from shoal.protocol.status import Status
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.members.membership import Membership
+from shoal.protocol.ulid import MemberId
+
+
+class Loss(NamedTuple):
+    """An instance that went away although nobody deregistered it. Its service and datacenter are in lowercase."""
+
+    service: str
+    datacenter: str
+    instance_id: str
+    owner: MemberId
+    node: str
+    """The owner's name."""
+    at: float
+    """The Unix time."""
+    is_reaped: bool
+    """Otherwise its owner left on an error."""
+    dismissal_key: bytes
+
+
+class Losses:
+    """Indexes the reapings, the dismissals and the members that left on an error. The fact store bounds its size."""
+
+    def __init__(self, membership: Membership, listings: Listings) -> None:
+        self.changed = trio.Event()
+        """Set by each change. Its only waiter replaces it."""
+        self._membership = membership
+        self._listings = listings
+        self._marks: dict[MemberId, dict[bytes, Reaping | None]] = {}
+        """The facts of each owner, by key. None stands for a dismissal."""
+        self._dismissers: dict[bytes, dict[MemberId, None]] = {}
+        self._left_on_error: dict[MemberId, None] = {}
+
+    def __bool__(self) -> bool:
+        """Return whether there may be a loss."""
+        return bool(self._marks or self._left_on_error)
+
+    # --- inputs ---------------------------------------------------------------------------------
+
+    def put_reaping(self, owner: MemberId, key: bytes, reaping: Reaping) -> None:
+        """Add or replace a reaping."""
+        self._marks.setdefault(owner, {})[key] = reaping
+        self._report_change()
+
+    def put_dismissal(self, owner: MemberId, key: bytes) -> None:
+        """Add a dismissal."""
+        self._marks.setdefault(owner, {})[key] = None
+        self._dismissers.setdefault(key, {})[owner] = None
+        self._report_change()
+
+    def remove(self, owner: MemberId, key: bytes) -> None:
+        """Remove a reaping or a dismissal."""
+        if key in self._marks.get(owner, ()):
+            del self._marks[owner][key]
+            if not self._marks[owner]:
+                del self._marks[owner]
+            if key in self._dismissers:
+                discard_from(self._dismissers, key, owner)
+            self._report_change()
+
+    def handle_members_changed(self, effect: MembersChanged) -> None:
+        """Follow the members that have left on an error."""
+        ids = effect.ids if effect.ids is not None else (*self._left_on_error, *(one.id for one in self._membership))
+        for id in ids:
+            member = self._membership.get(id)
+            if member is not None and member.record.left_on_error:
+                self._left_on_error[id] = None
+                self._report_change()
+            elif id in self._left_on_error:
+                del self._left_on_error[id]
+                self._report_change()
+
+    def _report_change(self) -> None:
+        self._listings.topics.touch((SERVICES,))
+        self.changed.set()
+
+    # --- queries --------------------------------------------------------------------------------
+
+    def owners(self) -> list[MemberId]:
+        """Return the members that have a reaping or a dismissal."""
+        return list(self._marks)
+
+    def keys_of(self, owner: MemberId) -> tuple[bytes, ...]:
+        """Return the keys of a member's reapings and dismissals."""
+        return tuple(self._marks.get(owner, ()))
+
+    def is_dismissed(self, key: bytes) -> bool:
+        """Return whether any member has published a dismissal."""
+        return key in self._dismissers
+
+    def pending(self, reaped_since: float, unix_time: Callable[[float], float]) -> Iterator[Loss]:
+        """Yield the losses that nobody has dismissed, whether or not their services have other instances.
+
+        The catalog may change between two of them. Reapings before a Unix time are left out. `unix_time`
+        converts a time on the engine's clock.
+        """
+        for id in dict.fromkeys((*self._marks, *self._left_on_error)):
+            member = self._membership.get(id)
+            if member is None or (member.serf_status is Status.LEFT and not member.record.left_on_error):
+                continue  # it was retired, with all that it ran
+            losses = [*self._reaped_on(member, reaped_since), *self._abandoned_by(member, unix_time(member.gone_at))]
+            yield from (loss for loss in losses if not self.is_dismissed(loss.dismissal_key))
+
+    def _reaped_on(self, member: Member, since: float) -> Iterator[Loss]:
+        datacenter = datacenter_of(member).lower()
+        for reaping in filter(None, self._marks.get(member.id, {}).values()):
+            at = reaping.at_ms / 1_000
+            if at >= since:
+                key = dismissal_key(member.id, reaping.service, reaping.at_ms)
+                yield Loss(reaping.service, datacenter, reaping.instance_id, member.id, member.name, at, True, key)
+
+    def _abandoned_by(self, member: Member, at: float) -> Iterator[Loss]:
+        facts = self._listings.nodes.get(member.id)
+        if facts is None or not member.record.left_on_error:
+            return
+        datacenter = datacenter_of(member).lower()
+        for id, listed in facts.services.items():
+            if id != METRICS_ID:
+                service = listed.value.name.lower()
+                key = dismissal_key(member.id, service, member.incarnation)
+                yield Loss(service, datacenter, id, member.id, member.name, at, False, key)

@@ -1,0 +1,68 @@
+"""The facts that tell a lost service from one that was retired.
+
+A *loss* is an instance that went away although nobody deregistered it. There are two kinds:
+
+    it was reaped               its node publishes a `Reaping`, because the instance's own fact is deleted
+    its node left on an error   the node's record says so, and its facts still list the instance
+
+A loss counts until any member publishes a *dismissal* that names it. Naming it, instead of giving a time, keeps a
+dismissal from hiding a later loss, whatever the clocks say. Older releases relay these facts and ignore them.
+"""
+
+from dataclasses import dataclass
+from hashlib import blake2b
+from typing import Final, Self
+
+from shoal.protocol.catalog.bounds import SERVICE_ID_LENGTH_MAX, SERVICE_NAME_LENGTH_MAX
+from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.field import FIELDS_MAX, U63_MAX, expect_any_text, expect_fields, expect_int, pack, unpack
+
+REAPING_PREFIX: Final = b"\x00reaped"
+DISMISSAL_PREFIX: Final = b"\x00dismissed"
+LOSS_PREFIXES: Final = (REAPING_PREFIX, DISMISSAL_PREFIX)
+DISMISSED: Final = b"\x01"
+"""The value of a dismissal."""
+_DIGEST_SIZE: Final = 12
+
+
+@dataclass(frozen=True, slots=True)
+class Reaping:
+    """A node's last instance of a service, which it deregistered because a check stayed critical."""
+
+    service: str
+    """The name, in lowercase."""
+    instance_id: str
+    at_ms: int
+    """The Unix time."""
+
+    def encode(self) -> bytes:
+        """Return the value of its fact."""
+        return pack((self.service, self.instance_id, self.at_ms))
+
+    @classmethod
+    def decode(cls, data: bytes) -> Self:
+        """Decode the value of a fact.
+
+        Raises:
+            MalformedMessage: a field has the wrong type or exceeds its limit.
+        """
+        service, instance_id, at_ms = expect_fields(unpack(data, FIELDS_MAX), "reaping", 3)
+        return cls(
+            expect_any_text(service, "service name", 2 * SERVICE_NAME_LENGTH_MAX, 1),  # lowercase can be longer
+            expect_any_text(instance_id, "service id", SERVICE_ID_LENGTH_MAX),
+            expect_int(at_ms, "time", U63_MAX),
+        )
+
+
+def reaping_key(service: str) -> bytes:
+    """Return the key of a node's reaping of a service, whose name is in lowercase."""
+    return REAPING_PREFIX + _digest(service)
+
+
+def dismissal_key(owner: MemberId, service: str, stamp: int) -> bytes:
+    """Return the key that dismisses a loss. `stamp` is the time of a reaping, or the incarnation of a leave."""
+    return DISMISSAL_PREFIX + _digest(owner, service, stamp)
+
+
+def _digest(*parts: object) -> bytes:
+    return blake2b(pack(parts), digest_size=_DIGEST_SIZE).digest()

@@ -1,0 +1,185 @@
+"""A service that nobody retired is lost, and counts as down until it returns, is deregistered or is forgotten."""
+
+from functools import partial
+
+import pytest
+import trio
+
+from shoal.node.runtime.scheduler import run_job
+from shoal.simulations.operations import simulated
+
+pytestmark = pytest.mark.slow
+
+REAPED = {"ttl": "5s", "deregister_critical_service_after": "1m"}
+REAP_S = 100
+SPREAD_S = 3
+
+
+async def _down(machine):
+    """Return the services that are down, after checking that status, the metrics and the service list agree."""
+    status = await machine.status()
+    problems = (await machine.http("/v1/cluster/services")).json()["problems"]
+    down = {one["name"] for one in problems if one["state"] == "down"}
+    assert {name for one in status["findings"] for name in one["services"]} == down
+    assert (status["services"]["down"], status["verdict"]) == (len(down), "critical" if down else "healthy")
+
+    health = await run_job(machine.node.facade.catalog_metrics.read_health, lambda _: True)
+    assert {key.service for key, tally in health.tallies.items() if tally.state == "down"} == down
+    return down
+
+
+async def _expect(cluster, *names):
+    await trio.sleep(SPREAD_S)
+    for machine in cluster.running:
+        if not machine.node.is_leaving:
+            assert await _down(machine) == set(names), machine.name
+
+
+async def _reap(*machines, id="db-1"):
+    for machine in machines:
+        await machine.node.register("DB", id=id, checks=[REAPED])
+        await machine.node.heartbeat(id)
+    await trio.sleep(REAP_S)
+    assert not any(machine.node.services.service(id) for machine in machines)
+
+
+async def _crash_program(*machines, id="db-1"):
+    for machine in machines:
+        await machine.node.register("DB", id=id)
+        await machine.node.deregister(f"svc-{machine.name}")
+    await trio.sleep(1)
+    async with trio.open_nursery() as nursery:
+        for machine in machines:
+            nursery.start_soon(partial(machine.node.leave, on_error=True))
+    await trio.sleep(1)
+
+
+both_losses = pytest.mark.parametrize("lose", [_reap, _crash_program])
+
+
+@both_losses
+@simulated(nodes=3)
+async def test_lost_service_is_down_for_monitoring_and_absent_from_lookups(cluster, lose):
+    n1, _, n3 = cluster.machines
+    await lose(n3)
+    await _expect(cluster, "db")
+    (finding,) = (await n1.status())["findings"]
+    assert (finding["kind"], finding["members"]) == ("service-lost", ["n3"])
+    assert await n1.dig("db.service.consul") == ("NXDOMAIN", [])
+    assert "DB" not in (await n1.consul("/v1/catalog/services")).json()
+    assert (await n1.http("/v1/cluster/services/db")).json()["instances"] == []
+
+
+@simulated(nodes=3)
+async def test_service_is_down_throughout_its_reaping(cluster):
+    n1, _, n3 = cluster.machines
+    await n3.node.register("db", checks=[REAPED])
+    await n3.node.heartbeat("db", "critical")
+    for _ in range(REAP_S * 4):
+        await trio.sleep(0.25)
+        health = await run_job(n1.node.facade.catalog_metrics.read_health, lambda _: True)
+        assert health.tallies["db", "dc1"].state == "down"
+    assert not n3.node.services.service("db")
+
+
+@both_losses
+@simulated(nodes=4)
+async def test_instances_that_go_together_are_lost(cluster, lose):
+    await lose(cluster["n3"], cluster["n4"])
+    await _expect(cluster, "db")
+
+
+@both_losses
+@simulated(nodes=3)
+async def test_loss_is_known_after_restarts_and_to_a_newcomer(cluster, lose):
+    await lose(cluster["n3"])
+    for machine in cluster.running:
+        await machine.restart()
+        await trio.sleep(10)
+    await cluster.add()
+    await _expect(cluster, "db")
+
+
+@both_losses
+@pytest.mark.parametrize("retirement", ["deregister", "leave", "force-leave"])
+@pytest.mark.parametrize("was_there_before", [False, True])
+@simulated(nodes=4)
+async def test_service_that_outlived_a_loss_can_be_retired_quietly(cluster, lose, retirement, was_there_before):
+    n1, n2, n3, _ = cluster.machines
+    if was_there_before:
+        await n2.node.register("db")
+    await lose(n3)
+    await n2.node.register("db")
+    await _expect(cluster)
+    if retirement == "deregister":
+        await n2.node.deregister("db")
+        await n2.restart()
+    elif retirement == "leave":
+        await n2.leave()
+    else:
+        await n2.crash()
+        await cluster.until(lambda: n1.statuses()["n2"] == "failed")
+        await n1.force_leave("n2")
+    await _expect(cluster)
+
+
+@both_losses
+@pytest.mark.parametrize("text", ["db-1", "db", "Db"])
+@pytest.mark.parametrize("dialect", ["native", "consul"])
+@simulated(nodes=3)
+async def test_operator_deregisters_a_lost_service_on_any_agent(cluster, lose, text, dialect):
+    n1, _, n3 = cluster.machines
+    await lose(n3)
+    if dialect == "native":
+        assert (await n1.http(f"/v1/cluster/registrations/{text}", "DELETE")).status == 200
+        assert (await n1.http(f"/v1/cluster/registrations/{text}", "DELETE")).status == 404
+    else:
+        assert (await n1.consul(f"/v1/agent/service/deregister/{text}", "PUT")).status == 200
+    await _expect(cluster)
+    await n1.restart()
+    await _expect(cluster)
+
+
+@simulated(nodes=3)
+async def test_service_can_be_lost_again_after_it_was_dismissed(cluster):
+    n1, _, n3 = cluster.machines
+    await _reap(n3)
+    await n1.node.deregister("db")
+    await _reap(n3)
+    await _expect(cluster, "db")
+    await n3.node.register("db")
+    await n3.node.deregister("db")
+    await _expect(cluster)
+
+
+@simulated(nodes=3)
+async def test_clean_leave_retires_what_a_member_has_lost(cluster):
+    await _reap(cluster["n3"])
+    await cluster["n3"].leave()
+    await _expect(cluster)
+
+
+@both_losses
+@simulated(nodes=3, reap_after=300)
+async def test_loss_is_forgotten_after_reap_after(cluster, lose):
+    await lose(cluster["n3"])
+    await trio.sleep(200)
+    await _expect(cluster, "db")
+    await trio.sleep(135)
+    await _expect(cluster)
+
+
+@both_losses
+@simulated(nodes=2)
+async def test_each_datacenter_has_its_own_losses(cluster, lose):
+    n1 = cluster["n1"]
+    other = await cluster.add(datacenter="DC2")
+    victim = await cluster.add(datacenter="dc2")
+    await n1.node.register("db")
+    await lose(victim)
+    await n1.node.deregister("db")
+    assert not await n1.node.deregister("db")
+    await _expect(cluster, "db")
+    assert "db in dc2" in (await n1.status())["findings"][0]["summary"]
+    assert await other.node.deregister("db")
+    await _expect(cluster)
