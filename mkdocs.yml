@@ -72,6 +72,7 @@ nav:
   - Coming from Serf or Consul: coming-from.md
   - Operate:
       - Set up a production cluster: production.md
+      - Monitoring: monitoring.md
       - Running a cluster: machines.md
       - Several datacenters: datacenters.md
       - Packages and containers: deploy.md
@@ -90,7 +91,6 @@ nav:
       - TLS: tls.md
       - Tuning: tuning.md
       - Limits and sizing: limits.md
-      - Metrics and alerts: metrics.md
       - Upgrades and backups: upgrade.md
       - Troubleshooting: troubleshooting.md
       - Security: security.md
@@ -102,6 +102,7 @@ nav:
   - Reference:
       - Settings: settings.md
       - Commands: commands.md
+      - Metrics and alerts: metrics.md
       - Service reference: services-reference.md
       - Embedding reference: embedding-reference.md
       - Python API:

@@ -1,45 +1,62 @@
-"""A machine with Debian's Prometheus, which monitors a site as the production guide says."""
+"""A machine with Debian's Prometheus and Alertmanager, which monitors a site as docs/monitoring.md says."""
 
 import json
-from contextlib import closing
-from http.client import HTTPConnection
+import shutil
 from pathlib import Path
 
+import yaml
+
 from shoal.simulations.processes.agent_process import ExpectationFailed
-from tests.deploy.hosts import PRODUCTION
 from tests.deploy.manual import Manual
 from tests.deploy.packages import download_package
 from tests.deploy.site import Reader, Site
 from tests.support.polling import wait_until
 
+GUIDE = "docs/monitoring.md"
 MONITOR = "10.0.0.9"
 DISCOVERY_TIMEOUT_S = 90.0
+ARGUMENTS = {
+    "prometheus": "--web.listen-address=127.0.0.1:9090",
+    "prometheus-alertmanager": "--web.listen-address=127.0.0.1:9093 --cluster.listen-address=",
+}
+FETCH_TARGETS = """
+from urllib.request import urlopen
+print(urlopen("http://127.0.0.1:9090/api/v1/targets?state=active", timeout=10).read().decode())
+"""
 
 
 def boot_monitor(site: Site, downloads: Path) -> None:
-    """Boot the machine. Prometheus is installed only inside it, from packages that are kept in an empty directory."""
-    site.boot_bare(MONITOR, "monitor", download_package("prometheus", downloads))
+    """Boot the machine. Both programs are installed only inside it, from packages kept in an empty directory."""
+    machine = site.boot_bare(MONITOR, "monitor")
+    for name, arguments in ARGUMENTS.items():
+        (downloads / name).mkdir()
+        for package in download_package(name, downloads / name):
+            shutil.copy(package, machine.shared)
+        machine.output("sh", "-c", f"echo 'ARGS=\"{arguments}\"' >/etc/default/{name}")
+    machine.output("sh", "-c", "apt-get install -o Dpkg::Options::=--force-confold /mnt/*.deb")
 
 
-def start_scraping(reader: Reader, manual: Manual) -> None:
-    """Give Prometheus its token and the guide's job, with short scrape and evaluation intervals."""
-    heading, machine = "Monitor with Prometheus", reader.site.machines[MONITOR]
-    sign, reload = manual.blocks(PRODUCTION, heading)
-    (job,) = manual.blocks(PRODUCTION, heading, "yaml")
-    reader.paste(sign)
-    (machine.shared / "job").write_text(f"global:\n  scrape_interval: 1s\n  evaluation_interval: 5s\n{job}")
-    machine.output("install", "-m", "644", "/mnt/job", "/etc/prometheus/prometheus.yml")
-    reader.paste(reload)
+def start_scraping(reader: Reader, receiver: str = "", scrape_interval: str = "1s") -> None:
+    """Follow the guide until its files are installed. Notifications go to /page and /ticket at `receiver`, if given."""
+    manual = Manual()
+    reader.paste(*manual.blocks(GUIDE, "Write the files"), *manual.blocks(GUIDE, "Create a token"))
+    directory = reader.site.workdir / "monitoring"
+    job = directory / "prometheus.yml"
+    job.write_text(job.read_text().replace("scrape_interval: 15s", f"scrape_interval: {scrape_interval}"))
+    if receiver:
+        (example,) = manual.blocks(GUIDE, "Fill in the receivers", "yaml")
+        receivers = yaml.safe_load(example.replace("https://pager.example.com", f"http://{receiver}"))
+        routing = directory / "alertmanager.yml"
+        routing.write_text(yaml.safe_dump(yaml.safe_load(routing.read_text()) | receivers))
+    reader.paste(*manual.blocks(GUIDE, "Install the files"))
 
 
 def targets(site):
     """Return the node, health and last error of each of Prometheus's targets, by address."""
-    with site.network.inside(), closing(HTTPConnection(MONITOR, 9090, timeout=10)) as connection:
-        try:
-            connection.request("GET", "/api/v1/targets?state=active")
-            found = json.load(connection.getresponse())["data"]["activeTargets"]
-        except (OSError, ValueError):  # it is still starting
-            return {}
+    fetched = site.machines[MONITOR].run("python3", "-c", FETCH_TARGETS)
+    if fetched.returncode != 0:  # it is still starting
+        return {}
+    found = json.loads(fetched.stdout)["data"]["activeTargets"]
     assert all(target["scrapeUrl"].startswith("https://") for target in found)
     return {one["labels"]["instance"]: (one["labels"]["node"], one["health"], one["lastError"]) for one in found}
 

@@ -50,7 +50,7 @@ class Site:
         self.workdir = directory / "work"
         for name in ("work", "hosts", "bin"):
             (directory / name).mkdir()
-        shoal = f'#!/bin/sh\nexec "{sys.executable}" -m shoal "$@"\n'
+        shoal = f'#!/bin/sh\nPYTHONPATH="{ROOT}" exec "{sys.executable}" -m shoal "$@"\n'
         for name, script in (("ssh", SSH), ("scp", SCP), ("shoal", shoal)):
             (directory / "bin" / name).write_text(script)
             (directory / "bin" / name).chmod(0o755)

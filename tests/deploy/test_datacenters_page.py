@@ -12,10 +12,9 @@ from shoal.simulations.processes.agent_process import ExpectationFailed
 from tests.deploy.hosts import N1, N2, N3, NAMES, PRODUCTION
 from tests.deploy.machine import why_no_machine
 from tests.deploy.manual import Manual
-from tests.deploy.monitor import MONITOR, start_scraping, wait_for_targets
+from tests.deploy.monitor import boot_monitor, start_scraping, wait_for_targets
 from tests.deploy.packages import download_package
 from tests.deploy.site import GATEWAY, Reader, running_site
-from tests.support import ROOT
 from tests.support.consul_cluster import print_figure
 from tests.support.polling import hold_for, wait_until
 from tests.support.webhook_receiver import receiving_webhooks
@@ -27,11 +26,6 @@ REMOTE = "10.0.0.21"
 """The only host of dc2."""
 TIMEOUT_S = 400.0
 """With the wan profile, a lone host may need 45 probe intervals to give up on its peers."""
-ALERTMANAGER = """
-route: {{receiver: test, group_by: ["..."], group_wait: 1s, group_interval: 1s}}
-receivers: [{{name: test, webhook_configs: [{{url: "http://{address}/alerts"}}]}}]
-"""
-"""It groups nothing, so a duplicate alert would arrive as a notification of its own."""
 DATABASE = """
 import socket
 server = socket.create_server(("", 5432))
@@ -91,7 +85,7 @@ def resolve(machine, name):
 
 def notifications(received):
     """Return the status, name, service and datacenter of every alert that Alertmanager has sent."""
-    alerts = [alert for _, body in received["/alerts"] for alert in body["alerts"]]
+    alerts = [alert for path in ("/page", "/ticket") for _, body in received[path] for alert in body["alerts"]]
     return [(alert["status"], *map(alert["labels"].get, ("alertname", "service", "datacenter"))) for alert in alerts]
 
 
@@ -101,26 +95,25 @@ def still_firing(received):
 
 
 @pytest.fixture(scope="module")
-def packages(tmp_path_factory):
+def haproxy(tmp_path_factory):
     if reason := why_no_machine():
         pytest.skip(reason)
     if not (shutil.which("dig") and shutil.which("nft")):
         pytest.skip("dig or nft is not installed")
-    names = ("haproxy", "prometheus", "prometheus-alertmanager")
-    return {name: download_package(name, tmp_path_factory.mktemp(name)) for name in names}
+    return download_package("haproxy", tmp_path_factory.mktemp("haproxy"))
 
 
 @pytest.fixture
-def site(tmp_path, packages):
+def site(tmp_path, tmp_path_factory, haproxy):
     with running_site(tmp_path) as site:
         try:
             site.boot(N2, NAMES[N2])
         except ExpectationFailed as error:
             pytest.skip(str(error))
         site.boot(N3, NAMES[N3])
-        site.boot(N1, NAMES[N1], packages["haproxy"])
-        site.boot(REMOTE, "n21", packages["haproxy"])
-        site.boot_bare(MONITOR, "monitor", packages["prometheus"] + packages["prometheus-alertmanager"])
+        site.boot(N1, NAMES[N1], haproxy)
+        site.boot(REMOTE, "n21", haproxy)
+        boot_monitor(site, tmp_path_factory.mktemp("monitor"))
         yield site
 
 
@@ -153,13 +146,7 @@ def add_datacenter(reader):
 
 
 def start_alerting(reader, receiver):
-    monitor = reader.site.machines[MONITOR]
-    start_scraping(reader, Manual())
-    append(monitor, "/etc/prometheus/shoal-alerts.yml", (ROOT / "examples" / "alerts.yml").read_text())
-    append(monitor, "/etc/prometheus/prometheus.yml", *blocks("Get alerts", "yaml"))
-    monitor.output("rm", "/etc/prometheus/alertmanager.yml")
-    append(monitor, "/etc/prometheus/alertmanager.yml", ALERTMANAGER.format(address=receiver))
-    monitor.output("systemctl", "restart", "prometheus", "prometheus-alertmanager")
+    start_scraping(reader, receiver)
     wait_for_targets(reader.site, {1: "n1", 2: "n2", 3: "n3", 21: "n21"})
 
 
@@ -197,8 +184,8 @@ def cut_and_heal(site, received):
     stop_database(remote)
     expect("the lone host denies its own failed service", lambda: resolve(remote, "db.service.consul"), "NXDOMAIN")
     assert resolve(remote, "db.query.consul") == "SERVFAIL"
-    unreachable = ("firing", "ShoalServiceDown", "db", "dc2")
-    expect("the unreachable service alerts", lambda: unreachable in notifications(received), True)
+    unreachable = ("firing", "ShoalDatacenterDown", None, "dc2")
+    expect("the unreachable datacenter alerts", lambda: unreachable in notifications(received), True)
 
     site.shell("nft delete table bridge cut")
     expect("dc2 rejoins and fails over to dc1", lambda: routes(remote), {N3})

@@ -9,7 +9,6 @@ from contextlib import closing
 from http.client import HTTPSConnection
 
 import pytest
-import yaml
 
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from tests.deploy.machine import why_no_machine
@@ -61,11 +60,6 @@ def monitoring_ids(reader):
     return {row["id"] for row in json.loads(reader.shell("shoal token list --json")) if row["name"] == "prometheus"}
 
 
-def test_the_job_is_the_example():
-    (job,) = blocks("Monitor with Prometheus", "yaml")
-    assert yaml.safe_load(job) == yaml.safe_load((ROOT / "examples" / "prometheus.yml").read_text())
-
-
 @pytest.mark.long
 @pytest.mark.end_to_end
 def test_the_page_sets_up_monitors_and_maintains_a_cluster(site, tmp_path_factory):
@@ -78,7 +72,7 @@ def test_the_page_sets_up_monitors_and_maintains_a_cluster(site, tmp_path_factor
     reader.paste(*blocks("Create the cluster"), *blocks("Start the hosts"))
     reader.paste(*blocks("Create an operator token"))
 
-    start_scraping(reader, Manual())
+    start_scraping(reader)
     wait_for_targets(site, hosts)
     assert statuses(site, "") == {401}
 

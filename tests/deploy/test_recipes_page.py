@@ -112,7 +112,7 @@ def test_consul_command_reads_on_loopback_without_settings(hosts, address):
 def test_prometheus_scrapes_over_tls(hosts, tmp_path):
     boot_monitor(hosts.site, tmp_path)
     try:
-        start_scraping(hosts.reader, MANUAL)
+        start_scraping(hosts.reader)
         wait_for_targets(hosts.site, {1: "n1", 2: "n2", 3: "n3"})
     finally:
         hosts.site.power_off(MONITOR)

@@ -27,6 +27,8 @@ RULES = ROOT / "examples" / "alerts.yml"
 HEAD = """\
 # Metrics
 
+This is the reference for metrics, target discovery and alerts. To set them up, follow [Monitoring](monitoring.md).
+
 `/metrics` serves the following metrics in Prometheus text format, along with the standard `process_*` and `python_info`
 metrics. Times are in seconds and sizes in bytes.
 
@@ -51,7 +53,7 @@ do not have these counts.
 Three live agents export each datacenter, so a service costs 15 series per datacenter in a cluster of any size. Agents
 with `--offer-metrics` are chosen first, then those in the datacenter itself, and then the oldest. Nodes without HTTP
 and older releases are never chosen, but their instances count. An exporter omits a datacenter while its view of it is
-incomplete. Do not add up the exporters: query `shoal:service_instances`, which the [rules](#alerts) record.
+incomplete. Do not add up the exporters: query `shoal:service_instances`, which the [rules](#recorded-series) record.
 
 | You scrape | You get |
 |---|---|
@@ -61,18 +63,14 @@ incomplete. Do not add up the exporters: query `shoal:service_instances`, which 
 
 If your job gives its targets a `datacenter` or `service` label, set `honor_labels: true`.
 
-| Situation in one datacenter | Alert |
-|---|---|
-| Every instance outside maintenance is critical for a minute | `ShoalServiceDown`. If the hosts have died, it lasts until they return, are forced to leave, or are reaped after a day. |
-| Some instances fail their own checks for ten minutes | `ShoalServiceDegraded`. For a rolling deploy that takes longer, use maintenance mode or raise the rule's `for`. |
-| A host dies or fails a node check, and other instances remain | Only `ShoalMemberFailed` or `ShoalNodeCheckFailing`, as in `shoal status`. |
-| The service is deregistered, or all in maintenance | None. |
-| No exporter reports | Service alerts that were firing continue for ten minutes. |
+A [lost service](status.md#services) counts as one critical instance. `shoal_service_missing_tags` exists only for
+services that have required tags. Service and datacenter names are in lowercase.
 
 ## Discover targets
 
 Every agent serves Prometheus's HTTP service discovery at `/v1/cluster/targets`. It lists the agents that run with
-`--offer-metrics`. This job is [examples/prometheus.yml](../examples/prometheus.yml):
+`--offer-metrics`. `shoal config monitoring` writes a job for your cluster. To write one by hand, start from
+[examples/prometheus.yml](../examples/prometheus.yml):
 
 ```yaml
 {job}```
@@ -132,15 +130,30 @@ is not an ASCII letter or digit.
 """  # noqa: E501
 
 ALERTS = """
+## Recorded series
+
+The rules merge the exporters' reports into these series, which also have the labels `job` and `cluster`. Use them in
+your own queries. The other `shoal:` series are intermediate results.
+
+| Series | Labels | Value |
+|---|---|---|
+| `shoal:service_instances` | `datacenter`, `health`, `service` | Instances. One is critical only if the trusted exporters agree. |
+| `shoal:service_down` | `datacenter`, `service` | 1 if the service is down or lost, otherwise 0. Absent if that is unknown. |
+| `shoal:member_failed` | `datacenter`, `member` | 1 for each failed member. |
+| `shoal:datacenter_down` | `datacenter` | The failed members of a datacenter that has no live one. |
+| `shoal:datacenter_unobserved` | `datacenter` | Present while no exporter reports a datacenter. It ends after ten minutes if every live agent is scraped and has a complete view. |
+| `shoal:trusted_exporters` | `datacenter`, `instance` | Live members, for the exporters that see the most of them. |
+| `shoal:cluster_scraped` | | 1 if any agent responds to scrapes, otherwise 0. |
+
 ## Alerts
 
-[examples/alerts.yml](../examples/alerts.yml) defines these Prometheus alerts. Run
-`promtool test rules examples/alerts_test.yml` to check that a dead node or a partition triggers an alert, and that a
-rolling upgrade does not.
+`shoal config monitoring` writes these Prometheus alerts to `alerts.yml`, which is the same file as
+[examples/alerts.yml](../examples/alerts.yml). [Monitoring](monitoring.md#which-outage-gives-which-page) says which outage
+raises which. After editing the rules, check them with `promtool test rules examples/alerts_test.yml`.
 
 | Alert | Severity | What to do |
 |---|---|---|
-"""
+"""  # noqa: E501
 
 
 async def all_metrics(directory: Path) -> tuple[Metric, ...]:
