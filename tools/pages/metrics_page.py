@@ -8,7 +8,7 @@ from pathlib import Path
 import trio
 
 from shoal.api.facade import Facade
-from shoal.api.facade.metric_types import Metric
+from shoal.api.facade.metric_types import LargeGauge, Metric, Sample
 from shoal.api.facade.metrics import DnsStats, HandlerStats, measure, measure_certificate, measure_dns, measure_handlers
 from shoal.api.http.pipeline import RequestCounter
 from shoal.api.metrics.prometheus import http_metrics
@@ -63,8 +63,8 @@ incomplete. Do not add up the exporters: query `shoal:service_instances`, which 
 
 If your job gives its targets a `datacenter` or `service` label, set `honor_labels: true`.
 
-A [lost service](status.md#services) counts as one critical instance. `shoal_service_missing_tags` exists only for
-services that have required tags. Service and datacenter names are in lowercase.
+`shoal_service_missing_tags` exists only for services that have [required tags](status.md#services).
+Service and datacenter names are in lowercase.
 
 ## Discover targets
 
@@ -166,12 +166,18 @@ async def all_metrics(directory: Path) -> tuple[Metric, ...]:
         return (
             *measure(node),
             Facade(node).status.measure(),
-            *(Metric(one.name, one.help, "gauge", tuple(one.samples)) for one in catalog),
+            *map(_as_metric, catalog),
             *measure_certificate(0.0),
             *handlers,
             *measure_dns(DnsStats()),
             *http_metrics(RequestCounter()),
         )
+
+
+def _as_metric(metric: Metric | LargeGauge) -> Metric:
+    if isinstance(metric, Metric):
+        return metric
+    return Metric(metric.name, metric.help, "gauge", (Sample(0, dict.fromkeys(metric.labels, "")),))
 
 
 def render(metrics: tuple[Metric, ...]) -> str:

@@ -27,9 +27,8 @@ def cluster(tmp_path):
     options = ("--config", str(tmp_path / "shoal.toml"), "--profile", "local", "--dns", "off", "--consul-http", "off")
     cluster = Cluster(tmp_path, options)
     try:
-        cluster.make("n1")
-        cluster.make("n2", "--datacenter", "dc2")
-        cluster.start_made()
+        cluster.make("n1").start()
+        cluster.make("n2", "--datacenter", "dc2").start(join=[cluster.seed.gossip])
         yield cluster
     finally:
         cluster.take_down()
@@ -37,12 +36,17 @@ def cluster(tmp_path):
 
 def test_prometheus_scrapes_a_secured_cluster_after_the_printed_steps(cluster, tmp_path, closed_address):
     prometheus, promtool = find_program("prometheus"), find_program("promtool")
-    agent = cluster.seed
-    wait_until("both offer their metrics", lambda: len(agent.get("/v1/cluster/targets")) == 2)
-    written = agent.shoal("config", "monitoring", str(tmp_path / "written"), "--json")
-    assert written.returncode == 0, written.stderr
 
-    command = json.loads(written.stdout)["steps"][0].split("`")[1]
+    def ask(*words):
+        """Run a command as on the first host, where it needs neither a token nor the CA."""
+        done = run_shoal(*words, "--json", "--data-dir", str(cluster.seed.data_dir))
+        assert done.returncode == 0, done.stderr
+        return json.loads(done.stdout)
+
+    wait_until("both offer their metrics", lambda: len(ask("services", "shoal")) == 2)
+    written = ask("config", "monitoring", str(tmp_path / "written"))
+
+    command = written["steps"][0].split("`")[1]
     script = f'shoal() {{ "{sys.executable}" -m shoal "$@"; }}; {command}'
     created = run("sh", "-c", script, cwd=tmp_path, env=os.environ | {"PYTHONPATH": str(ROOT)})
     assert created.returncode == 0, created.stderr
@@ -52,11 +56,11 @@ def test_prometheus_scrapes_a_secured_cluster_after_the_printed_steps(cluster, t
     checked = run(promtool, "check", "config", config)
     assert checked.returncode == 0, checked.stdout + checked.stderr
 
-    config.write_text(config.read_text().replace("15s", "1s").replace("127.0.0.1:9093", str(closed_address)))
+    config.write_text(config.read_text().replace("15s", "1s").replace("127.0.0.1:9093", closed_address))
     port = free_port()
     command = [prometheus, f"--config.file={config}", f"--web.listen-address=127.0.0.1:{port}"]
     with running_scraper(command, tmp_path, port) as targets:
         wait_until("both are scraped", lambda: [one["health"] for one in targets()] == ["up"] * 2, SCRAPED_WITHIN_S)
         found = {(one["labels"]["node"], one["labels"]["cluster"], one["scrapeUrl"][:6]) for one in targets()}
-    cluster_id = agent.get("/v1/cluster/identity")["cluster_id"]
+    cluster_id = cluster.seed.logged("listening")[0]["cluster"]
     assert found == {("n1", cluster_id, "https:"), ("n2", cluster_id, "https:")}
