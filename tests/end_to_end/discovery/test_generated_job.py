@@ -58,7 +58,12 @@ def test_prometheus_scrapes_a_secured_cluster_after_the_printed_steps(cluster, t
 
     config.write_text(config.read_text().replace("15s", "1s").replace("127.0.0.1:9093", closed_address))
     port = free_port()
-    command = [prometheus, f"--config.file={config}", f"--web.listen-address=127.0.0.1:{port}"]
+    command = [
+        prometheus,
+        f"--config.file={config}",
+        "--storage.tsdb.path=data",
+        f"--web.listen-address=127.0.0.1:{port}",
+    ]
     with running_scraper(command, tmp_path, port) as targets:
         wait_until("both are scraped", lambda: [one["health"] for one in targets()] == ["up"] * 2, SCRAPED_WITHIN_S)
         found = {(one["labels"]["node"], one["labels"]["cluster"], one["scrapeUrl"][:6]) for one in targets()}
