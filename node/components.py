@@ -36,7 +36,6 @@ from shoal.node.messaging.messaging import Messaging
 from shoal.node.process import log
 from shoal.node.process.lifetime import Lifetime, Phase
 from shoal.node.process.lifetime import NodeEnded as NodeEnded  # noqa: PLC0414
-from shoal.node.process.service_nursery import start_service
 from shoal.node.runtime.host import new_rng, wall_time
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.checks.alias import Aliases
@@ -247,32 +246,32 @@ class Components:
         self, nursery: trio.Nursery, stream_listener: trio.SocketListener, journal_nursery: trio.Nursery
     ) -> None:
         """Start the components' tasks. The journal stops after the others."""
-        start_service(nursery, self.state.run)
-        start_service(nursery, self.state.files.run)
-        start_service(nursery, self.state.tokens.run)
-        start_service(nursery, self.services.run)
-        start_service(nursery, self.catalog.run, lambda: self.completeness.is_readable, self.history.wait_for_capacity)
-        start_service(nursery, self._ordered_facts.run)
-        start_service(nursery, self.completeness.run)
-        start_service(nursery, self.external.run)
-        start_service(nursery, self.loss_marks.run)
-        start_service(nursery, idle_loop.serve, self.driver)
+        nursery.start_soon(self.state.run)
+        nursery.start_soon(self.state.files.run)
+        nursery.start_soon(self.state.tokens.run)
+        nursery.start_soon(self.services.run)
+        nursery.start_soon(self.catalog.run, lambda: self.completeness.is_readable, self.history.wait_for_capacity)
+        nursery.start_soon(self._ordered_facts.run)
+        nursery.start_soon(self.completeness.run)
+        nursery.start_soon(self.external.run)
+        nursery.start_soon(self.loss_marks.run)
+        nursery.start_soon(idle_loop.serve, self.driver)
         await nursery.start(self.streams.run, stream_listener)  # else a join made at once could not dial
         # After the last checkpoint, so that the caller can attach a journal before any event is delivered.
-        start_service(nursery, self.messaging.events.run)
-        start_service(journal_nursery, self.history.run)
-        start_service(nursery, self._recorder.run, self.catalog.wait_reported)
-        start_service(nursery, self.keyring.run)
-        start_service(nursery, self.revoker.run)
-        start_service(nursery, self.join_tokens.run)
-        start_service(nursery, self.cluster_tokens.run)
-        start_service(nursery, self.address_watch.run)
-        start_service(nursery, self._former_address.run)
-        start_service(nursery, self.licensing.run, lambda: self.driver.engine.membership.seats_taken)
+        nursery.start_soon(self.messaging.events.run)
+        journal_nursery.start_soon(self.history.run)
+        nursery.start_soon(self._recorder.run, self.catalog.wait_reported)
+        nursery.start_soon(self.keyring.run)
+        nursery.start_soon(self.revoker.run)
+        nursery.start_soon(self.join_tokens.run)
+        nursery.start_soon(self.cluster_tokens.run)
+        nursery.start_soon(self.address_watch.run)
+        nursery.start_soon(self._former_address.run)
+        nursery.start_soon(self.licensing.run, lambda: self.driver.engine.membership.seats_taken)
         if self._signer is not None:
-            start_service(nursery, self._signer.run)
+            nursery.start_soon(self._signer.run)
         if self.presence.discovery is not None:
-            start_service(nursery, self.presence.discovery.run)
+            nursery.start_soon(self.presence.discovery.run)
 
     def _describe_cluster(self) -> tuple[str, str]:
         license = self.licensing.current

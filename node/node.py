@@ -37,7 +37,7 @@ from shoal.node.messaging.responding import Responder
 from shoal.node.messaging.subscription import Subscription
 from shoal.node.process import log
 from shoal.node.process.lifetime import NodeEnded as NodeEnded  # noqa: PLC0414
-from shoal.node.process.lifetime import Phase, UntilClosed, while_open
+from shoal.node.process.lifetime import Phase, while_open
 from shoal.node.storage.state import State
 from shoal.node.storage.tokens import TokenStore
 from shoal.node.tls.authority import Authority
@@ -63,8 +63,8 @@ class Node:
     Synchronous methods read from memory and never block. When an async method returns, its changes are on disk. Like
     other Trio objects, a node is not thread-safe.
 
-    Once the node has stopped, reads from memory return its last state, iterators end, and other calls raise
-    `NodeEnded`.
+    Once the node has stopped, reads return its last state, iterators end after what they have received, and other calls
+    raise `NodeEnded`.
 
     Attributes:
         started_at: The Unix time at which the node started.
@@ -221,7 +221,15 @@ class Node:
         after = None if after is None else as_count("after", after)
         wanted = parse_kinds(kinds)
         index = self.event_log.last_index(wanted) if after is None else after
-        async for batch in UntilClosed(self._lifetime, self.event_log.follow(index, wanted)):
+        while True:
+            if self.event_log.last_index(wanted) <= index:  # what has already happened can be read after a stop
+                try:
+                    with self._lifetime.call():
+                        await self.event_log.wait_above(index, wanted)
+                except NodeEnded:
+                    return
+            batch = self.event_log.since(index, kinds=wanted)
+            index = self.event_log.last_index(wanted)
             yield batch
 
     @while_open
@@ -327,7 +335,6 @@ class Node:
             self.history.record_action("join", self.config.name, f"joined through {', '.join(joined)}", is_routine=True)
         return attempts
 
-    @while_open
     async def resolve(self, text: str) -> list[Address]:
         """Resolve "host", "host:port" or "[IPv6]:port". The default port is 7946, whichever port this node uses.
 
@@ -558,7 +565,6 @@ class Node:
             name: Only events with exactly this name. By default, all events.
             replay: Also yield the events that the node or the cluster still holds, even from before the join.
         """
-        self._lifetime.require_open()
         return self.messaging.subscribe(name, replay=replay)
 
     def query(
@@ -617,7 +623,6 @@ class Node:
 
     def messages(self) -> Inbox:
         """Return the node's inbox, an async iterator of `Message`. Each message goes to one reader."""
-        self._lifetime.require_open()
         return self.messaging.messages()
 
     # --- ending ---------------------------------------------------------------------------------

@@ -4,7 +4,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing
 from dataclasses import replace
-from typing import TypeVar, cast
+from typing import NamedTuple, TypeVar, cast
 
 import trio
 
@@ -21,9 +21,10 @@ from shoal.node.node import Node
 from shoal.node.process import log_queue
 from shoal.node.process.green_threads import reject_green_threads
 from shoal.node.process.inherited_loop import close_event_loop_in_children
+from shoal.node.process.keyboard_interrupt import protect_tasks
 from shoal.node.process.lifetime import NodeEnded
 from shoal.node.process.repeat_limit import REPEATS
-from shoal.node.process.service_nursery import open_service_nursery, start_service
+from shoal.node.process.service_nursery import open_service_nursery
 from shoal.node.runtime.host import current_host, new_rng, random_bytes, run_in_thread, wall_time
 from shoal.node.storage.secret_file import is_placeholder
 from shoal.node.storage.state import Enrollment, State, open_state
@@ -57,6 +58,12 @@ class StartFailed(InvalidRequest):
     """Raised in the block of `bring_up` if the caller cannot finish the start, for example because a port is in use."""
 
 
+class _Started(NamedTuple):
+    node: Node
+    nursery: trio.Nursery
+    journal_nursery: trio.Nursery
+
+
 def open_node(config: Config) -> AbstractAsyncContextManager[Node]:
     """Run a node without the methods and listeners that `shoal.open_node` adds. It raises the same errors."""
     return run_node(config, Node)
@@ -78,13 +85,15 @@ async def run_node(
     close_event_loop_in_children()
     only: BaseException
     try:
-        async with _start(config, node_type, serves_http) as (started, services), trio.open_nursery() as nursery:
-            node = cast(N, started)
+        async with _start(config, node_type, serves_http) as started, trio.open_nursery() as nursery:
+            node = cast(N, started.node)
             if prepare is not None:
-                await prepare(node, services)
+                await prepare(node, started.nursery)
+            protect_tasks(started.nursery)
+            protect_tasks(started.journal_nursery)
             # These two end the block with an error, and the node's tasks must survive that.
-            start_service(nursery, node.run_seeds)
-            start_service(nursery, node._lifetime.raise_when_ended)
+            nursery.start_soon(node.run_seeds)
+            nursery.start_soon(node._lifetime.raise_when_ended)
             try:
                 yield node
             finally:
@@ -113,13 +122,13 @@ async def bring_up(config: Config, node_type: type[Node] = Node, *, serves_http:
     Raises:
         InvalidRequest, StoreError: as `open_node`.
     """
-    async with _start(config, node_type, serves_http) as (node, _):
-        yield node
+    async with _start(config, node_type, serves_http) as started:
+        yield started.node
 
 
 @asynccontextmanager
-async def _start(config: Config, node_type: type[Node], serves_http: bool) -> AsyncIterator[tuple[Node, trio.Nursery]]:
-    """Yield a running node and the nursery of its tasks, which outlive the block."""
+async def _start(config: Config, node_type: type[Node], serves_http: bool) -> AsyncIterator[_Started]:
+    """Run a node whose tasks outlive the block."""
     if config.discover is not None:
         await run_in_thread(require_mdns)  # other nodes may share this event loop
     if config.license is not None:
@@ -146,10 +155,10 @@ async def _start(config: Config, node_type: type[Node], serves_http: bool) -> As
             stream_listener = trio.SocketListener(current_host().to_trio_socket(listener))
             close = node._lifetime.close
             async with _open_journal_nursery(state, close) as journal_nursery, open_service_nursery(close) as nursery:
-                start_service(nursery, REPEATS.run)
+                nursery.start_soon(REPEATS.run)
                 await node.run_components(nursery, stream_listener, journal_nursery)
                 try:
-                    yield node, nursery
+                    yield _Started(node, nursery, journal_nursery)
                 except* StartFailed:
                     if len(node.membership) == 1:  # otherwise a member already knows this identity
                         state.store.abandon_start()

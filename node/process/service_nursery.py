@@ -4,13 +4,10 @@ In an ordinary nursery, a cancellation reaches the tasks and the block at the sa
 those tasks, such as a shielded `leave()`, would then wait forever.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from typing import TypeVarTuple
 
 import trio
-
-Ts = TypeVarTuple("Ts")
 
 
 @asynccontextmanager
@@ -33,18 +30,8 @@ async def open_service_nursery(on_crash: Callable[[BaseException], None]) -> Asy
             raise
 
     async with trio.open_nursery() as nursery:
-        start_service(nursery, host)  # `Nursery.start` would deadlock if it were canceled: the task is shielded
+        nursery.start_soon(host)  # `Nursery.start` would deadlock if it were canceled: the task is shielded
         try:
             yield await receiver.receive()
         finally:
             shield.cancel()
-
-
-def start_service(nursery: trio.Nursery, function: Callable[[*Ts], Awaitable[object]], *arguments: *Ts) -> None:
-    """Start a task that Ctrl-C does not interrupt. Trio raises the `KeyboardInterrupt` in the main task instead."""
-    nursery.start_soon(_run_protected, function, arguments, name=function)
-
-
-@trio.lowlevel.enable_ki_protection
-async def _run_protected(function: Callable[..., Awaitable[object]], arguments: tuple[object, ...]) -> None:
-    await function(*arguments)

@@ -20,7 +20,6 @@ from typing import NamedTuple
 import trio
 
 from shoal.node.process.inherited import close_in_children
-from shoal.node.process.service_nursery import start_service
 from shoal.node.transport.driver import Driver
 
 EVENTS_MAX = 2
@@ -34,8 +33,8 @@ async def serve(driver: Driver) -> None:
     loop = _trio_loop()
     if loop is None or _is_hooked.get():
         async with trio.open_nursery() as nursery:
-            start_service(nursery, driver.datagrams.receive_forever, driver.handle_datagram)
-            start_service(nursery, driver.run_timer)
+            nursery.start_soon(driver.datagrams.receive_forever, driver.handle_datagram)
+            nursery.start_soon(driver.run_timer)
         return
     with select.epoll() as epoll:
         hook = close_in_children(IdleLoop(driver, epoll, loop))

@@ -14,7 +14,6 @@ from collections.abc import Awaitable, Callable, Mapping
 import trio
 
 from shoal.node.process.inherited import close_in_children
-from shoal.node.process.service_nursery import start_service
 from shoal.node.runtime.host import current_host, random_bytes
 from shoal.node.runtime.keepalive import enable_keepalive
 from shoal.node.runtime.sockets import family_of
@@ -113,7 +112,6 @@ class StreamServer:
         elif connection is not None:
             connection.finish()
 
-    @trio.lowlevel.enable_ki_protection
     async def run(
         self, listener: trio.SocketListener, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
@@ -137,7 +135,7 @@ class StreamServer:
                     continue
                 raise
             close_in_children(stream.socket)
-            start_service(nursery, self._accept, stream)
+            nursery.start_soon(self._accept, stream)
 
     # --- opening --------------------------------------------------------------------------------
 
@@ -158,7 +156,7 @@ class StreamServer:
             return
         self._dialed[effect.purpose] += 1
         scope = self._dials[effect.stream] = trio.CancelScope()  # cancelable before its task starts
-        start_service(self.nursery, self._run_dialed, effect, scope)
+        self.nursery.start_soon(self._run_dialed, effect, scope)
 
     def cancel_dial(self, number: int) -> None:
         """Abort an outgoing stream in any state, and tell the engine that it closed."""

@@ -599,7 +599,7 @@ class Engine(Components):
         self.duplicates.handle_stream_failed(now, stream, refused=False)
         self.watches.handle_closed(now, stream, reason)
         self.tunnels.handle_closed(stream)
-        peer = self.streams.dialed_peer(stream)
+        peer = self.streams.sync_peer(stream)
         self.streams.handle_closed(now, stream, refusal, reason, own_echo=own_echo)
         if refusal is Refusal.NODE_LIMIT and peer is not None:
             self.seat_conflict.handle_refusal(now, peer)

@@ -76,7 +76,10 @@ class SeatConflict:
             self._step_down_if_confirmed(now, *deferred)
 
     def handle_refusal(self, now: float, peer: MemberId) -> None:
-        """Handle a peer that has rejected a stream because it has no seat for this node."""
+        """Handle a peer that has rejected a sync because it has no seat for this node.
+
+        The rejection of a join is no evidence, because it makes no exception for a partition that is healing.
+        """
         standing = self._context.standing
         membership = self._context.membership
         if membership.admission.terms.seats is None or not standing.obeys(peer):

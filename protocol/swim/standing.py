@@ -28,7 +28,7 @@ class Standing(Enum):
     NEW = "It has met no member in this run, and had not left."
     CONTACTED = "It has met a member without joining. A join that begins now still makes it a newcomer."
     WAITING = "It left in its last run. It is alive, but does not contact its former peers."
-    RETURNING = "It has given up its seat or was refused one, and is looking for its cluster."
+    RETURNING = "It has given up its seat, and is looking for its cluster."
     RETURNED = "It is back in contact, and on probation. It has not exchanged member lists yet."
     UNSYNCED = "No rival has won, but it still has not exchanged member lists."
     PROBATION = "It has just joined, and yields to a rival for the last seat."
@@ -48,9 +48,9 @@ class Input(Enum):
     TIME_UP = "The time limit of its standing has passed."
     NEW_SEAT_COUNT = "A renewal has changed the number of seats."
     LOST_RACE = "A member has shown it that a rival took the last seat."
-    NOT_ADMITTED = "A member on its list has no seat for it."
+    NOT_ADMITTED = "A member on its list has rejected a sync, because it has no seat for it."
     OVER_LIMIT = "The same, and its own list has more members than seats."
-    TURNED_AWAY = "A node that is not on its list has no seat for it."
+    TURNED_AWAY = "A node that is not on its list has no seat for it. The time limit starts again."
     LEAVE = "It was asked to leave, or was revoked."
     EXIT = "It was asked to leave before its process ends."
 
@@ -75,7 +75,7 @@ TRANSITIONS: Final[Mapping[Input, Mapping[Standing, Standing]]] = {
     Input.LOST_RACE: dict.fromkeys((WAITING, RETURNING, RETURNED, PROBATION), LEFT),
     Input.NOT_ADMITTED: {UNSYNCED: LEFT},
     Input.OVER_LIMIT: {UNSYNCED: LEFT, UNCONFIRMED: LEFT},
-    Input.TURNED_AWAY: dict.fromkeys(_NEWCOMER, RETURNING),
+    Input.TURNED_AWAY: {UNSYNCED: UNSYNCED, UNCONFIRMED: UNCONFIRMED},
     Input.LEAVE: dict.fromkeys(_ALIVE, LEFT),
     Input.EXIT: dict.fromkeys((*_ALIVE, LEFT), EXITING),
 }

@@ -7,6 +7,7 @@ SIGTERM ends a process without any of those. While a node wants to leave on that
 the program does. After the leave, the signal ends the process as it would have.
 """
 
+import _signal  # type: ignore[import-not-found]
 import atexit
 import logging
 import os
@@ -14,7 +15,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from types import FrameType
@@ -27,8 +28,8 @@ LEAVE_LONGEST_S = 6.0
 
 _callbacks: dict[Callable[[], None], bool] = {}
 """What to call before the process ends, and whether to call it on SIGTERM too."""
-_trio_leaves: list[Callable[[], threading.Event]] = []
-"""Each starts a leave on a Trio loop, and returns an event that is set when it is over."""
+_trio_leaves: dict[Callable[[], None], threading.Event] = {}
+"""What starts a leave on a Trio loop, with the event that is set when it is over."""
 _importing_pid = os.getpid()
 
 _log = logging.getLogger("shoal.node")
@@ -58,16 +59,24 @@ def unregister(callback: Callable[[], None]) -> None:
 
 
 @contextmanager
-def leave_on_terminate(nursery: trio.Nursery, leave: Callable[[], Awaitable[None]]) -> Iterator[None]:
-    """While the block runs, delay the effect of SIGTERM until `leave` has run in a nursery of the current Trio loop."""
+def leave_on_terminate(nursery: trio.Nursery, leave: Callable[[Callable[[], None]], Awaitable[None]]) -> Iterator[None]:
+    """While the block runs, delay the effect of SIGTERM until `leave` has run in a nursery of the current Trio loop.
+
+    `leave` gets a function to call as soon as the members have been told. The last such call ends the process.
+    """
     token = trio.lowlevel.current_trio_token()
     is_over = threading.Event()
 
+    def finish() -> None:
+        is_over.set()
+        if all(event.is_set() for event in _trio_leaves.copy().values()):
+            _die()
+
     async def run() -> None:
         try:
-            await leave()
+            await leave(finish)
         finally:
-            is_over.set()
+            finish()
 
     def start() -> None:
         try:
@@ -75,31 +84,54 @@ def leave_on_terminate(nursery: trio.Nursery, leave: Callable[[], Awaitable[None
         except RuntimeError:  # the node has just stopped
             is_over.set()
 
-    def begin() -> threading.Event:
+    def begin() -> None:
         with suppress(trio.RunFinishedError):
             token.run_sync_soon(start)
-        return is_over
 
-    _trio_leaves.append(begin)
+    _trio_leaves[begin] = is_over
     _handle_termination()
     try:
         yield
     finally:
         is_over.set()
-        with suppress(ValueError):  # a forked child has forgotten it
-            _trio_leaves.remove(begin)
+        _trio_leaves.pop(begin, None)
         _release_termination()
 
 
+class _SeemsDefault(int):
+    """A handler that `signal.getsignal` and `signal.signal` report as `SIG_DFL`, because it equals that.
+
+    Programs install their own handler only if there is none, or call the previous one in place of exiting. To them, the
+    signal must still have its default effect, which is to end the process.
+    """
+
+    def __call__(self, number: int, frame: FrameType | None) -> None:
+        _terminate(number, frame)
+
+
+_HANDLER = _SeemsDefault(signal.SIG_DFL)
+
+
 def _handle_termination() -> None:
-    _replace_handler(signal.SIG_DFL, _terminate)
-    if signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
+    if _signal.getsignal(signal.SIGTERM) is _HANDLER or signal.getsignal(signal.SIGTERM) is not signal.SIG_DFL:
+        return
+    try:
+        # A worker's pool may put the handler aside for a while, and must be able to restore it.
+        _signal.signal(signal.SIGTERM, _terminate if _is_worker() else _HANDLER)  # `signal.signal` would convert it
+    except ValueError:
         _log.warning("this node cannot leave on SIGTERM, because it was not started in the main thread")
 
 
 def _release_termination() -> None:
-    if not (_trio_leaves or any(_callbacks.copy().values())):
-        _replace_handler(_terminate, signal.SIG_DFL)
+    is_needed = _trio_leaves or any(_callbacks.copy().values())
+    if not is_needed and _is_handling():
+        with suppress(ValueError):  # only the main thread can set a handler
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+
+
+def _is_handling() -> bool:
+    handler: object = _signal.getsignal(signal.SIGTERM)
+    return handler is _HANDLER or handler is _terminate
 
 
 def _is_worker() -> bool:
@@ -127,12 +159,6 @@ def _on_worker_exit(original: Callable[[int, int], None] | None, pid: int, statu
         _run_callbacks()
 
 
-def _replace_handler(old: object, new: Callable[[int, FrameType | None], None] | signal.Handlers) -> None:
-    if signal.getsignal(signal.SIGTERM) is old:
-        with suppress(ValueError):  # only the main thread can set a handler
-            signal.signal(signal.SIGTERM, new)
-
-
 def _ignore_termination() -> None:
     if threading.current_thread() is threading.main_thread():
         signal.signal(signal.SIGTERM, signal.SIG_IGN)  # pools also terminate workers that are already exiting
@@ -146,23 +172,29 @@ def _run_callbacks(*, is_signal: bool = False) -> None:
 
 
 def _terminate(number: int, _: FrameType | None) -> None:
-    if signal.getsignal(number) is not _terminate:  # called by a later handler, which decides how the process ends
+    if not _is_handling():  # called by a later handler, which decides how the process ends
         return
-    leaves = [begin() for begin in _trio_leaves.copy()]
+    leaves = _trio_leaves.copy()
     try:
         _run_callbacks(is_signal=True)
     finally:
         signal.signal(number, signal.SIG_DFL)
         if not leaves:
-            _die_after([])
-        # This handler has probably interrupted the loop that has to run them.
-        threading.Thread(target=_die_after, args=(leaves,), name="shoal SIGTERM").start()
+            _die()
+        for begin in leaves:
+            begin()
+        # This handler has probably interrupted the loop that has to run them, and the program may be blocking it.
+        threading.Thread(target=_die_after, args=(leaves.values(),), name="shoal SIGTERM").start()
 
 
-def _die_after(leaves: list[threading.Event]) -> NoReturn:
+def _die_after(leaves: Iterable[threading.Event]) -> NoReturn:
     deadline = time.monotonic() + LEAVE_LONGEST_S
     for is_over in leaves:
         is_over.wait(max(0.0, deadline - time.monotonic()))
+    _die()
+
+
+def _die() -> NoReturn:
     signal.raise_signal(signal.SIGTERM)
     os._exit(128 + signal.SIGTERM)  # the first process of a container survives that, but its nodes are gone
 

@@ -37,7 +37,6 @@ from shoal.node.messaging.direct import SEND_TIMEOUT_S
 from shoal.node.node import Node as BaseNode
 from shoal.node.node import NodeEnded
 from shoal.node.process.lifetime import Lifetime, UntilClosed, while_open
-from shoal.node.process.service_nursery import start_service
 from shoal.node.runtime.host import run_in_thread
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.startup import run_node
@@ -47,6 +46,7 @@ from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import LeaveEnded, PersistPresence
 from shoal.protocol.swim.members.member import Member
 
 if TYPE_CHECKING:
@@ -57,6 +57,8 @@ T = TypeVar("T")
 WAIT_S = 60.0
 POLL_S = 0.05
 """How often `wait` checks its conditions."""
+STORE_WAIT_S = 1.0
+"""How long a slow disk may delay a leave on SIGTERM."""
 
 _OMITTED: Any = object()
 
@@ -74,6 +76,13 @@ def check_config(config: object) -> None:
 async def _load_reports() -> None:
     """Import in a worker thread, because an import would stall the node."""
     await run_in_thread(import_module, "shoal.embedding.reports")
+
+
+async def _wait_readable(facade: Facade, lifetime: Lifetime) -> None:
+    """Wait for the first sync. Only this wait needs a running node, since a lookup reads from memory."""
+    if not facade.catalog.sync.is_readable:
+        with lifetime.call():
+            await facade.catalog.sync.wait_readable()
 
 
 @asynccontextmanager
@@ -138,8 +147,8 @@ class Node(BaseNode):
     Synchronous methods read from memory and never block. When an async method returns, its changes are on disk. Like
     other Trio objects, a node is not thread-safe.
 
-    Once the node has stopped, `members`, `member`, `local` and `tags` return its last state, iterators end, and other
-    calls raise `NodeEnded`.
+    Once the node has stopped, reads such as `members` and `instances` return its last state, iterators end after what
+    they have received, and other calls raise `NodeEnded`.
 
     Attributes:
         config: The node's `Config`.
@@ -314,7 +323,6 @@ class Node(BaseNode):
         """
         await registration.set_maintenance(self.facade, as_text("service_id", service_id), enabled, reason)
 
-    @while_open
     async def instances(
         self, service: str, *, tags: Iterable[str] = (), passing: bool = False, failover: bool = False
     ) -> list[Instance]:
@@ -333,6 +341,7 @@ class Node(BaseNode):
         Raises:
             TimeoutError: this node is cut off, and knows no such instance.
         """
+        await _wait_readable(self.facade, self._lifetime)
         return await list_instances(self.facade, service, passing, tags, failover)
 
     @while_open
@@ -347,7 +356,6 @@ class Node(BaseNode):
 
         return await status(self.facade)
 
-    @while_open
     async def search_journal(
         self,
         name: str = "",
@@ -457,17 +465,24 @@ class Node(BaseNode):
             self._view = MembersView()
             self._view.start(self.facade)
             self._lifetime.on_close(self._view.end)
-            start_service(self._nursery, self._view.follow_members, self.facade)
-            start_service(self._nursery, self._view.follow_catalog, self.facade)
+            self._nursery.start_soon(self._view.follow_members, self.facade)
+            self._nursery.start_soon(self._view.follow_catalog, self.facade)
         self._view.catch_up(self.facade)  # so that a new reader gets no earlier change
         return self._view
 
-    async def _leave_before_dying(self) -> None:
-        """Leave on SIGTERM. The program runs meanwhile, and is not woken to find its member list empty."""
+    async def _leave_before_dying(self, on_left: Callable[[], None]) -> None:
+        """Leave on SIGTERM. `on_left` may end the process, before the program can find its member list empty."""
+        if self.is_leaving:
+            return
+        self.history.record_action("leave", self.config.name, "left the cluster")
+        self._state.put(PersistPresence(left=True))  # first, because nothing runs afterward
+        with trio.move_on_after(STORE_WAIT_S), suppress(StoreError):
+            await self._state.flush()
+            await self.history.save_actions()
         if self._view is not None:
             self._view.drop_readers()
-        with suppress(NodeEnded, StoreError):
-            await self.leave(stay=True, why="SIGTERM")
+        self.driver.subscribe(lambda _: on_left(), LeaveEnded)
+        await self.presence.announce_leave(stay=True, why="SIGTERM")
 
 
 class Services:
@@ -491,9 +506,9 @@ class Services:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._registry, name)
 
-    @while_open
     async def __call__(self, name: str, *, passing: bool = False) -> list[Instance]:
         """Deprecated name for `Node.instances`."""
+        await _wait_readable(self._facade, self._lifetime)
         return await list_instances(self._facade, name, passing)
 
 

@@ -86,12 +86,11 @@ class Streams:
             return stream
         return self._dial(purpose, None, address)
 
-    def dialed_peer(self, stream: int) -> MemberId | None:
-        """Return the peer that this node has dialed on a stream, if it is known."""
+    def sync_peer(self, stream: int) -> MemberId | None:
+        """Return the peer of a stream if this node has dialed it for a sync."""
         state = self._streams.get(stream)
-        if state is None or state.accepted_for is not None:
-            return None
-        return state.met or state.peer
+        is_own_sync = state is not None and state.purpose is Purpose.SYNC and state.accepted_for is None
+        return state.peer if state is not None and is_own_sync else None
 
     def close_with(self, now: float, peer: MemberId) -> None:
         """Close every stream with a revoked peer."""

@@ -170,6 +170,44 @@ def test_program_keeps_its_own_handler(scene, interface):
 
 
 @pytest.mark.parametrize(
+    "handler",
+    [
+        "before = signal.signal(15, lambda *arguments: before(*arguments) if callable(before) else sys.exit(0))",
+        "signal.getsignal(15) == signal.SIG_DFL and signal.signal(15, lambda *_: sys.exit(0))",
+    ],
+)
+def test_handler_that_the_program_sets_later_finds_the_default(scene, handler):
+    program = _program("`blocking.Cluster`", is_temporary=True)
+    process = scene.start(program.replace("cluster.joined()", f"cluster.joined(); {handler}"))
+    process.terminate()
+    assert process.wait(EXIT_S) == 0
+    assert scene.seen() == "left"
+
+
+def test_ctrl_c_in_a_task_of_the_node_reaches_the_program(scene):
+    """The signal arrives while the node serves a request, in a task that a library has started."""
+    interrupt = """
+            def interrupt(): signal.raise_signal(signal.SIGINT); return shoal_health()
+            shoal_health, node.facade.health = node.facade.health, interrupt
+            print("ready")
+            stream = await trio.open_tcp_stream("127.0.0.1", int(node.http_url.rpartition(":")[2]))
+            await stream.send_all(b"GET /readyz HTTP/1.1\\r\\nHost: localhost\\r\\n\\r\\n")
+"""
+    program = _program("`open_node`, [with `leave()`](#trio)").replace('print("ready", flush=True)\n', interrupt)
+    program = program.replace("open_node(config)", 'open_node(config.replace(http="127.0.0.1:0"), serve_http=True)')
+    assert "KeyboardInterrupt" in scene.start(program).communicate(timeout=EXIT_S)[1]
+    assert scene.seen() == "left"
+
+
+def test_trio_program_never_sees_the_list_that_its_leave_on_sigterm_empties(scene):
+    work = "assert Ring(node).members(); await trio.lowlevel.checkpoint()"
+    process = scene.start(_program("`open_node`", leaves=True).replace("await trio.sleep(0.02)", work))
+    process.terminate()
+    assert (process.communicate(timeout=EXIT_S)[1], process.returncode) == ("", -signal.SIGTERM)
+    assert scene.seen() == "left"
+
+
+@pytest.mark.parametrize(
     ("end", "seen"),
     [("pass", "left"), ("sys.exit(0)", "left"), ("raise KeyboardInterrupt", "left"), ("1 / 0", "left on error")],
 )

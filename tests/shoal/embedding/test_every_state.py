@@ -1,7 +1,7 @@
 """Every public method of the three interfaces, in every state. None may hang, or claim what it did not do.
 
 A call either fails with a documented error, or its effect must show at a second member. Once the node has closed, only
-reads from memory and the calls that close it may return.
+reads and the calls that close it may return.
 """
 
 import asyncio
@@ -100,7 +100,11 @@ NODE_CALLS = SHARED_CALLS | {
 }
 CALLED_BY_OPEN_NODE = {"run_components", "run_seeds", "start_catalog_sync", "start_engine"}
 
-READS = {"choose_seeds", "follow_log_level", "inherit", "is_live", "member", "members", "tags", "unix_time"}
+READS = {
+    "changes", "choose_seeds", "follow_log_level", "inherit", "instances", "is_live", "member", "members", "messages",
+    "resolve", "search_journal", "services", "subscribe", "tags", "unix_time",
+}  # fmt: skip
+"""These keep working on a Trio node that has closed."""
 CLOSERS = {"close", "end", "raise_end", "wait_ended"}
 WAIT_FOR_AN_EVENT = {
     "changes", "messages", "raise_end", "respond", "subscribe", "wait_ended", "wait_members_changed", "watch",

@@ -84,3 +84,22 @@ def test_two_nodes_rejoin_long_after_they_left(tmp_path, through, delay_s, first
         await _expect_one_full_cluster(cluster)
 
     _simulate(tmp_path, script)
+
+
+def test_newcomer_keeps_the_seat_of_an_evicted_member_that_rejects_its_join(tmp_path):
+    async def script(cluster):
+        n1, _, n3 = cluster.machines
+        await n3.crash()
+        await cluster.until(lambda: n1.statuses()["n3"] == "failed")
+        await n1.force_leave("n3")
+        await trio.sleep(2)
+        n4 = await cluster.add([n1])
+        await trio.sleep(30)
+        await n3.start()
+        for _ in range(20):
+            await n4.node.join([n3.address])
+            await trio.sleep(0.1)
+        await trio.sleep(SETTLED_S)
+        assert "n4" in _live(n1)
+
+    _simulate(tmp_path, script)

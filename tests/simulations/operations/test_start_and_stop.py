@@ -127,6 +127,20 @@ async def test_member_that_was_away_learns_that_a_leave_was_an_error(cluster):
     assert not n3.node.member("n2").record.left_on_error
 
 
+@simulated(nodes=2)
+async def test_what_a_node_has_received_can_be_read_after_it_stopped(cluster):
+    n1, n2 = cluster.machines
+    node = n2.node
+    await n1.node.send("n2", b"hello")
+    await n1.node.fire("deploy")
+    await trio.sleep(1)
+    await n2.stop()
+    assert [message.payload async for message in node.messages()] == [b"hello"]
+    assert [event.name async for event in node.subscribe(replay=True)] == ["deploy"]
+    assert [len(batch.entries) async for batch in node.changes(after=0)] == [1]
+    assert len(await node.instances("web")) == 2
+
+
 def test_end_stops_a_node_that_has_left_for_good(tmp_path):
     async def main():
         async with shoal.open_node(shoal.Config.local(bind="127.0.0.1:0", data_dir=tmp_path)) as node:
