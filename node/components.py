@@ -297,6 +297,7 @@ class Components:
         on_effect(lambda _: self.state.put_keyring(self.driver.keyring), KeyChangeReceived)
         on_effect(self._on_others_dropped, OthersDropped)
         on_effect(self._on_cloned, Cloned)
+        on_effect(self._on_presence, PersistPresence)
         on_event(lambda _: self.streams.refusals.clear(), ChangeKind.JOIN)
 
         on_event(self.catalog.nodes.handle_change)
@@ -340,6 +341,10 @@ class Components:
     async def resolve(self, text: str) -> list[Address]:
         """Resolve a gossip address or DNS name, whose port is optional."""
         return await self.resolver.resolve(text, DEFAULT_GOSSIP_PORT)
+
+    def _on_presence(self, effect: PersistPresence) -> None:
+        if not effect.left:
+            self.lifetime.resume()
 
     def _on_cloned(self, effect: Cloned) -> None:
         where = "" if effect.address is None else f" at {effect.address}"

@@ -72,7 +72,6 @@ class Node:
         catalog: The services and checks of the whole cluster.
         event_log: The event bus. Most programs use `changes` instead.
         history: The journal on disk, which `shoal history` reads.
-        ending: A `trio.Event` that is set once the node has left for good, cannot continue or has stopped.
     """
 
     def __init__(
@@ -90,7 +89,6 @@ class Node:
         """Whether the last configuration reload succeeded."""
         self.started_at = components.started_at
         self._lifetime = components.lifetime
-        self.ending = components.lifetime.ending
         self.record_lock = components.record_lock
 
         # The components that programs, the agent and the APIs use directly.
@@ -383,8 +381,8 @@ class Node:
         """Leave the cluster gracefully. Returns once the announcement has spread, after five seconds at most.
 
         Args:
-            stay: Keep running, so that `join` can bring the node back. Otherwise the leave is final, and `ending`
-                is set.
+            stay: Keep serving lookups, from this node's own services. Otherwise they fail, and `ending` is set. Either
+                way, `join` brings the node back.
             why: The reason to write to the log.
             on_error: Tell the members that an error caused the leave. They learn nothing else about it.
         """
@@ -393,7 +391,7 @@ class Node:
             await self._state.flush("this node has left")
             await self.history.save_actions()
         finally:
-            if not stay:
+            if self.engine.context.standing.is_exiting:  # a join may have overtaken the leave
                 self.ending.set()
 
     @while_open
@@ -632,12 +630,20 @@ class Node:
         self._lifetime.end(reason)
 
     @property
+    def ending(self) -> trio.Event:
+        """An event that is set once the node has left in order to exit, cannot continue or has stopped.
+
+        If the node joins again after that leave, this is a new event.
+        """
+        return self._lifetime.ending
+
+    @property
     def ended(self) -> NodeEnded | None:
         """The error if the node cannot continue, otherwise None."""
         return self._lifetime.error
 
     async def wait_ended(self) -> None:
-        """Wait until the node has left for good, cannot continue or has stopped.
+        """Wait until the node has left in order to exit, cannot continue or has stopped.
 
         Raises:
             NodeEnded: if it cannot continue.

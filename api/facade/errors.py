@@ -7,7 +7,6 @@ The text of each is a message for the user. Any command may raise `InvalidReques
 from shoal.node.cluster.operator_key import OperatorKeyRequired
 from shoal.node.cluster.revoker import NotActive, NotKept
 from shoal.node.messaging.values import QueryClosed, SendFailed, TooManyQueries, UnknownMember, UnsupportedMember
-from shoal.node.process.lifetime import NodeEnded
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.tokens import LastAdminToken
 from shoal.protocol.error import Backpressure, InvalidRequest
@@ -25,7 +24,6 @@ __all__ = [
     "MemberNamed",
     "MissingScope",
     "MissingToken",
-    "NodeEnded",
     "NotActive",
     "NotKept",
     "OperatorKeyRequired",

@@ -10,7 +10,6 @@ from shoal.protocol.refusal import Refusal
 
 STATUSES: Final[dict[type[Exception], tuple[HTTPStatus, str]]] = {
     errors.InvalidRequest: (HTTPStatus.BAD_REQUEST, "INVALID_REQUEST"),
-    errors.NodeEnded: (HTTPStatus.BAD_REQUEST, "INVALID_REQUEST"),
     errors.AlreadyMember: (HTTPStatus.CONFLICT, "ALREADY_EXISTS"),
     errors.LastAdminToken: (HTTPStatus.CONFLICT, "LAST_ADMIN_TOKEN"),
     errors.NotActive: (HTTPStatus.CONFLICT, "NOT_ACTIVE"),

@@ -188,7 +188,7 @@ class Presence:
         if self._leave_ended.is_set():  # otherwise a leave is in progress, and both callers share its event
             self._leave_ended = trio.Event()
         self.seeds.pause()
-        effects = self._engine.leave(self._driver.now, is_final=not stay, on_error=on_error)
+        effects = self._engine.leave(self._driver.now, to_exit=not stay, on_error=on_error)
         self._driver.perform(effects)
         if not stay:
             self._completeness.handle_exit()

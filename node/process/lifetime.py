@@ -64,6 +64,11 @@ class Lifetime:
             self._end_requested.set()
             self.ending.set()
 
+    def resume(self) -> None:
+        """Take back an `ending` that no error has caused. An event cannot be cleared, so it is replaced."""
+        if self.ending.is_set() and self.error is None and self.phase is not Phase.CLOSED:
+            self.ending = trio.Event()
+
     async def raise_when_ended(self) -> None:
         """Wait for a call to `end`, and raise its error."""
         await self._end_requested.wait()

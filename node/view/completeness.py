@@ -156,7 +156,7 @@ class Completeness:
 
     @property
     def is_stopping(self) -> bool:
-        """Whether the node has left for good. All reads then fail, because the leave empties the catalog."""
+        """Whether the node has left in order to exit. All reads then fail, because the leave empties the catalog."""
         return self._context.standing.is_exiting
 
     def missing(self) -> list[MemberId]:

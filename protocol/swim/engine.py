@@ -245,18 +245,18 @@ class Engine(Components):
         del id
         lifecycle.meet_peer(self, now)
 
-    def leave(self, now: float, *, is_final: bool = False, on_error: bool = False) -> list[Effect]:
-        """Leave the cluster. `LeaveEnded` follows within 5 s.
+    def leave(self, now: float, *, to_exit: bool = False, on_error: bool = False) -> list[Effect]:
+        """Leave the cluster. `LeaveEnded` follows within 5 s. The node can join again later.
 
         Args:
-            is_final: the process is about to end, so neither a join nor an invitation brings the node back.
+            to_exit: the process is expected to end afterward.
             on_error: tell the members that an error caused the leave.
         """
         self.check_stall(now)
         self.streams.cancel_joins(now)
         self.events.writer.flush(now)
         self._flush_facts(now)
-        self.leave_sequence.begin(now, Input.EXIT if is_final else Input.LEAVE, on_error=on_error)
+        self.leave_sequence.begin(now, Input.EXIT if to_exit else Input.LEAVE, on_error=on_error)
         return self.context.drain()
 
     def announce_restart(self, now: float, grace_s: float) -> list[Effect]:

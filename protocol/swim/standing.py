@@ -35,7 +35,7 @@ class Standing(Enum):
     UNCONFIRMED = "No rival has won, but some members may not have admitted it."
     MEMBER = "It keeps its seat."
     LEFT = "It has left or was revoked. A join or an invitation brings it back."
-    EXITING = "It has left for good, because its process is about to end."
+    EXITING = "The same, but its process is expected to end, so lookups fail."
 
 
 class Input(Enum):
@@ -60,7 +60,7 @@ _NEWCOMER: Final = (RETURNED, UNSYNCED, PROBATION, UNCONFIRMED)
 _ALIVE: Final = (NEW, CONTACTED, WAITING, RETURNING, *_NEWCOMER, MEMBER)
 
 TRANSITIONS: Final[Mapping[Input, Mapping[Standing, Standing]]] = {
-    Input.JOIN: {WAITING: RETURNING, LEFT: RETURNING},
+    Input.JOIN: dict.fromkeys((WAITING, LEFT, EXITING), RETURNING),
     Input.MET_PEER: {NEW: CONTACTED, WAITING: RETURNED, RETURNING: RETURNED},
     Input.JOINED: dict.fromkeys((NEW, CONTACTED, RETURNING, RETURNED, UNSYNCED), PROBATION),
     Input.SYNCED: {RETURNED: PROBATION, UNSYNCED: PROBATION},
@@ -120,7 +120,7 @@ class OwnStanding:
 
     @property
     def is_exiting(self) -> bool:
-        """Whether this node has left for good."""
+        """Whether this node has left in order to exit."""
         return self._entered is EXITING
 
     @property

@@ -35,7 +35,6 @@ from shoal.node.config.config import Config
 from shoal.node.events.event import Kinds, parse_kinds
 from shoal.node.messaging.direct import SEND_TIMEOUT_S
 from shoal.node.node import Node as BaseNode
-from shoal.node.node import NodeEnded
 from shoal.node.process.lifetime import Lifetime, UntilClosed, while_open
 from shoal.node.runtime.host import run_in_thread
 from shoal.node.services.registry import ServiceRegistry
@@ -184,7 +183,6 @@ class Node(BaseNode):
         Raises:
             TimeoutError: no other member is alive after `timeout` seconds; the message gives the reason.
         """
-        self._require_able_to_join()
         await self.facade.cluster.wait_joined(as_timeout(timeout))
 
     async def join(
@@ -201,15 +199,8 @@ class Node(BaseNode):
 
         Raises:
             StoreError: if the node joined but could not record it, so it may not rejoin after a restart.
-            NodeEnded: if the node has left without `stay=True`.
         """
-        self._require_able_to_join()
         return await super().join(as_addresses(addresses), as_timeout(timeout_s if timeout is None else timeout))
-
-    def _require_able_to_join(self) -> None:
-        self._lifetime.require_open()
-        if self.engine.context.standing.is_exiting:
-            raise NodeEnded("the node has left for good: call leave(stay=True) if it should be able to join again")
 
     async def force_leave(
         self,
@@ -271,7 +262,6 @@ class Node(BaseNode):
                 return
             members = 1
         count = as_count("members", members or 0)
-        self._require_able_to_join()
         reason = "the catalog has not synced"
         with trio.move_on_after(max(as_timeout(timeout), POLL_S)):
             while reason := await self._unmet_condition(count, service, datacenter):  # noqa: ASYNC110  # no one event covers both

@@ -86,8 +86,7 @@ class JoinCheck:
 
         # A node that has left is no way into the cluster. A revoked peer must still learn of its revocation.
         asks_to_join = candidate.purpose is Purpose.JOIN and not dialled
-        is_invited_too_late = candidate.purpose is Purpose.INVITE and context.standing.is_exiting
-        if has_left and (asks_to_join or is_invited_too_late) and refusal is not Refusal.REVOKED:
+        if has_left and asks_to_join and refusal is not Refusal.REVOKED:
             refusal = Refusal.LEFT
 
         # During a key rotation, an unknown identity may be a revoked member that still has the old key.

@@ -43,7 +43,6 @@ STREAMS_MAX = 256
 """Open streams in total. Further incoming streams are closed immediately."""
 PEER_STREAMS_MAX = 8
 """Incoming streams per peer, so that one peer cannot occupy all of them."""
-EXITING_REASON = "this node has left its cluster for good, and is shutting down"
 
 
 class Streams:
@@ -80,10 +79,6 @@ class Streams:
 
     def dial_join(self, address: Address, purpose: Purpose = Purpose.JOIN) -> int:
         """Dial an address to join it, or to invite it into this cluster. Return the stream number."""
-        if self._context.standing.is_exiting:
-            stream = self._context.new_stream()
-            self._context.emit(JoinEnded(stream, None, None, EXITING_REASON))
-            return stream
         return self._dial(purpose, None, address)
 
     def sync_peer(self, stream: int) -> MemberId | None:
@@ -129,9 +124,6 @@ class Streams:
         context = self._context
         if context.membership.revocations.is_revoked(peer):  # revoked since the handshake
             self.handle_closed(now, stream, Refusal.REVOKED, "", own_echo=False)
-            context.emit(StreamClose(stream))
-            return
-        if purpose is Purpose.INVITE and context.standing.is_exiting:  # it has left since the handshake
             context.emit(StreamClose(stream))
             return
         if self._pinger.handle_dial_result(now, stream, PathResult.ACK):

@@ -41,10 +41,11 @@ def test_member_cannot_lose_its_seat_unless_it_leaves_first(steps):
         assert not any(standing.accepts(now, loss) for loss in SEAT_LOSSES)
 
 
-@given(st.sampled_from(Standing), STEPS)
-def test_nothing_brings_back_a_node_that_is_exiting(initial, steps):
+@given(st.sampled_from((Input.LEAVE, Input.EXIT)), st.sampled_from(Standing), STEPS)
+def test_only_a_join_brings_back_a_node_that_has_left(leave, initial, steps):
     standing = _starting_as(initial)
-    standing.apply(0.0, Input.EXIT)
+    standing.apply(0.0, leave)
     for at, input in sorted(steps, key=lambda step: step[0]):
-        standing.apply(at, input)
+        if input is not Input.JOIN:
+            standing.apply(at, input)
         assert standing.has_left

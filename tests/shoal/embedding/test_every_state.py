@@ -183,7 +183,7 @@ async def _trio_node(state, config):
         node = await nursery.start(run)
         if state == "left":
             await node.leave(stay=True)
-        elif state == "left for good":
+        elif state == "left to exit":
             await node.leave()
         elif state == "crashed":
             node.streams.nursery.start_soon(_crash)
@@ -216,7 +216,7 @@ def _simulate_trio_node(state, script):
 
 
 @pytest.mark.parametrize("name", NODE_CALLS)
-@pytest.mark.parametrize("state", ["member", "left", "left for good", "closed", "ended", "crashed"])
+@pytest.mark.parametrize("state", ["member", "left", "left to exit", "closed", "ended", "crashed"])
 def test_trio_node(state, name):
     is_closed = state in ("closed", "ended", "crashed")
 
@@ -331,7 +331,7 @@ def _in_thread(function, *arguments):
 
 
 def _enter(state, cluster, call):
-    async def leave_for_good(node):
+    async def leave_to_exit(node):
         await node.leave()
 
     if state == "not started":
@@ -345,8 +345,8 @@ def _enter(state, cluster, call):
     call(cluster, lambda one: one.register("web", checks=[TTL]))
     if state == "left":
         call(cluster, lambda one: one.leave())
-    elif state == "left for good":
-        call(cluster, lambda one: one.ask(leave_for_good))
+    elif state == "left to exit":
+        call(cluster, lambda one: one.ask(leave_to_exit))
     elif state == "closed":
         call(cluster, lambda one: one.close())
     elif state == "ended":
@@ -357,7 +357,7 @@ def _enter(state, cluster, call):
 
 
 @pytest.mark.parametrize(
-    "state", ["not started", "failed to start", "member", "left", "left for good", "closed", "ended"]
+    "state", ["not started", "failed to start", "member", "left", "left to exit", "closed", "ended"]
 )
 def test_cluster(interface, state, tmp_path):
     kind, call = interface
@@ -386,7 +386,7 @@ def _check_cluster(state, name, peer, call):
 
     if name == "start":
         assert error is None if state == "not started" else isinstance(error, RuntimeError)
-    elif state not in ("member", "left", "left for good"):
+    elif state not in ("member", "left", "left to exit"):
         assert error is None if name == "close" else isinstance(error, shoal.NodeEnded), (name, error)
     elif error is not None:
         assert isinstance(error, REJECTIONS), (name, error)

@@ -99,19 +99,6 @@ async def test_members_that_leave_together_do_not_wait_for_each_other(cluster):
     assert trio.current_time() - began < PROMPT_S
 
 
-@simulated(nodes=2)
-async def test_node_that_is_exiting_cannot_be_brought_back(cluster):
-    n1, n2 = cluster.machines
-    cluster.links.cut("n1", "n2", "udp")  # so that the leave takes a while
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(n2.leave)
-        await trio.sleep(0.1)
-        assert not (await n1.node.caller.invite(n2.node.address)).joined
-        assert "for good" in (await n2.node.caller.invite(n1.node.address)).reason
-        assert (await n2.http(f"/v1/agent/join?address={n1.address}", "POST")).status == 400
-        assert n2.node.is_leaving
-
-
 @simulated(nodes=3)
 async def test_member_that_was_away_learns_that_a_leave_was_an_error(cluster):
     _, n2, n3 = cluster.machines
@@ -141,12 +128,22 @@ async def test_what_a_node_has_received_can_be_read_after_it_stopped(cluster):
     assert len(await node.instances("web")) == 2
 
 
-def test_end_stops_a_node_that_has_left_for_good(tmp_path):
+@pytest.mark.parametrize("way", ["join", "invitation", "stays away"])
+def test_node_is_whole_again_after_a_leave_without_stay(tmp_path, way):
     async def main():
-        async with shoal.open_node(shoal.Config.local(bind="127.0.0.1:0", data_dir=tmp_path)) as node:
-            await node.leave()
-            await trio.sleep(0.01)
-            node.end("the program said so")
+        config = shoal.Config.local(name="a", bind="127.0.0.1:0", data_dir=tmp_path / "a")
+        other = config.replace(name="b", data_dir=tmp_path / "b", key_file=tmp_path / "a/cluster.key")
+        async with shoal.open_node(config) as a, shoal.open_node(other) as b:
+            await a.register("web")
+            await b.join(str(a.address))
+            await b.leave()
+            await b.wait_ended()
+            if way != "stays away":
+                await (b.join(str(a.address)) if way == "join" else a.caller.invite(b.address))
+                await b.wait(members=2, service="web", timeout=10)
+                assert b.facade.health().ok
+                assert not b.ending.is_set()
+            b.end("the program said so")
             await trio.sleep(5)
 
     with pytest.raises(shoal.NodeEnded, match="said so"):
