@@ -38,7 +38,7 @@ class StatusAnswer(TypedDict):
     members: Mapping[str, int]
     """How many are `alive`, `suspect`, `failed` and `left`."""
     services: Mapping[str, int]
-    """How many are `passing`, `degraded`, `down`, `unknown` and in `maintenance`."""
+    """How many are `passing`, `degraded`, `down` and in `maintenance`, and how many are `unknown` if any is."""
     findings: Sequence[FindingAnswer]
     """Critical ones first."""
     notes: Sequence[str]

@@ -72,6 +72,7 @@ SCRAPE_ROWS = tuple(
     for count in SCRAPED_SERVICE_COUNTS
     for key, label, unit in (
         ("largest time", "time to scrape an exporter", "ms"),
+        ("largest cpu", "its CPU time", "ms"),
         ("largest size", "size of its response", "kB"),
         ("smallest time", "time to scrape another agent", "ms"),
         ("smallest size", "size of that response", "kB"),

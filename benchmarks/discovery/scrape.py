@@ -1,4 +1,4 @@
-"""The time and size of a Prometheus scrape of agents that have a large catalog."""
+"""The time, CPU time and size of a Prometheus scrape of agents that have a large catalog."""
 
 import time
 from contextlib import closing
@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from shoal.benchmarks.discovery.agents import Api, ShoalAgents
 from shoal.benchmarks.discovery.changes import Samples
+from shoal.benchmarks.process_cost import read_used
 from shoal.simulations.processes.agent_process import AgentProcess, ExpectationFailed
 
 SCRAPES_PER_AGENT = 9
@@ -19,6 +20,7 @@ class Scrape(NamedTuple):
 
     size_kb: float
     time_ms: float
+    cpu_ms: float
 
 
 def measure_scrapes(shoal: ShoalAgents) -> Samples:
@@ -28,6 +30,7 @@ def measure_scrapes(shoal: ShoalAgents) -> Samples:
     smallest = min(scrapes)
     return {
         "largest time": [largest.time_ms],
+        "largest cpu": [largest.cpu_ms],
         "largest size": [largest.size_kb],
         "smallest time": [smallest.time_ms],
         "smallest size": [smallest.size_kb],
@@ -36,13 +39,16 @@ def measure_scrapes(shoal: ShoalAgents) -> Samples:
 
 def _scrape(process: AgentProcess) -> Scrape:
     times_s = []
+    cpu_s = []
     _, _, port = process.http_bind.rpartition(":")
     with closing(Api(int(port))) as api:
         for _ in range(SCRAPES_PER_AGENT):
             time.sleep(PAUSE_S)
+            used = read_used(process.pid)
             began_at = time.perf_counter()
             reply = api.request("GET", "/metrics")
             times_s.append(time.perf_counter() - began_at)
+            cpu_s.append(read_used(process.pid).cpu_s_since(used))
             if reply.status != 200:
                 raise ExpectationFailed(f"{process.name} returned {reply.status} for /metrics")
-    return Scrape(len(reply.body) / 1000, median(times_s) * 1000)
+    return Scrape(len(reply.body) / 1000, median(times_s) * 1000, median(cpu_s) * 1000)

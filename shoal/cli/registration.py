@@ -114,6 +114,8 @@ def deregister(session: Session, service_id: str) -> None:
 
     A service that a configuration file defines comes back at the next reload or restart.
 
+    This also retires a service that `shoal status` reports as lost. Give its name to any agent in its datacenter.
+
     \b
     Example:
       shoal services deregister web

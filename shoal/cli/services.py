@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import click
 
-from shoal.api.answers.services import InstanceAnswer, ServiceCountsAnswer
+from shoal.api.answers.services import InstanceAnswer, ServiceCountsAnswer, ServicesAnswer
 from shoal.cli import output
 from shoal.cli.completion import complete_services
 from shoal.cli.datacenter import HEADING, are_several, datacenter_option, describe_unknown, is_selected, with_column
@@ -78,6 +78,7 @@ class Listing:
     empty: str
     """The message to show if there are no rows."""
     is_partial: bool
+    losses: Sequence[str] = ()
 
 
 Fetch = Callable[[int | None], Listing]
@@ -172,13 +173,22 @@ def services(
     if session.as_json:
         output.print_json(listing.items)
     if name is not None and not listing.rows and not _is_registered(session, name):
-        raise Failure(f"no service is named {name!r}: `shoal services` lists them")
+        lost = _describe_losses(session.client.services(), name)
+        raise Failure(" ".join(lost) or f"no service is named {name!r}: `shoal services` lists them")
     if session.as_json:
         return
     if listing.rows:
         output.print_table(listing.headings, [row.cells for row in listing.rows])
     else:
         _warn(f"shoal: {listing.empty}")
+    for summary in listing.losses:
+        _warn(f"shoal: {escape(summary)}")
+
+
+def _describe_losses(listed: ServicesAnswer, name: str = "") -> list[str]:
+    """Return a sentence for each lost service, or for those with one name. They have no instances to list."""
+    lost = (one for one in listed.get("problems", ()) if one["lost_at"] is not None)
+    return [one["summary"] for one in lost if name.lower() in ("", one["name"])]
 
 
 def _is_registered(session: Session, name: str, *, retries: bool = False) -> bool:
@@ -215,7 +225,8 @@ def _fetch_services(session: Session, filters: Filters, index: int | None) -> Li
     items = [part for _, part in kept] if filters.datacenter else list(filter(filters.accepts, listed["services"]))
     empty = "no services match" if any(filters) else "no services are registered"
     empty = describe_unknown(filters.datacenter, datacenters) or empty
-    return Listing(listed["index"], "services", items, headings, rows, empty, listed.get("partial", False))
+    losses = [] if any(filters) else _describe_losses(listed)
+    return Listing(listed["index"], "services", items, headings, rows, empty, listed.get("partial", False), losses)
 
 
 def _fetch_instances(session: Session, name: str, filters: Filters, index: int | None) -> Listing:

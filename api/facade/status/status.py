@@ -115,12 +115,13 @@ class ClusterStatus:
             notes.append(SERVICES_HIDDEN)
         statuses = Counter(member.status for member in members)
         states = services.counts()
+        shown_states = [state for state in get_args(ServiceState) if state != "unknown" or states[state]]
         return StatusAnswer(
             verdict=_verdict(findings),
             time=format_moment(wall_time()),
             node=names[own_id],
             members={status.value: statuses[status] for status in Status},
-            services={state: states[state] for state in get_args(ServiceState)},
+            services={state: states[state] for state in shown_states},
             findings=list(map(_finding_answer, findings)),
             notes=notes,
             asked=len(responses.reports) + len(responses.silent) + len(responses.outdated),

@@ -1,5 +1,6 @@
 """GET /v1/cluster/status: services, isolation, missing reports and the cache."""
 
+import json
 import time
 from contextlib import suppress
 from random import Random
@@ -17,7 +18,7 @@ from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
 from shoal.protocol.swim.peer_table import FirstSync
-from tests.api.http_client import fetch, fetch_app, make_app
+from tests.api.http_client import fetch, fetch_app, fetch_consul, make_app
 from tests.api.memory_node import MemoryNode, identity, member_address, member_id, remote_service, token_of
 from tests.node.cut_off import lose, regain
 
@@ -269,3 +270,91 @@ async def test_failover_datacenter_without_members_is_noted(status, is_noted):
     assert "mistyped" in note
     assert "dc1" not in note
     assert ("DC2" in note) is is_noted
+
+
+async def counts(view):
+    return {state: count for state, count in (await fetch(view, "GET", PATH)).json["services"].items() if count}
+
+
+async def problems(view):
+    found = (await fetch(view, "GET", "/v1/cluster/services")).json["problems"]
+    return [(one["name"], one["datacenter"], one["state"]) for one in found]
+
+
+async def test_names_that_differ_in_case_are_one_service(view):
+    offer(view, "n2", "critical", "Web")
+    offer(view, "n3", "passing", "WEB")
+    assert await findings(view) == [("service-degraded", "warning", "n2", "web")]
+    assert (await counts(view), await problems(view)) == ({"degraded": 1}, [("web", "dc1", "degraded")])
+
+
+async def test_dead_datacenter_is_one_finding(view):
+    for number, datacenter in ((4, "dc2"), (5, "DC2")):
+        view.change_member(number, datacenter=datacenter)
+        offer(view, f"n{number}", "passing", f"app{number}")
+    view.set_status(4, Status.FAILED)
+    assert await findings(view) == [("member-failed", "critical", "n4", "app4")]
+    view.set_status(5, Status.FAILED)
+    assert await findings(view) == [("datacenter-down", "critical", "n4", "n5", "app4", "app5")]
+    assert (await fetch(view, "GET", PATH)).json["findings"][0]["summary"].startswith("Datacenter dc2 is down")
+    for number in (4, 5):
+        view.set_status(number, Status.LEFT)
+    assert await findings(view) == []
+
+
+async def test_service_on_hosts_that_this_node_cannot_reach_is_unknown(view):
+    offer(view, "n2", "passing")
+    lose(view, 2, 3, 4, 5)
+    assert (await counts(view), await problems(view)) == ({"unknown": 1}, [("web", "dc1", "unknown")])
+
+
+def offer_roles(view, node, master, replica, required=("master", "replica")):
+    for tag, status in (("master", master), ("replica", replica)):
+        if status:
+            service = Service(f"pg-{tag}", "pg", (tag,), required_tags=required)
+            view.add_remote(node, service, Check(tag, tag, CheckStatus(status), service_id=service.id))
+
+
+PRIMARY, STANDBY, DEAD = ("passing", "critical"), ("critical", "passing"), ("critical", "critical")
+
+
+@pytest.mark.parametrize(
+    ("hosts", "expected"),
+    [
+        ((PRIMARY, STANDBY, STANDBY), []),
+        ((DEAD, STANDBY, STANDBY), [("service-down", "critical", "n2", "pg")]),
+        ((STANDBY, STANDBY, STANDBY), [("service-down", "critical", "pg")]),
+        ((PRIMARY, STANDBY, DEAD), [("service-degraded", "warning", "n4", "pg")]),
+        ((("warning", "critical"), STANDBY, STANDBY), [("service-degraded", "warning", "n2", "pg")]),
+        ((("passing", ""), ("critical", ""), ("", "passing")), []),
+    ],
+)
+async def test_service_with_required_tags_is_judged_by_its_roles(view, hosts, expected):
+    for number, statuses in enumerate(hosts, 2):
+        offer_roles(view, f"n{number}", *statuses)
+    assert await findings(view) == expected
+    is_down = any(kind == "service-down" for kind, *_ in expected)
+    metrics = (await fetch(view, "GET", "/metrics")).text
+    assert f'shoal_service_missing_tags{{datacenter="dc1",service="pg"}} {int(is_down)}.0' in metrics
+
+
+async def test_failed_primary_is_one_finding_even_if_only_its_definition_requires_tags(view):
+    offer_roles(view, "n2", *PRIMARY)
+    offer_roles(view, "n3", *STANDBY, required=())
+    assert await counts(view) == {"passing": 1}
+    view.set_status(2, Status.FAILED)
+    assert await findings(view) == [("member-failed", "critical", "n2", "pg")]
+
+
+@pytest.mark.parametrize(
+    ("path", "body"),
+    [
+        ("/v1/cluster/registrations", {"name": "pg", "tags": ["replica"], "required_tags": ["master"]}),
+        ("/v1/agent/service/register", {"Name": "pg", "Tags": ["replica"], "RequiredTags": ["master"]}),
+    ],
+)
+async def test_registration_can_require_tags(view, path, body):
+    send = fetch_consul if "agent" in path else fetch
+    assert (await send(view, "PUT", path, body=json.dumps(body).encode())).status == 200
+    assert await findings(view) == [("service-down", "critical", "pg")]
+    assert (await fetch(view, "GET", "/v1/cluster/services")).json["services"][0]["required_tags"] == ["master"]

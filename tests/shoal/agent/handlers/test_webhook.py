@@ -475,4 +475,35 @@ async def test_a_datacenter_that_died_before_the_agent_started_is_still_selected
     node.node.history.earlier_services = {"n3": ["db"]}
     outages = service_alerts.ServiceOutages(replace(receiver.spec, tags=(("dc", "dc2"),)), node)
     list(outages.scan())
-    assert list(outages.reported) == [("db", "dc2")]
+    assert list(outages.reported) == [(service_alerts.WHOLE_DATACENTER, "dc2")]
+
+
+async def test_a_dead_datacenter_is_one_alert_in_place_of_its_services(receiver, tmp_path, monkeypatch):
+    monkeypatch.setattr(webhook_alerts, "RESEND_S", 0.001)
+    monkeypatch.setattr(service_alerts, "PENDING_S", 0)
+    node = MemoryNode(data_dir=tmp_path)
+    node.change_member(3, datacenter="DC2")
+    offer_db(node, 3)
+    node.set_status(3, Status.FAILED)
+    async with running(alert_sink(receiver, node)):
+        [member], [site] = await receiver.next_json(), await receiver.next_json()
+        node.set_status(3, Status.ALIVE)
+        resolved = site
+        with trio.fail_after(30):
+            while is_firing(resolved) or "member" in resolved["labels"]:
+                [resolved] = await receiver.next_json()
+    labels = {"alertname": "ShoalDatacenterDown", "cluster": node.cluster_id, "datacenter": "dc2"}
+    assert site["labels"] == resolved["labels"] == labels
+    assert (member["labels"]["datacenter"], is_firing(site), is_firing(resolved)) == ("dc2", True, False)
+
+
+async def test_a_service_that_keeps_going_down_is_one_lasting_outage(receiver, mock_clock):
+    node = MemoryNode()
+    outages = service_alerts.ServiceOutages(receiver.spec, node)
+    firing = ""
+    for letter in "dp" * 8 + "pppp":
+        offer_db(node, 2, "critical" if letter == "d" else "passing")
+        list(outages.scan())
+        firing += str(sum(outage.resolved_at is None for outage in outages.reported.values()))
+        mock_clock.jump(30)
+    assert firing == "0" * 10 + "1" * 7 + "000"
