@@ -11,9 +11,9 @@ shift
 required=$*
 mkdir -p "$directory/bin" && cd "$directory" || exit 1
 
-# link PROGRAM FOLDER
+# link PROGRAM FOLDER [FILE]
 link() {
-    [ -x "$2/$1" ] && ln -sf "../$2/$1" "bin/$1"
+    [ -x "$2/${3:-$1}" ] && ln -sf "../$2/${3:-$1}" "bin/$1"
 }
 
 # from_conda PROGRAM VERSION [PACKAGE]
@@ -31,8 +31,10 @@ from_conda_provider() {
     done
 }
 
-# from_debian PROGRAM SUITE: uses this machine's Debian mirror, with package lists kept apart from the system's.
+# from_debian PROGRAM SUITE [PACKAGE]: uses this machine's Debian mirror, with package lists kept apart from the system's.
+# A second version of a program is named PROGRAM-VERSION.
 from_debian() {
+    package=${3:-$1}
     command -v apt-get >/dev/null || return 1
     # shellcheck disable=SC2016
     mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' | grep -m 1 '/debian/$') || return 1
@@ -42,8 +44,8 @@ from_debian() {
     printf '%s "%s";\n' Dir::Etc::SourceList "$state/sources.list" Dir::Etc::SourceParts "$state/none" \
         Dir::State::Lists "$state/lists" Dir::Cache "$state" APT::Sandbox::User "$(id -un)" \
         Acquire::Retries 3 >"$state/apt.conf"
-    (cd "$state" && apt-get -qq -c apt.conf update && apt-get -qq -c apt.conf download "$1") &&
-        dpkg -x "$state/$1"_*.deb "$1" && link "$1" "$1/usr/bin"
+    (cd "$state" && apt-get -qq -c apt.conf update && apt-get -qq -c apt.conf download "$package") &&
+        dpkg -x "$state/$package"_*.deb "$1" && rm "$state/$package"_*.deb && link "$1" "$1/usr/bin" "${1%-[0-9]*}"
 }
 
 # from_debian_daemon PROGRAM SUITE: also unpacks the libraries that the program needs and this machine lacks.
@@ -73,9 +75,12 @@ fetch() {
 fetch debian serf bookworm
 fetch debian victoria-metrics bookworm
 fetch debian consul bullseye
-fetch debian prometheus bullseye  # Debian 12 builds it without Consul service discovery
-link promtool prometheus/usr/bin
-fetch debian prometheus-alertmanager bookworm
+fetch debian prometheus sid
+fetch debian promtool sid
+fetch debian promtool-2.42 bookworm prometheus  # the oldest version that the manual names
+fetch debian prometheus-2.24 bullseye prometheus  # later releases of Debian build it without Consul service discovery
+fetch debian prometheus-alertmanager sid
+link amtool prometheus-alertmanager/usr/bin
 fetch debian_daemon haproxy bookworm
 fetch debian_daemon unbound bookworm
 fetch conda traefik 3.7.1
