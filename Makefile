@@ -5,7 +5,8 @@
 # make test-interop
 #               a short selection of the browser, dig and mixed-version tests; needs Chromium, dig and git
 # make test-programs
-#               a short selection with the real Consul, Prometheus and Traefik, which it fetches with apt and micromamba
+#               the alert rules and routing, and a short selection with the real Consul, Prometheus and Traefik; it
+#               fetches the programs with apt and micromamba
 # make test-host
 #               the manual's commands on three systemd machines, from installation to purge; needs root and Debian
 # make test-long
@@ -146,7 +147,13 @@ test-interop: setup
 	    $(PYTEST_NO_SKIPS) -n $(FAST_WORKERS) --dist loadfile --no-loadscope-reorder $(MIXED_VERSION_TESTS); \
 	fi
 
+PROGRAMS := consul prometheus prometheus-2.24 promtool promtool-2.42 prometheus-alertmanager traefik
 PROGRAM_TESTS := \
+    tests/shoal/monitoring/test_recorded_scrapes.py \
+    tests/end_to_end/discovery/test_targets.py \
+    tests/shoal/agent/test_alert_rules.py \
+    tests/shoal/monitoring/test_routing.py \
+    tests/shoal/monitoring/test_grafana.py \
     tests/end_to_end/consul/test_watchers.py::test_round_trip_is_estimated \
     "tests/end_to_end/consul/test_watchers.py::test_consul_watch_makes_few_requests[-type=services]" \
     tests/end_to_end/http_api/test_messaging_clients.py::test_consul_watch_gets_each_event_once \
@@ -155,7 +162,7 @@ PROGRAM_TESTS := \
     "tests/end_to_end/discovery/test_traefik.py::test_no_404_during_restarts_and_no_502_after_a_failure[consul-watch]"
 
 test-programs: setup
-	@sh tests/clients/fetch_programs.sh $(CLIENTS) consul prometheus traefik
+	@sh tests/clients/fetch_programs.sh $(CLIENTS) $(PROGRAMS)
 	$(PYTEST_NO_SKIPS) -n $(WORKERS) --dist loadfile $(PROGRAM_TESTS)
 
 # Upgrades from the last two releases. `make test-packages` adds the earlier ones.

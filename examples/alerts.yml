@@ -41,14 +41,21 @@ groups:
         expr: max by (job, cluster) (timestamp(up) and shoal:up) * (1 - shoal:cluster_scraped)
       - record: shoal:scrapes_failed_since
         expr: (shoal:scrapes_failed_since > 0 and shoal:scrapes_failed_at > 0) or shoal:scrapes_failed_at
+      - record: shoal:left_members
+        expr: max by (job, cluster) (shoal_members{status="left"})
       # Targets that are down although no member reports them as failed. If the target or the failed member has no name,
-      # assume that they are the same.
+      # assume that they are the same. If every live member is scraped and some have left, assume that those are the
+      # targets: a source of discovery that leaves stays in its own last list.
       - record: shoal:unscraped_members
         expr: >
           shoal:up == 0
           unless on (job, cluster, node) label_replace(shoal_member_failed, "node", "$1", "member", "(.+)")
           unless (shoal:up{node=""} and on (job, cluster) shoal_member_failed)
           unless on (job, cluster) (shoal_members{status="failed"} > 0 unless on (job, cluster) shoal_member_failed)
+          unless on (job, cluster) (
+            sum by (job, cluster) (shoal:up) >= sum by (job, cluster) (max by (job, cluster, status) (shoal_members{status=~"alive|suspect"}))
+            and shoal:left_members > 0
+          )
 
       # --- Datacenters and members -----------------------------------------------------------------------------------
 
@@ -71,8 +78,6 @@ groups:
         expr: >
           count by (job, cluster, datacenter) (shoal:member_failed)
           and on (job, cluster, datacenter) shoal:trusted_exporters == 0
-      - record: shoal:left_members
-        expr: max by (job, cluster) (shoal_members{status="left"})
       # Clusters in which an exporter may be missing: a target is down, a view is incomplete, or nothing is exported.
       - record: shoal:exporters_in_doubt
         expr: >
@@ -146,7 +151,7 @@ groups:
           or (
             shoal:firing_alerts{instance="", datacenter=""} and on (job, cluster) (
               min by (job, cluster) (shoal_view_partial) == 1
-              or shoal:unscraped_members and max_over_time(shoal:up[1m]) == 1
+              or shoal:unscraped_members and max_over_time(shoal:up[90s]) == 1
             )
           )
           or (shoal:held_alerts{instance="", datacenter=""} and on (job, cluster) shoal:unscraped_members)
@@ -201,6 +206,7 @@ groups:
             changes(shoal:service_suspect[10m]) >= 8
             or (
               avg_over_time(shoal:service_suspect[10m]) > 0.6
+              and ignoring (health) max_over_time(shoal:service_instances{health=~"passing|warning"}[10m]) > 0
               unless on (job, cluster, datacenter, service) last_over_time(shoal:firing_alerts{alertname="ShoalServiceDown"}[10m])
               unless on (job, cluster) last_over_time(shoal:firing_alerts{alertname="ShoalPartition"}[10m])
             )
@@ -218,7 +224,7 @@ groups:
             shoal_service_failing_nodes > 0
             and on (job, cluster, datacenter, instance) shoal:trusted_exporters
             and on (job, cluster, datacenter, service) shoal:service_instances{health=~"passing|warning"} > 0
-            and on (job, cluster, datacenter, service) shoal:service_down == 0
+            and on (job, cluster, datacenter, service) shoal:service_suspect == 0
           )
           or ignoring (alertname) shoal:held_alerts{alertname="ShoalServiceDegraded"}
         for: 10m

@@ -5,6 +5,10 @@ tests:
   # One of three nodes is killed
   - interval: 15s
     input_series:
+      - {series: 'up{job="shoal", instance="a"}', values: '1x45'}
+      - {series: 'up{job="shoal", instance="b"}', values: '1x45'}
+      - {series: 'up{job="shoal", instance="c"}', values: '1x4 0x40'}
+      - {series: 'shoal_member_failed{job="shoal", instance="a", datacenter="dc1", member="c"}', values: '_x5 1x40'}
       - {series: 'shoal_members{job="shoal", instance="a", status="alive"}', values: '3x4 2x40'}
       - {series: 'shoal_members{job="shoal", instance="b", status="alive"}', values: '3x4 2x40'}
       - {series: 'shoal_members{job="shoal", instance="c", status="alive"}', values: '3x4 stale'}
@@ -20,9 +24,9 @@ tests:
       - eval_time: 10m
         alertname: ShoalMemberFailed
         exp_alerts:
-          - exp_labels: {job: shoal, severity: warning}
+          - exp_labels: {job: shoal, datacenter: dc1, member: c, severity: warning}
             exp_annotations:
-              summary: "Failed members: 1"
+              summary: "Member c has failed"
               runbook: >-
                 List them with `shoal members --status failed`, and see the evidence with `shoal explain NODE`. Restart
                 the node, or remove it with `shoal force-leave NODE`.
@@ -32,6 +36,8 @@ tests:
   # A node that is cut off raises one alert, about itself
   - interval: 15s
     input_series:
+      - {series: 'up{job="shoal", instance="a"}', values: '1x45'}
+      - {series: 'up{job="shoal", instance="b"}', values: '1x45'}
       - {series: 'shoal_members{job="shoal", instance="a", status="alive"}', values: '3x4 1x40'}
       - {series: 'shoal_members{job="shoal", instance="a", status="failed"}', values: '0x4 2x40'}
       - {series: 'shoal_isolated{job="shoal", instance="a"}', values: '0x4 1x40'}
@@ -47,6 +53,11 @@ tests:
   # Four nodes are partitioned into two halves, and Prometheus reaches both
   - interval: 15s
     input_series:
+      - {series: 'up{job="shoal", cluster="east", instance="a"}', values: '1x45'}
+      - {series: 'up{job="shoal", cluster="east", instance="b"}', values: '1x45'}
+      - {series: 'up{job="shoal", cluster="east", instance="c"}', values: '1x45'}
+      - {series: 'up{job="shoal", cluster="east", instance="d"}', values: '1x45'}
+      - {series: 'shoal_members{job="shoal", cluster="east", instance="a", status="left"}', values: '0x45'}
       - {series: 'shoal_members{job="shoal", cluster="east", instance="a", status="alive"}', values: '4x4 2x40'}
       - {series: 'shoal_members{job="shoal", cluster="east", instance="b", status="alive"}', values: '4x4 2x40'}
       - {series: 'shoal_members{job="shoal", cluster="east", instance="c", status="alive"}', values: '4x4 2x40'}
@@ -71,6 +82,9 @@ tests:
   # Three nodes are upgraded one at a time, and each is down for 30 seconds
   - interval: 15s
     input_series:
+      - {series: 'up{job="shoal", instance="a"}', values: '1x3 0 0 1x30'}
+      - {series: 'up{job="shoal", instance="b"}', values: '1x8 0 0 1x25'}
+      - {series: 'up{job="shoal", instance="c"}', values: '1x14 0 0 1x20'}
       - {series: 'shoal_members{job="shoal", instance="a", status="alive"}', values: '3x3 _ _ 3x3 2x1 3x3 2x1 3x20'}
       - {series: 'shoal_members{job="shoal", instance="b", status="alive"}', values: '3x3 2x1 3x3 _ _ 3x3 2x1 3x20'}
       - {series: 'shoal_members{job="shoal", instance="c", status="alive"}', values: '3x3 2x1 3x3 2x1 3x3 _ _ 3x20'}
@@ -91,6 +105,8 @@ tests:
   # Each lasting finding raises one alert, and a brief one on another node raises none
   - interval: 15s
     input_series:
+      - {series: 'up{job="shoal", instance="a"}', values: '1x340'}
+      - {series: 'up{job="shoal", instance="b"}', values: '1x340'}
       - {series: 'shoal_finding{job="shoal", instance="a", kind="not-joined"}', values: '0x40 1x300'}
       - {series: 'shoal_finding{job="shoal", instance="b", kind="not-joined"}', values: '0x20 1 0x319'}
       - {series: 'shoal_finding{job="shoal", instance="a", kind="member-flapping"}', values: '0x40 1x300'}

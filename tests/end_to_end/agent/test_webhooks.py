@@ -2,21 +2,17 @@
 
 import json
 import random
-import subprocess
 import threading
 import time
 from collections import defaultdict
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
 import pytest
 
 from shoal.simulations.processes.cluster import Cluster
-from shoal.simulations.processes.port_block import free_address
-from tests.clients.client_process import find_program
+from tests.shoal.monitoring.alertmanager import running_alertmanager
 from tests.support.http import request
 from tests.support.polling import hold_for, wait_until
-from tests.support.programs import running
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
@@ -53,25 +49,10 @@ def cluster(tmp_path):
     cluster.take_down()
 
 
-def alertmanager_command():
-    """Debian's build reads its templates from /usr/share, so an unpacked package needs a private mount namespace."""
-    program = Path(find_program("prometheus-alertmanager")).resolve()
-    if Path("/usr/share/prometheus/alertmanager").is_dir():
-        return [program]
-    mount = 'mount --bind "$0" /usr/share && exec "$@"'
-    isolated = [find_program("unshare"), "--map-root-user", "--mount", "sh", "-c", mount, program.parents[1] / "share"]
-    if subprocess.run([*isolated, "true"], check=False).returncode:
-        pytest.skip("no mount namespace here: install prometheus-alertmanager instead")
-    return [*isolated, program]
-
-
 @pytest.fixture
 def alertmanager(tmp_path):
-    command, address = alertmanager_command(), free_address()
     (config := tmp_path / "alertmanager.yml").write_text("route: {receiver: none}\nreceivers: [{name: none}]\n")
-    options = [f"--config.file={config}", f"--storage.path={tmp_path / 'alerts'}", f"--web.listen-address={address}"]
-    with running([*command, *options, "--cluster.listen-address="]):
-        wait_until("Alertmanager responds", lambda: firing(f"http://{address}") is not None)
+    with running_alertmanager(config) as address:
         yield f"http://{address}"
 
 

@@ -91,7 +91,7 @@ def define(agent: AgentProcess, id: str, tags: list[str]) -> tuple[str, ...]:
 
 
 def test_prometheus_follows_service_changes(cluster: Cluster, tmp_path: Path) -> None:
-    program = find_program("prometheus")
+    program = find_program("prometheus-2.24")
     (tmp_path / "config.yml").write_text(CONFIG.format(port=consul_port(cluster.agent("n3")), more=OFTEN))
     checked = run(program, "--version", check=True, timeout_s=10)
     print_figure((checked.stdout or checked.stderr).splitlines()[0])
@@ -102,13 +102,8 @@ def test_prometheus_follows_service_changes(cluster: Cluster, tmp_path: Path) ->
         "--storage.tsdb.path=data",
         f"--web.listen-address=127.0.0.1:{port}",
     ]
-    try:
-        with running_scraper(command, tmp_path, port) as targets:
-            follow(cluster, targets)
-    except pytest.fail.Exception as error:
-        if "field consul_sd_configs not found" in str(error):
-            pytest.skip("this Prometheus is built without consul_sd")
-        raise
+    with running_scraper(command, tmp_path, port) as targets:
+        follow(cluster, targets)
 
 
 def test_victoria_metrics_follows_service_changes(cluster: Cluster, tmp_path: Path) -> None:

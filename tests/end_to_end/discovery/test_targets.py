@@ -1,16 +1,14 @@
 """A real Prometheus discovers agents and services with the job in examples/prometheus.yml."""
 
 import json
-import os
-import shutil
 import ssl
-from pathlib import Path
 from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
 import pytest
 
 from shoal.simulations.processes.cluster import Cluster
 from shoal.simulations.processes.port_block import free_port
+from tests.clients.client_process import find_program
 from tests.end_to_end.discovery.scrapers import running_scraper
 from tests.support import ROOT
 from tests.support.certificate import make_certificate
@@ -32,14 +30,6 @@ global:
 """
 
 
-def find_prometheus():
-    """Return one with HTTP discovery. `make clients` fetches an older one, for its Consul discovery."""
-    for program in filter(None, (shutil.which("prometheus", path=folder) for folder in os.get_exec_path())):
-        if b"prometheus/discovery/http" in Path(program).read_bytes():
-            return program
-    return pytest.skip("Prometheus 2.28 or later is not installed")
-
-
 @pytest.fixture
 def cluster(tmp_path):
     cluster = Cluster(tmp_path / "cluster", ("--profile", "local", "--offer-metrics"))
@@ -56,7 +46,7 @@ def create_read_token(agent, certificate):
 
 
 def test_prometheus_follows_the_cluster(cluster, tmp_path):
-    program, port = find_prometheus(), free_port()
+    program, port = find_program("prometheus"), free_port()
     certificate, key = make_certificate(tmp_path)
     secure = cluster.make("n1", "--acl", "--http-tls-cert", str(certificate), "--http-tls-key", str(key))
     secure.start()

@@ -4,6 +4,8 @@ A timeline has one character per minute: a digit is a value, and a dot means tha
 """
 
 import json
+import re
+from itertools import zip_longest
 
 import pytest
 
@@ -18,8 +20,9 @@ MINUTES = 65
 
 
 def raw(metric, values, instance="a", **labels):
+    """The series starts after one minute, because some rules take a timestamp of 0 to mean "never"."""
     pairs = ",".join(f'{key}="{value}"' for key, value in {"job": "shoal", "instance": instance, **labels}.items())
-    return [{"series": f"{metric}{{{pairs}}}", "values": values}]
+    return [{"series": f"{metric}{{{pairs}}}", "values": f"_ {values}"}]
 
 
 def series(metric, timeline, instance="a", **labels):
@@ -28,27 +31,41 @@ def series(metric, timeline, instance="a", **labels):
 
 
 def exporter(instance, timeline, live=3, datacenter="dc1"):
-    """Report `db` as (p)assing, (w)arning, (h)alf failing, (d)own, in (m)aintenance or (r)emoved.
+    """Report `db` as (p)assing, (w)arning, (h)alf failing, (d)own, in (m)aintenance, (r)emoved or (l)ost.
 
-    With `k` all its hosts are dead, and with `o` one is.
+    With `k` all its hosts are dead, and with `o` one is. `live` is a number or a timeline.
     """
 
     def gauge(metric, values, **labels):
-        digits = timeline.translate(str.maketrans("pwhdmrko", values))
+        digits = timeline.translate(str.maketrans("pwhdmrkol", values))
         return series(metric, digits, instance, datacenter=datacenter, **labels)
 
+    counts = zip_longest(timeline, str(live).ljust(len(timeline), str(live)[-1]), fillvalue=timeline[-1])
+    live_members = "".join("." if state == "." else count for state, count in counts)
     return [
-        *gauge("shoal_datacenter_live_members", str(live) * 8),
-        *gauge("shoal_service_instances", "20100.01", service="db", health="passing"),
-        *gauge("shoal_service_instances", "02000.00", service="db", health="warning"),
-        *gauge("shoal_service_instances", "00120.21", service="db", health="critical"),
-        *gauge("shoal_service_instances", "00002.00", service="db", health="maintenance"),
-        *gauge("shoal_service_failing_nodes", "02120.00", service="db"),
+        *series("shoal_datacenter_live_members", live_members, instance, datacenter=datacenter),
+        *gauge("shoal_service_instances", "20100.010", service="db", health="passing"),
+        *gauge("shoal_service_instances", "02000.000", service="db", health="warning"),
+        *gauge("shoal_service_instances", "00120.211", service="db", health="critical"),
+        *gauge("shoal_service_instances", "00002.000", service="db", health="maintenance"),
+        *gauge("shoal_service_failing_nodes", "02120.000", service="db"),
     ]
 
 
+def failed(member, timeline="1", instance="a", **labels):
+    return series("shoal_member_failed", timeline, instance, member=member, **labels)
+
+
+def members(instance, **timelines):
+    """Return the series of a scraped agent that counts its members by status."""
+    inputs = series("shoal_awareness", "0", instance) + series("up", "1", instance)
+    for status, timeline in ({"failed": "0", "left": "0"} | timelines).items():
+        inputs += series("shoal_members", timeline, instance, status=status)
+    return inputs
+
+
 FAILED = series("shoal_members", "1", status="failed")
-B_FAILED = FAILED + series("shoal_member_failed", "1", member="b")
+B_FAILED = FAILED + failed("b", datacenter="dc1")
 B_UNSCRAPED = series("up", "0", "b", node="b")
 PARTIAL = series("shoal_view_partial", "1")
 NODE_CHECK = series("shoal_datacenter_failing_node_checks", "1", datacenter="dc1")
@@ -68,6 +85,8 @@ ALERTS = {
     Kind.UDP_BLOCKED: ("PathFaulty", []),
     Kind.SMALL_MTU: ("PathFaulty", []),
     Kind.SERVICE_DOWN: ("ServiceDown", exporter("a", "d") + exporter("b", "d")),
+    Kind.SERVICE_LOST: ("ServiceDown", exporter("a", "l") + exporter("b", "l")),
+    Kind.DATACENTER_DOWN: ("DatacenterDown", B_FAILED + B_UNSCRAPED + exporter("a", "k", live=0)),
     Kind.SERVICE_DEGRADED: ("ServiceDegraded", exporter("a", "h") + exporter("b", "h")),
     Kind.NODE_CHECK_FAILING: ("NodeCheckFailing", NODE_CHECK + exporter("a", "o")),
     Kind.ROTATION_UNFINISHED: ("KeyChangeStuck", series("shoal_cluster_keys", "2")),
@@ -105,7 +124,36 @@ SCENARIOS = {
     "recovery": (exporter("a", "pdddp") + exporter("b", "pdddp"), {"ServiceDown": "00110"}),
     "exporter dies": (exporter("a", "d.") + exporter("b", "d") + exporter("c", "...d"), DOWN),
     "all exporters are replaced": (exporter("a", "dd.") + exporter("b", "......d"), DOWN),
-    "datacenter dies": (exporter("a", "p.") + exporter("b", "..k", live=0), {"ServiceDown": "0001"}),
+    "datacenter of older releases dies": (
+        exporter("a", "p.") + exporter("b", "..k", live=0) + failed("a", "..1", "b"),
+        {"ServiceDown": "0001", "MemberFailed": "0001"},
+    ),
+    "datacenter dies during an outage": (
+        exporter("a", "ddk", live="330") + failed("b", "..1", datacenter="dc1"),
+        DOWN | {"DatacenterDown": "0001"},
+    ),
+    "datacenter returns one host at a time": (
+        exporter("a", "k" * 10 + "p", live="0" * 9 + "13") + failed("b", "1" * 10 + ".", datacenter="dc1"),
+        {"DatacenterDown": "0" + "1" * 8 + "0"},
+    ),
+    "dead datacenter is removed": (
+        exporter("a", "kkk.", live=0) + failed("b", "111.", datacenter="dc1") + exporter("a", "p", datacenter="dc2"),
+        {"DatacenterDown": "0" + "1" * 11 + "0"},
+    ),
+    "token loses service:read": (exporter("a", "dd."), DOWN),
+    "only exporter is not scraped": (
+        exporter("b", "dd.") + series("up", "110", "b") + exporter("a", "p", datacenter="dc2"),
+        DOWN | {"MemberNotScraped": "0" * 7 + "1"},
+    ),
+    "newest exporter is briefly the only trusted one": (exporter("a", "k") + exporter("b", "..r", live="3343"), DOWN),
+    "required tag is missing, and one exporter is older": (
+        exporter("a", "p")
+        + exporter("b", "h")
+        + series("shoal_service_missing_tags", "1", datacenter="dc1", service="db"),
+        DOWN,
+    ),
+    "crash loop": (exporter("a", "pd" * 15), {"ServiceFlapping": "0" * 13 + "1"}),
+    "long outage is no crash loop": (exporter("a", "d" * 9 + "p"), {"ServiceDown": "0" + "1" * 8 + "0"}),
     "new exporter never knew the dead hosts": (exporter("a", "k") + exporter("b", "..r"), DOWN),
     "passing elsewhere": (exporter("a", "d") + exporter("b", "p", datacenter="dc2"), DOWN),
     "cut between sites": (exporter("a", "p") + exporter("b", "k", live=0), {}),
@@ -124,6 +172,27 @@ SCENARIOS = {
         B_FAILED + B_UNSCRAPED + series("up", "0", "c", node="c"),
         {"MemberFailed": "01", "MemberNotScraped": "000001"},
     ),
+    "old and new exporters name one member": (B_FAILED + failed("b", instance="c"), {"MemberFailed": "01"}),
+    "the other side of a cut names live members": (
+        exporter("a", "p") + exporter("b", "k", live=0) + failed("a", instance="b", datacenter="dc1"),
+        {},
+    ),
+    "only peer fails after a scale-down": (
+        members("a", alive="321", left="01", failed="001"),
+        {"MemberFailed": "0001", "Alone": "0" * 7 + "1"},
+    ),
+    "partition long after a scale-down": (
+        members("a", alive="2" * 6 + "1", left="3") + members("b", alive="2", left="3"),
+        {"Partition": "0" * 8 + "1"},
+    ),
+    "member that raised a cluster's alert is not scraped": (
+        series("shoal_finding", "111.", "b", kind="catalog-full") + series("up", "111" + "0" * 9 + "1", "b"),
+        {"CatalogFull": "0" + "1" * 11 + "0", "MemberNotScraped": "0" * 8 + "11110"},
+    ),
+    "node with an alert is removed": (
+        series("shoal_state_stored", "000.", "b") + series("up", "1110.", "b"),
+        {"StateNotStored": "01110"},
+    ),
     "dead static target": (B_FAILED + series("up", "0", "b"), {"MemberFailed": "01"}),
     "dead host among older releases": (FAILED + B_UNSCRAPED, {"MemberFailed": "01"}),
     "another job's target": (series("up", "0", job="web") + series("shoal_awareness", "0"), {}),
@@ -134,6 +203,41 @@ SCENARIOS = {
 }
 """The input, and a timeline of how many alerts of each name are firing."""
 
+TARGETS = {
+    "never any target": ([], {"ClusterNotScraped": "01"}),
+    "cold start": (series("up", ".1"), {}),
+    "job has another name": (series("up", "1", job="agents") + series("shoal_awareness", "0", job="agents"), {}),
+    "job with another name fails": (
+        series("up", "110", job="agents") + series("shoal_awareness", "00.", job="agents"),
+        {"ClusterNotScraped": "0001"},
+    ),
+    "one of two clusters loses its targets": (
+        series("up", "1", cluster="east") + series("up", "11" + "." * 8 + "1", "b", cluster="west"),
+        {"ClusterNotScraped": "0000" + "1" * 6 + "0"},
+    ),
+    "targets gain a cluster label": (series("up", "11.") + series("up", "..1", cluster="east"), {}),
+}
+"""Like `SCENARIOS`, but without the healthy target that those have."""
+HEALTHY_TARGET = series("up", "1", "healthy")
+
+OTHER_ALERTS = {
+    "ServiceFlapping": exporter("a", "p") + exporter("b", "d"),
+    "ServicesNotMonitored": SCENARIOS["no exporter is scraped"][0],
+    "MemberNotScraped": B_UNSCRAPED,
+    "Partition": members("a", alive="1") + members("b", alive="1"),
+    "ViewsDiffer": series("shoal_members", "2", status="alive") + series("shoal_members_agreeing", "1"),
+    "Alone": series("shoal_members", "21", status="alive"),
+    "NodeDoubtsItself": series("shoal_awareness", "3"),
+    "DatagramsDropped": raw("shoal_datagrams_dropped_total", f"0+99x{MINUTES}", reason="key"),
+    "DatagramsLost": raw("shoal_datagrams_lost_total", f"0+99x{MINUTES}"),
+    "DatagramSendErrors": raw("shoal_datagram_send_errors_total", f"0+99x{MINUTES}"),
+    "LogRecordsDropped": raw("shoal_log_records_dropped_total", f"0+99x{MINUTES}"),
+    "JournalNotStored": series("shoal_finding", "1", kind="disk-failing"),
+}
+"""The input of each alert that no finding stands for."""
+SILENT_MINUTES = 20
+"""Longer than any rule looks back at the agents' metrics, except for ShoalAlone."""
+
 
 def check_firing(directory, inputs, timelines, minutes):
     checks = []
@@ -141,7 +245,7 @@ def check_firing(directory, inputs, timelines, minutes):
         counts = {name: int(timeline[: minute + 1][-1]) for name, timeline in timelines.items()}
         samples = [{"labels": f'{{alertname="Shoal{name}"}}', "value": n} for name, n in counts.items() if n]
         query = 'count by (alertname) (ALERTS{alertstate="firing"})'
-        checks.append({"expr": query, "eval_time": f"{minute}m", "exp_samples": samples})
+        checks.append({"expr": query, "eval_time": f"{minute + 1}m", "exp_samples": samples})
     test = {"interval": "1m", "input_series": inputs, "promql_expr_test": checks}
     path = directory / "test.yml"
     path.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": [test]}))
@@ -153,16 +257,48 @@ def test_every_finding_has_an_alert_or_a_reason():
     assert sorted([*ALERTS, *NO_ALERT]) == sorted(Kind)
 
 
+def test_every_alert_has_an_input():
+    tested = {name for name, _ in ALERTS.values()} | {*OTHER_ALERTS, "ClusterNotScraped"}
+    assert tested == set(re.findall(r"- alert: Shoal(\w+)", RULES.read_text()))
+
+
+def check_alert_outlasts_its_data(directory, name, inputs):
+    """All series end after `MINUTES`, as they do when Prometheus restarts and finds no targets."""
+    timelines = {name: "1", "ClusterNotScraped": "0" * (MINUTES + 1) + "1"}
+    check_firing(directory, inputs + HEALTHY_TARGET, timelines, [MINUTES, MINUTES + SILENT_MINUTES])
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ALERTS)
-async def test_finding_raises_its_alert_and_no_other(tmp_path, kind):
+async def test_finding_raises_only_its_alert_which_outlasts_the_data(tmp_path, kind):
     name, inputs = ALERTS[kind]
     if any(sample.labels["kind"] == kind for sample in MemoryNode(1).status.measure().samples):
         inputs = inputs + series("shoal_finding", "1", kind=kind)
-    check_firing(tmp_path, inputs, {name: "1"}, [MINUTES])
+    check_alert_outlasts_its_data(tmp_path, name, inputs)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", OTHER_ALERTS)
+def test_other_alert_outlasts_the_data(tmp_path, name):
+    check_alert_outlasts_its_data(tmp_path, name, OTHER_ALERTS[name])
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_alerts_minute_by_minute(tmp_path, scenario):
-    check_firing(tmp_path, *SCENARIOS[scenario], range(20))
+    inputs, timelines = SCENARIOS[scenario]
+    check_firing(tmp_path, inputs + HEALTHY_TARGET, timelines, range(20))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scenario", TARGETS)
+def test_silence_of_a_whole_cluster(tmp_path, scenario):
+    check_firing(tmp_path, *TARGETS[scenario], range(20))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("promtool", ["promtool", "promtool-2.42"])
+def test_rules_are_valid_and_pass_the_example_tests(promtool):
+    for arguments in (("check", "rules", "--lint-fatal", RULES.name), ("test", "rules", "alerts_test.yml")):
+        checked = programs.run(find_program(promtool), *arguments, cwd=RULES.parent)
+        assert checked.returncode == 0, checked.stdout + checked.stderr

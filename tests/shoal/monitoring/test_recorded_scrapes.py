@@ -1,0 +1,61 @@
+"""Replays the scrapes of simulated outages through the shipped rules, in the newest and the oldest promtool."""
+
+import json
+
+import pytest
+
+from tests.clients.client_process import find_program
+from tests.shoal.monitoring.outages import OUTAGES, Alert, Outage
+from tests.shoal.monitoring.scraper import CLUSTER_LABEL, STEP_S
+from tests.shoal.monitoring.simulated_site import SLACK_S, WARM_UP_S, record
+from tests.support import programs
+from tools.pages.metrics_page import RULES
+
+pytestmark = pytest.mark.slow
+
+EVALUATION_S = 15
+FIRING = 'ALERTS{alertstate="firing"}'
+
+
+def selector(alert: Alert) -> str:
+    labels = {"alertname": alert.name, "job": "shoal", "cluster": CLUSTER_LABEL, "severity": alert.severity}
+    pairs = ",".join(f'{key}="{value}"' for key, value in (labels | alert.labels).items())
+    return f'ALERTS{{alertstate="firing",{pairs}}}'
+
+
+def violations(alert: Alert, end_s: int, slack_s: int):
+    """Yield queries that must return nothing. A time that is out of range appears in promtool's output."""
+    times = f"(timestamp({selector(alert)}) - {WARM_UP_S})[1h:{EVALUATION_S}s]"
+    fired_at = f"min_over_time({times})"
+    resolved_at = f"max_over_time({times}) + {EVALUATION_S}"
+    earliest, latest = alert.fires
+    yield f"{fired_at} < {earliest} or {fired_at} > {latest + slack_s}"
+    earliest, latest = alert.resolves or (end_s, end_s + EVALUATION_S)
+    yield f"{resolved_at} < {earliest} or {resolved_at} > {latest + slack_s}"
+    yield f"{resolved_at} - {fired_at} != {EVALUATION_S} * count_over_time({times})"
+
+
+def promtool_test(outage: Outage, interval_s: int, inputs: list[dict[str, str]]) -> dict:
+    slack_s = SLACK_S[interval_s]
+    end_s = outage.duration_s + slack_s
+    expected = {f"last_over_time({FIRING}[1h])": [{"labels": selector(alert), "value": 1} for alert in outage.alerts]}
+    for alert in outage.alerts:
+        expected |= {query: [] for query in violations(alert, end_s, slack_s)}
+    checks = [
+        {"expr": f"{query} # {interval_s} s scrapes", "eval_time": f"{WARM_UP_S + end_s}s", "exp_samples": samples}
+        for query, samples in expected.items()
+    ]
+    return {"interval": f"{STEP_S}s", "input_series": inputs, "promql_expr_test": checks}
+
+
+@pytest.mark.parametrize("name", OUTAGES)
+def test_outage_raises_its_alerts_and_no_other(tmp_path, name):
+    promtools = find_program("promtool"), find_program("promtool-2.42")
+    outage = OUTAGES[name]
+    tests = [promtool_test(outage, interval_s, inputs) for interval_s, inputs in record(outage).items()]
+    path = tmp_path / "test.yml"
+    path.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": f"{EVALUATION_S}s", "tests": tests}))
+
+    for promtool in promtools:
+        tested = programs.run(promtool, "test", "rules", path)
+        assert tested.returncode == 0, promtool + tested.stdout + tested.stderr
