@@ -5,8 +5,9 @@ is retired later. So a node that has an instance dismisses the service's losses,
 """
 
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
+from itertools import chain
 from random import Random
 from typing import Final
 
@@ -60,18 +61,20 @@ class LossMarks:
         self._rng = rng
         self._marks: dict[bytes, tuple[bytes, float]] = {}
         """The value and the Unix time of each fact, oldest first."""
+        self._is_unsaved = False
         with suppress(StoreError):  # damage here must not keep the node from starting
             self._marks = {key: (value, at) for key, value, at in state.store.load_loss_marks()}
 
     def publish_all(self) -> None:
         """Publish the stored marks."""
         self._expire()
+        self._save()
         for key, (value, _) in self._marks.items():
             try_publish(self._publish, key, value)
 
-    def pending(self) -> Iterable[Loss]:
-        """Return the losses of all members that have been neither dismissed nor forgotten."""
-        return self._losses.pending(self._forgotten_before, self._unix_time)
+    def pending(self, service: str | None = None) -> Iterator[list[Loss]]:
+        """Yield each member's losses that have been neither dismissed nor forgotten: all, or those of one service."""
+        return self._losses.pending(self._forgotten_before, self._unix_time, service)
 
     @property
     def _forgotten_before(self) -> float:
@@ -87,15 +90,17 @@ class LossMarks:
                     self._remove(reaping_key(service.name.lower()))
             elif (before := self._own_services.get(id)) is not None:
                 self._handle_removal(before.value.name.lower(), id, is_reaped=edit.is_reaping)
+        self._save()
         if self._losses:
             self._losses.changed.set()
 
     def _handle_removal(self, service: str, id: str, *, is_reaped: bool) -> None:
-        if not is_reaped:
-            if self._losses:
-                self._dismiss(self._local(lambda loss: loss.service == service))
-        elif len(self._catalog.instances(service, self._engine.context.own_id)) == 1:
+        if not (is_reaped or self._losses) or len(self._catalog.instances(service, self._engine.context.own_id)) > 1:
+            return
+        if is_reaped:
             self._put(reaping_key(service), Reaping(service, id, unix_ms()).encode())
+        else:
+            self._dismiss(self._local(service))
 
     async def retire(self, text: str) -> bool:
         """Dismiss a lost service of this datacenter, given its name or an instance's ID. Return whether there was one.
@@ -103,11 +108,13 @@ class LossMarks:
         Raises:
             StoreError: the write failed. The service is retired until the next restart.
         """
-        names = {one.service for one in self._local(lambda one: text == one.instance_id or text.lower() == one.service)}
+        losses = self._local()
+        names = {loss.service for loss in losses if text == loss.instance_id or text.lower() == loss.service}
         lost = {name for name in names if not self._has_instance(name)}
         if not lost:
             return False
-        self._dismiss(self._local(lambda loss: loss.service in lost))
+        self._dismiss(loss for loss in losses if loss.service in lost)
+        self._save()
         _log.info("retired the lost service %s", ", ".join(map(ascii, sorted(lost))))
         await self._state.flush("the lost service was retired")
         return True
@@ -129,21 +136,26 @@ class LossMarks:
             capacity = max(0, ROUTINE_DISMISSALS_MAX - len(self._marks))
             self._dismiss(self._superseded()[:capacity])
             self._expire()
+            self._save()
             await trio.sleep(self._engine.context.settings.gossip_interval_s)  # a burst of changes shares one pass
 
     def _superseded(self) -> list[Loss]:
-        """Return the losses of the services that this node has an instance of."""
+        """Return other members' losses of the services that this node has an instance of."""
         own_id = self._engine.context.own_id
         if self._engine.context.silent or not self._own_services:
             return []
-        return self._local(lambda loss: own_id in self._catalog.listings.by_name.get(loss.service, ()))
+        # This node's own reaping is published before the deletion, which may have to wait.
+        others = (loss for loss in self._local() if loss.owner != own_id)
+        return [loss for loss in others if own_id in self._catalog.listings.by_name.get(loss.service, ())]
 
-    def _local(self, wanted: Callable[[Loss], bool]) -> list[Loss]:
-        losses = list(filter(wanted, self.pending()))
-        return [loss for loss in losses if loss.datacenter == self._datacenter]
+    def _local(self, service: str | None = None) -> list[Loss]:
+        """Return the pending losses in this node's datacenter."""
+        losses = list(chain.from_iterable(self.pending(service)))
+        datacenter = self._datacenter if losses else ""  # there is none before the engine has started
+        return [loss for loss in losses if loss.datacenter == datacenter]
 
     def _dismiss(self, losses: Iterable[Loss]) -> None:
-        for loss in losses:
+        for loss in {loss.dismissal_key: loss for loss in losses}.values():  # a member's instances share one key
             if loss.owner == self._engine.context.own_id:
                 self._remove(reaping_key(loss.service))
             else:
@@ -170,17 +182,20 @@ class LossMarks:
         if len(self._marks) >= MARKS_MAX:
             self._remove(next(iter(self._marks)))
         self._marks[key] = (value, wall_time())
-        self._store()
+        self._is_unsaved = True
         try_publish(self._publish, key, value)
 
     def _remove(self, key: bytes) -> None:
         if self._marks.pop(key, None) is not None:
-            self._store()
+            self._is_unsaved = True
             try_publish(self._publish, key, None)
 
-    def _store(self) -> None:
-        self._state.store.put_loss_marks([(key, value, at) for key, (value, at) in self._marks.items()])
-        self._state.write_soon()
+    def _save(self) -> None:
+        """Queue one write for a batch of changes."""
+        if self._is_unsaved:
+            self._is_unsaved = False
+            self._state.store.put_loss_marks([(key, value, at) for key, (value, at) in self._marks.items()])
+            self._state.write_soon()
 
     @property
     def _datacenter(self) -> str:

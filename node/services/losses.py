@@ -42,37 +42,37 @@ class Losses:
         """Set by each change. Its only waiter replaces it."""
         self._membership = membership
         self._listings = listings
-        self._marks: dict[MemberId, dict[bytes, Reaping | None]] = {}
-        """The facts of each owner, by key. None stands for a dismissal."""
+        self._reapings: dict[MemberId, dict[bytes, Reaping]] = {}
+        self._dismissals: dict[MemberId, dict[bytes, None]] = {}
         self._dismissers: dict[bytes, dict[MemberId, None]] = {}
+        """The inverse of `_dismissals`."""
         self._left_on_error: dict[MemberId, None] = {}
 
     def __bool__(self) -> bool:
-        """Return whether there may be a loss."""
-        return bool(self._marks or self._left_on_error)
+        """Return whether any member has a loss or a dismissal."""
+        return bool(self._reapings or self._dismissals or self._left_on_error)
 
     # --- inputs ---------------------------------------------------------------------------------
 
     def put_reaping(self, owner: MemberId, key: bytes, reaping: Reaping) -> None:
         """Add or replace a reaping."""
-        self._marks.setdefault(owner, {})[key] = reaping
+        self._reapings.setdefault(owner, {})[key] = reaping
         self._report_change()
 
     def put_dismissal(self, owner: MemberId, key: bytes) -> None:
         """Add a dismissal."""
-        self._marks.setdefault(owner, {})[key] = None
+        self._dismissals.setdefault(owner, {})[key] = None
         self._dismissers.setdefault(key, {})[owner] = None
         self._report_change()
 
     def remove(self, owner: MemberId, key: bytes) -> None:
         """Remove a reaping or a dismissal."""
-        if key in self._marks.get(owner, ()):
-            del self._marks[owner][key]
-            if not self._marks[owner]:
-                del self._marks[owner]
-            if key in self._dismissers:
-                discard_from(self._dismissers, key, owner)
-            self._report_change()
+        if key in self._dismissals.get(owner, ()):
+            discard_from(self._dismissals, owner, key)
+            discard_from(self._dismissers, key, owner)
+        elif self._reapings.get(owner, {}).pop(key, None) and not self._reapings[owner]:
+            del self._reapings[owner]
+        self._report_change()
 
     def handle_members_changed(self, effect: MembersChanged) -> None:
         """Follow the members that have left on an error."""
@@ -94,44 +94,54 @@ class Losses:
 
     def owners(self) -> list[MemberId]:
         """Return the members that have a reaping or a dismissal."""
-        return list(self._marks)
+        return [*self._reapings, *self._dismissals]
 
     def keys_of(self, owner: MemberId) -> tuple[bytes, ...]:
         """Return the keys of a member's reapings and dismissals."""
-        return tuple(self._marks.get(owner, ()))
+        return (*self._reapings.get(owner, ()), *self._dismissals.get(owner, ()))
 
     def is_dismissed(self, key: bytes) -> bool:
         """Return whether any member has published a dismissal."""
         return key in self._dismissers
 
-    def pending(self, reaped_since: float, unix_time: Callable[[float], float]) -> Iterator[Loss]:
-        """Yield the losses that nobody has dismissed, whether or not their services have other instances.
+    def pending(
+        self, reaped_since: float, unix_time: Callable[[float], float], service: str | None = None
+    ) -> Iterator[list[Loss]]:
+        """Yield each member's losses that nobody has dismissed, whether or not their services have other instances.
 
-        The catalog may change between two of them. Reapings before a Unix time are left out. `unix_time`
-        converts a time on the engine's clock.
+        The catalog may change between two members.
+
+        Args:
+            reaped_since: Reapings before this Unix time are left out.
+            unix_time: Converts a time on the engine's clock.
+            service: Only the losses of this service, in lowercase. A crash loop can leave thousands of others.
         """
-        for id in dict.fromkeys((*self._marks, *self._left_on_error)):
+        owners = self._left_on_error if service is None else self._listings.by_name.get(service, {})
+        for id in dict.fromkeys((*self._reapings, *filter(self._left_on_error.__contains__, owners))):
             member = self._membership.get(id)
             if member is None or (member.serf_status is Status.LEFT and not member.record.left_on_error):
                 continue  # it was retired, with all that it ran
-            losses = [*self._reaped_on(member, reaped_since), *self._abandoned_by(member, unix_time(member.gone_at))]
-            yield from (loss for loss in losses if not self.is_dismissed(loss.dismissal_key))
+            losses = list(self._reaped_on(member, reaped_since, service))
+            if member.record.left_on_error:
+                losses += self._abandoned_by(member, unix_time(member.gone_at), service)
+            yield [loss for loss in losses if not self.is_dismissed(loss.dismissal_key)]
 
-    def _reaped_on(self, member: Member, since: float) -> Iterator[Loss]:
+    def _reaped_on(self, member: Member, since: float, service: str | None) -> Iterator[Loss]:
         datacenter = datacenter_of(member).lower()
-        for reaping in filter(None, self._marks.get(member.id, {}).values()):
+        for reaping in self._reapings.get(member.id, {}).values():
             at = reaping.at_ms / 1_000
-            if at >= since:
+            if at >= since and service in (None, reaping.service):
                 key = dismissal_key(member.id, reaping.service, reaping.at_ms)
                 yield Loss(reaping.service, datacenter, reaping.instance_id, member.id, member.name, at, True, key)
 
-    def _abandoned_by(self, member: Member, at: float) -> Iterator[Loss]:
+    def _abandoned_by(self, member: Member, at: float, service: str | None) -> Iterator[Loss]:
         facts = self._listings.nodes.get(member.id)
-        if facts is None or not member.record.left_on_error:
+        if facts is None:
             return
         datacenter = datacenter_of(member).lower()
-        for id, listed in facts.services.items():
+        ids = facts.services if service is None else self._listings.by_name.get(service, {}).get(member.id, {})
+        for id in ids:
             if id != METRICS_ID:
-                service = listed.value.name.lower()
-                key = dismissal_key(member.id, service, member.incarnation)
-                yield Loss(service, datacenter, id, member.id, member.name, at, False, key)
+                name = facts.services[id].value.name.lower()
+                key = dismissal_key(member.id, name, member.incarnation)
+                yield Loss(name, datacenter, id, member.id, member.name, at, False, key)

@@ -74,9 +74,10 @@ class ServiceHealth:
         for name, services in list(node.history.earlier_services.items()):
             self._add_earlier(node, catalog, name, services, includes)
             yield
-        for loss in node.loss_marks.pending():
-            if includes(loss.datacenter):
-                self._add_loss(catalog, loss)
+        for losses in node.loss_marks.pending():
+            for loss in losses:
+                if includes(loss.datacenter):
+                    self._add_loss(catalog, loss)
             yield
         for datacenter, tallies in self._by_datacenter.items():
             for service, tally in tallies.items():
