@@ -119,7 +119,9 @@ class Components:
         self.history = Journal(
             file, config.name, lambda: Retention(self.config.journal_max_age, self.config.journal_max_size)
         )
-        self._recorder = Recorder(self.history, driver, self.member_list, self.completeness, self.unix_time)
+        self._recorder = Recorder(
+            self.history, driver, self.member_list, self.completeness, self.catalog.losses, self.unix_time
+        )
         events.taps.append(self._recorder.handle_event)
 
         self.loss_marks = LossMarks(driver.engine, self.catalog, state, self._publish_entry, new_rng(), self.unix_time)

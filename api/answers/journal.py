@@ -35,12 +35,15 @@ class JournalEntryAnswer(TypedDict):
     service_id: NotRequired[str]
     address: NotRequired[str]
     """The address of a member or service, or of the client that requested an action."""
+    datacenter: NotRequired[str]
+    """The datacenter of a member. It is omitted after a removal, and by older agents."""
     status: NotRequired[str]
     """The resulting status of a member or check. It is omitted after a removal."""
     previous: NotRequired[str]
     """The status before. It is omitted for a new member or check."""
     reason: NotRequired[str]
-    """The reason for maintenance, which is a check with the status `maintenance`."""
+    """The reason for maintenance, which is a check with the status `maintenance`. A `service-deregister` has one if
+    nobody asked for it: the instance was reaped, or its member left on an error."""
     evidence: NotRequired[Sequence[str]]
     """The probes and accusations that led to a member's change, oldest first."""
     token: NotRequired[str]

@@ -116,6 +116,10 @@ class NodeHealthAnswer(TypedDict):
     """How many of the failing checks are critical."""
     service_names: NotRequired[Mapping[str, str]]
     """In a list with `?detail=true`, the service name of each instance, by instance ID."""
+    service_tags: NotRequired[Mapping[str, Sequence[str]]]
+    """In a list with `?detail=true`, the tags of the instances that have `required_tags`, if any, by instance ID."""
+    datacenter: NotRequired[str]
+    """In a list with `?detail=true`, the node's datacenter. Older agents omit it."""
     failing_checks: NotRequired[Sequence[FailingCheckAnswer]]
     """In a list with `?detail=true`, the checks that are not passing, including maintenance."""
 

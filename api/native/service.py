@@ -225,6 +225,9 @@ def _node_summary(catalog: CatalogView, node: CatalogNode, is_detailed: bool) ->
     summary = _node_health(node, len(services), checks)
     if is_detailed:
         summary["service_names"] = {one.value.id: one.value.name for one in services}
+        if tags := {one.value.id: one.value.tags for one in services if one.value.required_tags}:
+            summary["service_tags"] = tags
+        summary["datacenter"] = node.datacenter
         summary["failing_checks"] = [
             {"id": one.check.id, "service_id": one.check.service_id, "status": one.check.status}
             for one in checks

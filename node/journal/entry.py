@@ -52,6 +52,7 @@ class Entry(NamedTuple):
     token_id: str = ""
     via: str = ""
     until: float = 0.0
+    datacenter: str = ""
 
     @property
     def names(self) -> tuple[str, str, str, str, str]:

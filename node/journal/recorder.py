@@ -14,9 +14,11 @@ from shoal.node.journal.entry import AGENT, CHECK, MEMBER, SERVICE, Entry, Obser
 from shoal.node.journal.evidence import summarize
 from shoal.node.journal.journal import Journal
 from shoal.node.runtime.host import wall_time
+from shoal.node.services.losses import Losses
 from shoal.node.storage.services import Edit
 from shoal.node.transport.driver import Driver, MembersChanged, Rejected
 from shoal.node.view.completeness import Completeness
+from shoal.node.view.datacenters import datacenter_of
 from shoal.node.view.entry import ListEntry
 from shoal.node.view.member_list import MemberList
 from shoal.protocol.address import format_host_port
@@ -25,7 +27,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind, OthersDropped
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.values.evidence import NOTES, Cause, leave_note
-from shoal.protocol.ulid import MemberId, format_ulid
+from shoal.protocol.ulid import MemberId, format_ulid, parse_ulid
 
 REPORT_S = 0.25
 """How long after a sync the catalog may still be reporting what it brought."""
@@ -61,12 +63,14 @@ class Recorder:
         driver: Driver,
         members: MemberList,
         sync: Completeness,
+        losses: Losses,
         unix_time: Callable[[float], float],
     ) -> None:
         self._journal = journal
         self._engine = engine = driver.engine
         self._list = members
         self._sync = sync
+        self._losses = losses
         self._names = driver.names
         self._unix_time = unix_time
         self._own_id = format_ulid(engine.context.own_id)
@@ -228,6 +232,7 @@ class Recorder:
             address=str(change.address),
             status="" if kind is ChangeKind.REAP else change.status.value,
             evidence=summarize(member, self._name_of) if member and kind in _ACCUSING else (),
+            datacenter="" if member is None else datacenter_of(member),
         )
         self._record_member(entry, kind, member, was_unreachable=was_unreachable)
 
@@ -277,6 +282,9 @@ class Recorder:
         service = change.service
         address = format_host_port(service.address, service.port) if service.port else service.address
         entry = Entry(SERVICE, at, kind.value, service.name, _TEXTS[kind], service.id, change.node, address=address)
+        if kind is ServiceChangeKind.DEREGISTERED:
+            owner = MemberId(parse_ulid(change.node_id))
+            entry = entry._replace(reason=self._losses.reason_for_removal(owner, service))
         version = None if kind is ServiceChangeKind.DEREGISTERED else f"{crc32(service.encode()):x}"
         self._observe(entry, change.node_id, version, is_new=kind is ServiceChangeKind.REGISTERED)
 

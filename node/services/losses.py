@@ -11,10 +11,12 @@ from shoal.node.transport.driver import MembersChanged
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.dns import METRICS_ID
-from shoal.protocol.catalog.loss import Reaping, dismissal_key
+from shoal.protocol.catalog.loss import Reaping, dismissal_key, reaping_key
+from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
+from shoal.protocol.swim.values.evidence import LEFT_ON_ERROR_NOTE
 from shoal.protocol.ulid import MemberId
 
 
@@ -103,6 +105,15 @@ class Losses:
     def is_dismissed(self, key: bytes) -> bool:
         """Return whether any member has published a dismissal."""
         return key in self._dismissers
+
+    def reason_for_removal(self, owner: MemberId, service: Service) -> str:
+        """Return why an instance that has just left the catalog is a loss, or an empty string if it was retired."""
+        reaping = self._reapings.get(owner, {}).get(reaping_key(service.name.lower()))
+        if reaping is not None and reaping.instance_id == service.id:
+            return "its check stayed critical"
+        member = self._membership.get(owner)
+        is_abandoned = member is not None and member.record.left_on_error and service.id != METRICS_ID
+        return LEFT_ON_ERROR_NOTE if is_abandoned else ""
 
     def pending(
         self, reaped_since: float, unix_time: Callable[[float], float], service: str | None = None
