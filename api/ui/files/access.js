@@ -1,7 +1,7 @@
 // The Security tab: this node's protections, the IDs of the cluster keys, revoked members and the license.
 
 import { change, read } from "./api.js";
-import { badge, make, prose, redraw, table, terms } from "./dom.js";
+import { badge, make, prose, redraw, statusMark, table, terms } from "./dom.js";
 import { localizeTimes } from "./time.js";
 
 /** For each field of the status's `security`: its title, and what it means when on and when off. */
@@ -43,14 +43,15 @@ export class AccessView {
 
   showProtections() {
     const { report, error } = this.#status;
-    redraw(this.#protections, [report?.security, error?.message], () => [
+    redraw(this.#protections, [report?.security, error?.message, this.#cluster.isStale], () => [
       make("h2", {}, "This node"),
       report ? protections(report.security) : error ? this.#refusal(error) : make("p", { class: "hint" }, "Loading…"),
     ]);
   }
 
   async #part(title, path, show) {
-    const shown = await read(path).then(show, (error) => this.#refusal(error));
+    const response = this.#cluster.isStale ? Promise.reject(this.#cluster.error) : read(path);
+    const shown = await response.then(show, (error) => this.#refusal(error));
     return make("div", { class: "part" }, make("h2", {}, title), shown);
   }
 
@@ -81,7 +82,7 @@ export class AccessView {
   }
 
   #refusal(error) {
-    if (!error.needsToken) return make("p", { class: "hint" }, error.message);
+    if (!error.needsToken || this.#cluster.isStale) return make("p", { class: "hint" }, statusMark("unknown", "Unknown."), " ", error.explanation);
     const offer = async () => {
       await this.#logIn("Viewing this section requires an admin token.");
       await this.render();

@@ -1,5 +1,8 @@
 // Requests to this node. The token is kept only in memory and is sent only in a header.
 
+/** A frozen node accepts a request and never responds. Reading the body may take longer. */
+const TIMEOUT_MS = 10000;
+
 let token = "";
 
 /** Set the token for subsequent requests. */
@@ -19,6 +22,13 @@ export async function useCode() {
   useToken(answer.token);
 }
 
+class NoResponse extends Error {
+  constructor(cause) {
+    super("The node is not responding.", { cause });
+    this.explanation = this.message;
+  }
+}
+
 export class Refused extends Error {
   constructor(status, message) {
     super(message);
@@ -31,12 +41,16 @@ export class Refused extends Error {
   get needsToken() {
     return this.status === 401 || this.status === 403;
   }
+  /** Why a view has no data. */
+  get explanation() {
+    return this.needsToken ? this.signInReason : `The node responded with an error: ${this.message.replace(/\.$/, "")}.`;
+  }
 }
 
 async function send(path, options = {}) {
   const headers = token ? { Authorization: `Bearer ${token}` } : {};
   const answer = await fetch(path, { ...options, headers, cache: "no-store", credentials: "omit" }).catch((cause) => {
-    throw new Error("The node is not responding.", { cause });
+    throw new NoResponse(cause);
   });
   if (answer.ok) return answer;
   const text = await answer.text();
@@ -49,9 +63,14 @@ async function send(path, options = {}) {
   throw new Refused(answer.status, message || `the node responded with status ${answer.status}`);
 }
 
-/** Fetch JSON. Throws `Refused` with the node's error message. */
-export async function read(path, signal) {
-  return (await send(path, { signal })).json();
+/** Fetch JSON. Throws `Refused` with the node's error message, or `NoResponse`. */
+export async function read(path) {
+  const timeout = new AbortController();
+  const timer = setTimeout(() => timeout.abort(), TIMEOUT_MS);
+  const answer = await send(path, { signal: timeout.signal }).finally(() => clearTimeout(timer));
+  return answer.json().catch((cause) => {
+    throw new NoResponse(cause);
+  });
 }
 
 /** Send a write request. Throws `Refused` with the node's error message. */
@@ -59,11 +78,12 @@ export async function change(method, path, body) {
   return (await send(path, { method, body: JSON.stringify(body) })).json();
 }
 
-/** Stream events of the given kinds after `index`, calling `seen(kind, data)` for each, until the stream ends. */
-export async function follow(index, kinds, seen, signal) {
+/** Stream events of the given kinds after `index` until the stream ends. Calls `opened()`, then `seen(kind, data)` for each. */
+export async function follow(index, kinds, { opened, seen, signal }) {
   const answer = await send(`/v1/cluster/events?index=${index}&kind=${kinds}`, { signal });
   const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
+  opened();
   for (;;) {
     const { value, done } = await reader.read();
     if (done) return;

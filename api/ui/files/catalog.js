@@ -2,54 +2,95 @@
 // browsers allow only six connections to a host, of which each open dashboard already holds one for its event stream.
 
 import { read } from "./api.js";
+import { readVerdicts } from "./verdicts.js";
 
 const POLL_MS = 2000;
 /** Wait this many times as long as a poll took, so that a large catalog does not keep the node busy. */
 const BACKOFF_FACTOR = 10;
+/** The spellings of a service's name whose instances are fetched. Each takes a request. */
+const SPELLINGS_MAX = 8;
 
 export class Catalog extends EventTarget {
   /** The nodes with failing checks or in maintenance, by ID. */
   unhealthy = new Map();
+  /** Why the latest poll failed, or null. */
+  error = null;
+  #cluster;
   #index = 0;
   #polls = 0;
+  #latestRequest = null;
   #responses = new Map();
   #timer = 0;
 
+  constructor(cluster) {
+    super();
+    this.#cluster = cluster;
+  }
+
+  /** Whether the health of nodes and services is current. */
+  get isKnown() {
+    return this.#polls > 0 && !this.error && !this.#cluster.isStale;
+  }
+
   /** Poll now, and then at intervals while the page is visible. Dispatches `poll` each time. */
   async poll() {
-    const started = performance.now();
-    const before = this.#index;
+    clearTimeout(this.#timer);
+    if (this.#cluster.isStale) return; // its recovery starts the next poll
+    let pauseMs = POLL_MS;
     if (!document.hidden || !this.#polls) {
-      const { index = 0, nodes = [] } = await read("/v1/cluster/nodes").catch((error) => {
-        // The views report errors. While the node is unreachable, keep the last known health.
-        return error.needsToken ? {} : { nodes: [...this.unhealthy.values()] };
-      });
-      this.#index = index;
-      this.unhealthy = new Map(nodes.filter((node) => node.status !== "passing").map((node) => [node.node_id, node]));
-      this.#polls += 1;
-      this.dispatchEvent(new CustomEvent("poll", { detail: { isChanged: index !== before } }));
+      const started = performance.now();
+      const request = this.#latestRequest = read("/v1/cluster/nodes");
+      const response = await request.catch((error) => ({ error }));
+      if (request !== this.#latestRequest) return;
+      if (!response.error) pauseMs = Math.max(POLL_MS, BACKOFF_FACTOR * (performance.now() - started));
+      this.#store(response);
     }
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.poll(), Math.max(POLL_MS, BACKOFF_FACTOR * (performance.now() - started)));
+    this.#timer = setTimeout(() => this.poll(), pauseMs);
   }
 
+  #store({ index = 0, nodes = [], error = null }) {
+    const isChanged = index !== this.#index || error?.message !== this.error?.message;
+    this.#index = index;
+    this.error = error;
+    this.unhealthy = new Map(nodes.filter((node) => node.status !== "passing").map((node) => [node.node_id, node]));
+    this.#polls += 1;
+    // This is the most frequent request, so it is the first to notice a frozen node or a revoked token.
+    const concernsEveryView = error && (!error.status || error.status === 401);
+    if (concernsEveryView) this.#cluster.markStale(error);
+    this.dispatchEvent(new CustomEvent("poll", { detail: { isChanged } }));
+  }
+
+  /** Return the `verdicts` on all services (see verdicts.js), the `datacenters`, and whether the view is `partial`. */
   services() {
-    return this.#read("services", "/v1/cluster/services", this.#index || this.#polls);
+    const { partial, missing } = this.#cluster.about;
+    return this.#cached("services", [this.#index || this.#polls, partial, missing], async () => {
+      const response = await read("/v1/cluster/services");
+      return { verdicts: readVerdicts(response), datacenters: response.datacenters, partial: response.partial };
+    });
   }
 
-  instances(name) {
-    return this.#read("instances", `/v1/cluster/services/${encodeURIComponent(name)}`, this.#polls);
+  /** Like `services`, for one service, and with its `instances` under every spelling of its name. */
+  async service(name) {
+    const { verdicts: all, ...rest } = await this.services();
+    const verdicts = all.filter((verdict) => verdict.id === name.toLowerCase());
+    const spellings = verdicts[0]?.spellings.slice(0, SPELLINGS_MAX) ?? [];
+    const responses = await this.#cached("instances", [this.#polls, spellings], () => Promise.all(
+      spellings.map((spelling) => read(`/v1/cluster/services/${encodeURIComponent(spelling)}`)),
+    ));
+    return { ...rest, verdicts, instances: responses.flatMap((response) => response.instances) };
   }
 
   node(id) {
-    return this.#read("node", `/v1/cluster/nodes/${encodeURIComponent(id)}`, this.#polls);
+    return this.#cached("node", [this.#polls, id], () => read(`/v1/cluster/nodes/${encodeURIComponent(id)}`));
   }
 
-  /** Fetch a path once per version, however often a view is redrawn. Failures are not cached. */
-  #read(slot, path, version) {
-    const key = `${version} ${path}`;
+  /** Call `load` once per version, however often a view is redrawn. Failures are not cached. */
+  #cached(slot, version, load) {
+    if (this.#cluster.isStale) return Promise.reject(this.#cluster.error);
+    const key = JSON.stringify(version);
     if (this.#responses.get(slot)?.key !== key) {
-      const response = read(path);
+      const response = load();
       response.catch(() => this.#responses.delete(slot));
       this.#responses.set(slot, { key, response });
     }

@@ -11,18 +11,9 @@ const MISSING = "missing";
 /** From the most to the least urgent. */
 export const HEALTH = ["critical", "warning", "maintenance", "passing"];
 
-/** The health of a whole service, from the most to the least urgent. */
-export const SERVICE_HEALTH = ["down", "degraded", "maintenance", "passing"];
-
-/** Return a service's health as `shoal status` defines it, given the counts of its instances outside maintenance. */
-export function serviceHealth({ passing, warning, critical }) {
-  if (!passing && !warning) return critical ? "down" : "maintenance";
-  return warning || critical ? "degraded" : "passing";
-}
-
 /** Describe a service's instances: 3 passing, 1 critical. */
 export function describeCounts(counts) {
-  return ["passing", "warning", "critical", "maintenance"].filter((status) => counts[status])
+  return ["passing", "warning", "critical", "unreachable", "maintenance"].filter((status) => counts[status])
     .map((status) => `${counts[status].toLocaleString()} ${status === "maintenance" ? "in " : ""}${status}`).join(", ");
 }
 
@@ -30,6 +21,9 @@ export const isMaintenance = (check) => check.kind === "maintenance";
 
 /** Return an instance's status. The API reports an instance in maintenance as critical. */
 export const healthOf = (instance) => (instance.maintenance ? "maintenance" : instance.status);
+
+/** Like `healthOf`, given the result of `failureOf` for the instance's member. */
+export const knownHealthOf = (instance, failure) => (failure?.isUnconfirmed ? "unknown" : healthOf(instance));
 
 export function byHealth(one, other) {
   return HEALTH.indexOf(one) - HEALTH.indexOf(other);
@@ -44,8 +38,9 @@ export function maintenanceNotices(checks) {
 }
 
 /** Describe when and why a member failed, or return null if it has not. `explanation` is its evidence, if fetched. */
-export function failureOf(member, explanation) {
+export function failureOf(member, explanation, isUnconfirmed) {
   if (member?.status !== "failed") return null;
+  if (isUnconfirmed) return { when: `${member.name} is unreachable from this node.`, why: "It may be running.", isUnconfirmed };
   const verdict = explanation?.entries?.findLast((entry) => entry.status === "failed");
   const why = verdict ? `It ${localizeTimes(verdict.text)}.` : "";
   // A member that was already gone when this node started has no known time of failure.
@@ -62,10 +57,13 @@ export function failureOf(member, explanation) {
 export function checkCards(checks, key, failure) {
   const sorted = checks.filter((check) => !isMaintenance(check))
     .sort((one, other) => byHealth(one.status, other.status) || !one.service_id - !other.service_id || byName(one.name, other.name));
-  const failing = sorted.filter((check) => check.status !== "passing");
-  const passing = sorted.slice(failing.length);
+  const failing = sorted.filter((check) => check.status !== "passing")
+    .map((check) => (failure?.isUnconfirmed ? { ...check, status: "unknown" } : check));
+  // A failed member's checks keep their last results.
+  const passing = sorted.slice(failing.length).map((check) => (failure ? { ...check, status: "unknown" } : check));
+  const title = failure ? `${counted(passing.length, "check")} with no current result` : counted(passing.length, "passing check");
   return make("div", { class: "checks" }, failing.length ? cards(failing, failure) : null, passing.length ? make(
-    "details", {}, make("summary", { "data-key": key }, counted(passing.length, "passing check")), cards(passing),
+    "details", {}, make("summary", { "data-key": key }, title), cards(passing),
   ) : null);
 }
 

@@ -28,6 +28,12 @@ export class Cluster extends EventTarget {
   /** The event kinds that the token may read. */
   kinds = KIND_CHOICES[0].split(",");
   about = {};
+  /** Whether the event stream is open. It is null until the first attempt has an outcome. */
+  isStreaming = null;
+  /** Why the member list is stale, or null while it is current. */
+  error = null;
+  /** When the list was last known to be current, in Unix seconds. */
+  heardAt = 0;
   #events = [];
   #index = 0;
   #paint = 0;
@@ -43,31 +49,54 @@ export class Cluster extends EventTarget {
     return this.about.cluster_id?.slice(-6).toLowerCase();
   }
 
-  /** Fetch the member list, then follow the event stream, reconnecting as needed. */
+  /** Whether the node has stopped responding or no longer accepts the token, so that anything may have changed. */
+  get isStale() {
+    return !!this.error;
+  }
+
+  /** Return whether a failed member may be running, because this node is cut off or has just lost most of its cluster. */
+  isUnconfirmed(member) {
+    return member.status === "failed" && member.id in (this.about.missing ?? {});
+  }
+
+  /** Fetch the member list, then follow the event stream, reconnecting as needed. Dispatches `stream` as it opens or ends. */
   async run() {
     await this.list();
     addEventListener("pagehide", () => this.#closing.abort());
     for (;;) {
-      this.#tell("live", "live");
-      try {
-        await this.#follow();
-        this.#tell("live", "disconnected");
-      } catch (error) {
-        if (this.#closing.signal.aborted) return;
-        if (error.needsToken) throw error;
-        this.#tell("live", "cannot reach the node");
-      }
+      const error = await this.#follow().catch((cause) => cause);
+      if (this.#closing.signal.aborted) return;
+      this.#setStreaming(false);
+      if (error?.needsToken) throw error;
+      await this.list().catch(() => undefined); // if the node is gone, say so at once
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
-      await this.list().catch(() => undefined);
     }
+  }
+
+  #setStreaming(isOpen) {
+    this.isStreaming = isOpen;
+    this.#tell("stream");
+  }
+
+  /** Mark the member list as stale until it has been fetched again. Dispatches `stale`, as does the recovery. */
+  markStale(error) {
+    if (!this.about.local_id) return; // nothing is shown yet
+    this.error = error;
+    this.#refreshAfter(RETRY_MS);
+    this.#tell("stale");
   }
 
   /** Follow every kind of event that the token may read. */
   async #follow() {
+    const listener = {
+      opened: () => this.#setStreaming(true),
+      seen: (kind, event) => this.#see(kind, event),
+      signal: this.#closing.signal,
+    };
     for (const kinds of KIND_CHOICES) {
       this.kinds = kinds.split(",");
       try {
-        return await follow(this.#index, kinds, (kind, event) => this.#see(kind, event), this.#closing.signal);
+        return await follow(this.#index, kinds, listener);
       } catch (error) {
         if (error.status !== 403 || kinds === KIND_CHOICES.at(-1)) throw error;
       }
@@ -76,7 +105,13 @@ export class Cluster extends EventTarget {
 
   /** Fetch the full member list. A redraw clears the text selection, so frequent polls redraw only for a new notice. */
   async list({ isPoll = false } = {}) {
-    const { members, ...about } = await read("/v1/cluster/members");
+    const { members, ...about } = await read("/v1/cluster/members").catch((error) => {
+      this.markStale(error);
+      throw error;
+    });
+    const wasStale = this.isStale;
+    this.error = null;
+    this.heardAt = Date.now() / 1000;
     this.about = about;
     for (const member of members) {
       member.since = readTime(member.changed_at);
@@ -85,15 +120,15 @@ export class Cluster extends EventTarget {
     this.members = new Map(members.map((member) => [member.id, member]));
     this.#events = this.#events.filter((event) => event.index > about.index);
     for (const event of this.#events) this.#apply(event);
-    const notices = JSON.stringify([about.isolated, about.missing, members.filter((one) => one.restarting_until).map((one) => one.id)]);
+    const notices = JSON.stringify([about.partial, about.isolated, about.missing, members.filter((one) => one.restarting_until).map((one) => one.id)]);
     if (!isPoll || notices !== this.#shown.notices || performance.now() - this.#shown.at >= REFRESH_MS) {
       this.#shown = { notices, at: performance.now() };
       this.#changed();
     }
-    clearTimeout(this.#refreshTimer);
     const { size } = this.members;
     const pause = size > LARGE ? REFRESH_LARGE_MS : size <= SMALL || about.partial ? REFRESH_SMALL_MS : REFRESH_MS;
-    this.#refreshTimer = setTimeout(() => this.#refresh(), pause);
+    this.#refreshAfter(pause);
+    if (wasStale) this.#tell("stale");
   }
 
   /** Fetch the evidence about a member, unless its status is unchanged since the last time. A failure yields `{ error }`. */
@@ -115,8 +150,15 @@ export class Cluster extends EventTarget {
     return request.response;
   }
 
+  #refreshAfter(pauseMs) {
+    clearTimeout(this.#refreshTimer);
+    this.#refreshTimer = setTimeout(() => this.#refresh(), pauseMs);
+  }
+
+  /** A rejected token stays rejected, so only signing in leads to another request. */
   #refresh() {
-    if (document.hidden) this.#refreshTimer = setTimeout(() => this.#refresh(), REFRESH_MS);
+    if (this.error?.needsToken) return;
+    if (document.hidden && !this.isStale) this.#refreshAfter(REFRESH_MS);
     else this.list({ isPoll: true }).catch(() => undefined);
   }
 
@@ -166,8 +208,8 @@ export class Cluster extends EventTarget {
     }, 1000 / PAINTS_PER_SECOND);
   }
 
-  #tell(kind, detail) {
-    this.dispatchEvent(new CustomEvent(kind, { detail }));
+  #tell(kind) {
+    this.dispatchEvent(new Event(kind));
   }
 }
 

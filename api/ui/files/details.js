@@ -1,7 +1,7 @@
 // The member panel: a member's facts, services and checks, and the evidence for its status.
 
 import { change } from "./api.js";
-import { byHealth, checkCards, endpoint, failureOf, healthOf, isMaintenance, maintenanceNotices } from "./checks.js";
+import { byHealth, checkCards, endpoint, failureOf, healthOf, isMaintenance, knownHealthOf, maintenanceNotices } from "./checks.js";
 import { byName, chips, make, redraw, roundTrip, statusMark, terms } from "./dom.js";
 import { link } from "./location.js";
 import { ago, localizeTimes, readTime, timestamp } from "./time.js";
@@ -39,9 +39,12 @@ export class DetailsView {
       this.#title.textContent = member?.name ?? "";
       this.#close.focus();
     }
+    const mark = member && this.#statusMark(member);
+    const shown = [member, ago(member?.since), mark?.textContent];
+    redraw(this.#parts.facts, shown, () => [member && make("dl", { class: "fields" }, facts(member, mark))]);
     const [story, health] = await Promise.all([
       this.#cluster.explain(id),
-      member && member.status !== "left" ? this.#catalog.node(id).catch((error) => ({ error: error.message })) : {},
+      member && member.status !== "left" ? this.#catalog.node(id).catch((error) => ({ error: error.explanation })) : {},
     ]);
     if (id !== this.#id) return;
 
@@ -50,8 +53,7 @@ export class DetailsView {
     const maintenance = health.maintenance;
     this.#title.textContent = member?.name ?? story.name ?? id;
     redraw(parts.notices, checks.filter(isMaintenance), () => maintenanceNotices(checks));
-    redraw(parts.facts, [member, ago(member?.since)], () => [member && make("dl", { class: "fields" }, facts(member))]);
-    const failure = failureOf(member, story);
+    const failure = member && failureOf(member, story, this.#cluster.isUnconfirmed(member));
     redraw(parts.health, { ...health, index: 0, failure }, () => servicesAndChecks(health, checks, failure));
     redraw(parts.history, story, () => [make("h3", {}, "History"), story.error ? hint(story.error) : evidence(story)]);
     redraw(parts.actions, [id, member?.status, maintenance], () => (
@@ -60,6 +62,11 @@ export class DetailsView {
     // The evidence matters most for a member that is not alive.
     const [first, second] = member?.status === "alive" ? [parts.health, parts.history] : [parts.history, parts.health];
     if (first.nextSibling !== second) second.before(first);
+  }
+
+  #statusMark(member) {
+    if (this.#cluster.isStale) return statusMark("unknown", `unknown (was ${member.status})`);
+    return this.#cluster.isUnconfirmed(member) ? statusMark("unknown", "unreachable, may be running") : statusMark(member.status);
   }
 
   #offers(member, maintenance) {
@@ -92,12 +99,12 @@ export class DetailsView {
 const hint = (text) => make("p", { class: "hint" }, text);
 
 function servicesAndChecks({ instances, error }, checks, failure) {
-  if (!instances) return error ? [make("h3", {}, "Services and checks"), hint(error)] : [];
+  if (!instances) return error ? [make("h3", {}, "Services and checks"), statusMark("unknown"), hint(error)] : [];
   const rows = instances
     .toSorted((one, other) => byHealth(healthOf(one), healthOf(other)) || byName(one.id, other.id))
     .map((one) => make(
       "li", {}, make("a", { href: link("services", one.service), title: one.id }, one.id.startsWith(one.service) ? one.id : `${one.service} (${one.id})`),
-      make("span", { class: "soft" }, endpoint(one)), statusMark(healthOf(one)),
+      make("span", { class: "soft" }, endpoint(one)), statusMark(knownHealthOf(one, failure)),
     ));
   return [
     make("h3", {}, "Services"), rows.length ? make("ul", { class: "offered" }, rows) : hint("No services are registered on this member."),
@@ -105,10 +112,10 @@ function servicesAndChecks({ instances, error }, checks, failure) {
   ];
 }
 
-function facts(member) {
+function facts(member, mark) {
   const tags = Object.entries(member.tags).map(([key, value]) => `${key}=${value}`);
   return terms([
-    ["status", statusMark(member.status)],
+    ["status", mark],
     ...(member.restarting_until && member.status === "alive" ? [["restarting until", timestamp(readTime(member.restarting_until))]] : []),
     ["last change", member.since ? `${timestamp(member.since)} (${ago(member.since)} ago)` : ""],
     ["address", member.address],

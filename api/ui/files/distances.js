@@ -1,6 +1,7 @@
 // The latency map. With network coordinates, it projects all members onto a plane, over a grid with a scale bar.
 // Without them, it places members on labeled rings by their measured round-trip time from this node.
 
+import { datacenterOf } from "./datacenter.js";
 import { draw, make, roundTrip } from "./dom.js";
 import { param, setParams } from "./location.js";
 import { duration, roundDown } from "./scales.js";
@@ -40,7 +41,7 @@ export class DistancesView {
       this.#tag.replaceChildren(...keys.map((key) => make("option", { value: key }, key)));
     }
     const tag = this.#tag.value = keys.includes(param("color")) ? param("color") : "dc";
-    const value = (member) => (tag === "dc" ? member.datacenter : member.tags[tag]) ?? "";
+    const value = (member) => (tag === "dc" ? datacenterOf(member) : member.tags[tag]) ?? "";
     const values = [...new Set(members.map(value))].sort();
     const color = (text) => COLORS[Math.min(values.indexOf(text), COLORS.length - 1)];
     const entry = (label, attributes) => make("li", {}, draw(
@@ -51,6 +52,7 @@ export class DistancesView {
         values.length > COLORS.length && index === COLORS.length - 1 ? "others" : text || "none", { fill: color(text) },
       )),
       entry("This node", { class: "point is-local", fill: "none" }), entry("Suspect or failed", { class: "point is-down", fill: "none" }),
+      ...(members.some((member) => this.#isUnknown(member)) ? [entry("Unknown", { class: "point is-unknown" })] : []),
     );
 
     const isMap = members.some((one) => one.coordinate);
@@ -69,11 +71,16 @@ export class DistancesView {
     if (focused) this.#frame.querySelector(`[data-key="${CSS.escape(focused)}"]`)?.focus();
   }
 
+  #isUnknown(member) {
+    return this.#cluster.isStale || this.#cluster.isUnconfirmed(member);
+  }
+
   #point(member, [cx, cy], fill, label) {
     const open = () => this.#choose(member.id);
     const measured = member.rtt_s === null ? "" : `, ${roundTrip(member.rtt_s)}`;
-    const text = member.is_local ? `${member.name}, this node` : `${member.name}, ${member.status}${measured}`;
-    const style = member.is_local ? "is-local" : member.status === "alive" ? "" : "is-down";
+    let [style, text] = [member.status === "alive" ? "" : "is-down", `${member.name}, ${member.status}${measured}`];
+    if (this.#isUnknown(member)) [style, text] = ["is-unknown", `${member.name}, unknown`];
+    else if (member.is_local) [style, text] = ["is-local", `${member.name}, this node`];
     return draw(
       "g", { tabindex: "0", role: "button", "aria-label": text, "data-key": member.id, onclick: open, onkeydown: (event) => event.key === "Enter" && open() },
       draw("circle", { cx, cy, r: 7, fill, class: `point ${style}` }, draw("title", {}, text)),

@@ -49,6 +49,11 @@ export function badge(status, text = status) {
   return make("span", { class: `status badge ${status}` }, text);
 }
 
+/** Stand in for a view that has no data, and give the reason. */
+export function unknownNotice(title, reason) {
+  return make("div", { class: "empty" }, statusMark("unknown", title), reason ? make("p", {}, reason) : null);
+}
+
 /** Show tags or other short texts side by side. */
 export function chips(texts) {
   return make("div", { class: "chips" }, texts.map((text) => make("span", { class: "chip", title: text }, text)));

@@ -2,12 +2,18 @@
 
 import { read } from "./api.js";
 import { readTime } from "./time.js";
+import { readVerdicts } from "./verdicts.js";
 
 const PAGE_SIZE = 1000;
 /** Per feed, so that a flapping check cannot push out member events. Every redraw goes through all entries. */
 const ENTRIES_MAX = 10000;
 /** Entries can be backdated, so an update rereads everything. A feed longer than a page does that only this often. */
 const REREAD_MS = 60000;
+/** How far before the time range to look for losses: the default of `reap_after`, and at most this many entries. */
+const EARLIER_S = 86400;
+const EARLIER_MAX = 200;
+
+const NO_CATALOG = { nodes: [], verdicts: [], earlier: [], catalogError: null };
 
 export class Journal {
   members = new Feed("member", "agent");
@@ -16,18 +22,27 @@ export class Journal {
   feeds = [this.members, this.catalog, this.actions];
   /** Every node with its instances and failing checks. */
   nodes = [];
+  /** The node's judgment of the services; see verdicts.js. */
+  verdicts = [];
+  /** The latest entries about instances from before the time range, oldest first. */
+  earlier = [];
+  /** Why the catalog could not be read, or null. Without it, the journal does not tell the state of any service. */
+  catalogError = null;
+  /** When the latest update that succeeded began, in Unix seconds. */
+  readAt = 0;
   /** The kinds that the token may read. */
   #allowed = null;
 
   /** Fetch the entries from `since` on that are still missing. Calls must not overlap. */
   async update(since) {
+    const started = Date.now() / 1000;
     if (!this.#allowed) {
       this.#allowed = (await read("/v1/cluster/journal?kind=all&limit=1")).kinds;
       for (const feed of this.feeds) feed.restart(this.#allowed);
     }
-    const { nodes } = this.catalog.isDenied ? { nodes: [] } : await read("/v1/cluster/nodes?detail=true").catch(() => this);
+    const state = this.catalog.isDenied ? NO_CATALOG : await readCatalog(since).catch((catalogError) => ({ ...NO_CATALOG, catalogError }));
     for (const feed of this.feeds) await feed.update(since);
-    this.nodes = nodes;
+    Object.assign(this, state, { readAt: started });
   }
 
   /** Make the next update read everything again, as is necessary after a restart or with another token. */
@@ -35,6 +50,17 @@ export class Journal {
     this.#allowed = null;
   }
 }
+
+async function readCatalog(since) {
+  const query = new URLSearchParams({ kind: "service", since: moment(since - EARLIER_S), until: moment(since), limit: EARLIER_MAX });
+  const [{ nodes }, services, { entries }] = await Promise.all(
+    ["nodes?detail=true", "services", `journal?${query}`].map((path) => read(`/v1/cluster/${path}`)),
+  );
+  return { nodes, verdicts: readVerdicts(services), earlier: entries.map(withTimes).reverse(), catalogError: null };
+}
+
+const moment = (unixSeconds) => new Date(Math.max(0, unixSeconds) * 1000).toISOString();
+const withTimes = (entry) => ({ ...entry, at: readTime(entry.time), end: readTime(entry.until ?? entry.time) });
 
 /** The entries of the kinds that one scope grants access to. */
 class Feed {
@@ -64,12 +90,12 @@ class Feed {
     const isIncremental = since >= this.#since && this.entries.length > PAGE_SIZE && performance.now() < this.#rereadAt;
     const held = isIncremental ? this.entries.filter((entry) => entry.end >= since) : [];
     const from = Math.floor(held.length ? Math.min(held.at(-1).at, Date.now() / 1000) : since);
-    const query = new URLSearchParams({ kind: this.#kinds.join(), since: new Date(from * 1000).toISOString(), limit: PAGE_SIZE });
+    const query = new URLSearchParams({ kind: this.#kinds.join(), since: moment(from), limit: PAGE_SIZE });
     const fetched = [];
     let page;
     do {
       page = await read(`/v1/cluster/journal?${query}`);
-      fetched.push(...page.entries.map((entry) => ({ ...entry, at: readTime(entry.time), end: readTime(entry.until ?? entry.time) })));
+      fetched.push(...page.entries.map(withTimes));
       query.set("cursor", page.next);
     } while (page.next && fetched.length < ENTRIES_MAX);
     this.entries = [...held.filter((entry) => entry.end < from), ...fetched.reverse()]

@@ -7,7 +7,8 @@ import { Changes } from "./changes.js";
 import { Cluster } from "./cluster.js";
 import { DetailsView } from "./details.js";
 import { DistancesView } from "./distances.js";
-import { badge, counted, make, redraw, terms } from "./dom.js";
+import { make } from "./dom.js";
+import { HeaderView } from "./header.js";
 import { current, go, link } from "./location.js";
 import { MembersView } from "./members.js";
 import { OverviewView } from "./overview.js";
@@ -15,16 +16,16 @@ import { ServicesView } from "./services.js";
 import { Status } from "./status.js";
 import { TimelineView } from "./timeline.js";
 
-const MISSING_SHOWN_MAX = 10;
 const place = (id) => document.getElementById(id);
 const cluster = new Cluster();
 const changes = new Changes(place("change"), logIn);
-const catalog = new Catalog();
+const catalog = new Catalog(cluster);
 const clusterStatus = new Status();
+const header = new HeaderView(cluster, catalog, clusterStatus, logIn);
 const details = new DetailsView(place("details"), cluster, catalog, changes, closePanel);
 const choose = (id) => go(panelLink(id));
 const views = {
-  overview: new OverviewView(place("overview"), clusterStatus, logIn),
+  overview: new OverviewView(place("overview"), cluster, catalog, clusterStatus, logIn),
   members: new MembersView(place("members"), cluster, catalog, choose),
   services: new ServicesView(place("services"), cluster, catalog, (id) => (cluster.members.has(id) ? panelLink(id) : null)),
   timeline: new TimelineView(place("timeline"), cluster, logIn),
@@ -78,58 +79,13 @@ async function render() {
     place(tab.getAttribute("aria-controls")).hidden = !isOpen;
   }
   if (!cluster.about.local_id) return; // not signed in or not loaded yet
-  showFacts();
-  showTitle();
+  header.render(name);
   const chosen = chosenMember();
   try {
     await Promise.all([details.render(chosen), name === "members" ? views.members.render(chosen) : views[name].render()]);
   } catch (error) {
     place(name).replaceChildren(make("p", { class: "empty" }, error.message));
   }
-}
-
-function showFacts() {
-  const { about, members } = cluster;
-  const counts = { alive: 0, suspect: 0, failed: 0, left: 0 };
-  for (const member of members.values()) counts[member.status] += 1;
-  const own = members.get(about.local_id);
-  const live = counts.alive + counts.suspect;
-  const count = (status) => make(
-    "a", { class: `status ${status}`, href: link("members", "", { q: `status=${status}` }) },
-    `${counts[status].toLocaleString()} ${status}`,
-  );
-  redraw(place("facts"), [own?.name, cluster.shortId, counts, about.agreeing, about.awareness], () => [
-    ...terms([["this node", own?.name], ["cluster", cluster.shortId]]),
-    make("div", {}, make("dt", {}, "members"), make("dd", {}, Object.keys(counts).filter((status) => counts[status] || status === "alive").map(count))),
-    ...terms([
-      // Events update the live count at once, but `agreeing` changes only when the list is fetched again.
-      ["in sync", `${Math.min(about.agreeing, live)} of ${live}`],
-      ["awareness", about.awareness ? `${about.awareness} (probes slowed)` : null],
-    ]),
-  ]);
-  place("partial").hidden = !about.partial;
-  const missing = Object.values(about.missing ?? {}).sort();
-  const more = missing.length > MISSING_SHOWN_MAX ? ` and ${missing.length - MISSING_SHOWN_MAX} more` : "";
-  redraw(place("partial"), [about.isolated, missing], () => [
-    `This node is ${about.isolated ? "isolated from" : "not in sync with"} its cluster. Members that are failed or missing here may be running.`,
-    missing.length ? ` Missing: ${missing.slice(0, MISSING_SHOWN_MAX).join(", ")}${more}.` : "",
-  ]);
-}
-
-function showVerdict() {
-  const { report } = clusterStatus;
-  const problems = report?.findings.length ? `: ${counted(report.findings.length, "problem")}` : "";
-  const text = report ? `${report.verdict}${problems}` : "status unknown";
-  place("verdict").hidden = false;
-  redraw(place("verdict"), text, () => [badge(report?.verdict ?? "unknown", text)]);
-}
-
-/** A hidden page gets no new verdicts, so its title relies on the event stream alone. */
-function showTitle() {
-  const count = (...statuses) => [...cluster.members.values()].filter((member) => statuses.includes(member.status)).length;
-  const verdict = !document.hidden && clusterStatus.report?.verdict;
-  const parts = [verdict, count("failed") && `${count("failed")} failed`, `${count("alive", "suspect")} live`];
-  document.title = `${cluster.about.isolated ? "Isolated" : parts.filter(Boolean).join(", ")}: Shoal`;
 }
 
 addEventListener("hashchange", () => {
@@ -160,39 +116,56 @@ document.addEventListener("visibilitychange", () => {
   render();
 });
 clusterStatus.addEventListener("change", () => {
-  showVerdict();
-  showTitle();
+  header.render(openView());
   views.overview.render();
   views.access.showProtections();
 });
 cluster.addEventListener("change", render);
 cluster.addEventListener("transition", () => clusterStatus.error?.needsToken || clusterStatus.pollSoon());
 catalog.addEventListener("poll", ({ detail }) => {
-  if (openView() === "services" || (openView() === "members" && detail.isChanged)) render();
-  else if (cluster.about.local_id) details.render(chosenMember());
+  const view = openView();
+  if (view === "services" || (detail.isChanged && ["overview", "members", "timeline"].includes(view))) render();
+  else details.render(chosenMember());
+  if (detail.isChanged) header.render(openView());
 });
-cluster.addEventListener("live", ({ detail }) => {
-  if (detail === "live") catalog.poll();
+cluster.addEventListener("stream", () => {
+  header.render(openView());
   refresh();
-  place("live").textContent = detail === "live" ? "live" : `${detail}; retrying`;
-  place("live").className = detail === "live" ? "is-live" : "is-broken";
+});
+cluster.addEventListener("stale", () => {
+  clusterStatus.discard(cluster.error);
+  refresh();
+  render();
 });
 
-/** Read the status and the journal again, after a change of token or connection. */
+/** Read the catalog, the status and the journal again, after a change of token or connection. */
 function refresh() {
+  if (cluster.isStale) return;
+  catalog.poll();
   clusterStatus.poll();
   views.timeline.reload();
 }
 
-/** Prompt for a token, and use it for subsequent requests. */
-async function logIn(why) {
+let signingIn = null;
+
+/** Prompt for a token, and use it for subsequent requests. Calls share a prompt that is already open. */
+function logIn(why) {
+  signingIn ??= promptForToken(why).finally(() => { signingIn = null; });
+  return signingIn;
+}
+
+async function promptForToken(why) {
   place("login-why").textContent = why;
   place("login").returnValue = "";
   place("login").showModal();
   await new Promise((resolve) => place("login").addEventListener("close", resolve, { once: true }));
-  if (place("login").returnValue === "use") useToken(place("token").value);
+  const hasNewToken = place("login").returnValue === "use";
+  if (hasNewToken) useToken(place("token").value);
   place("token").value = "";
-  if (cluster.about.local_id) refresh();
+  if (!hasNewToken || !cluster.about.local_id) return;
+  clusterStatus.discard(); // its findings depend on the token's scopes
+  if (cluster.isStale) cluster.list().catch(() => undefined);
+  else refresh();
 }
 
 render();

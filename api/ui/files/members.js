@@ -13,13 +13,13 @@ const SPARE = 8;
 const RANK = { failed: 0, suspect: 1, alive: 2, left: 3 };
 const DEFAULT_SORT = "status";
 
-const DATACENTER_COLUMN = ["DC", datacenterOf, datacenterOf, "wide datacenter"];
+const DATACENTER_COLUMN = ["DC", datacenterOf, datacenterOf, "datacenter"];
 const COLUMNS = [
   ["Name", (member) => (member.is_local ? `${member.name} (this node)` : member.name), (member) => member.name],
   DATACENTER_COLUMN,
-  ["Status", statusCell, (member) => RANK[member.status] * HEALTH.length + HEALTH.indexOf(member.health)],
+  ["Status", statusCell, (member) => RANK[member.status] * HEALTH.length + Math.max(0, HEALTH.indexOf(member.health)), "state"],
   ["Since", (member) => ago(member.since), (member) => -member.since, "wide"],
-  ["RTT", (member) => roundTrip(member.rtt_s), (member) => member.rtt_s ?? Infinity, "wide"],
+  ["RTT", (member) => roundTrip(member.doubt === "stale" ? null : member.rtt_s), (member) => member.rtt_s ?? Infinity, "wide"],
   ["Address", (member) => member.address, (member) => member.address, "wide"],
   ["Version", (member) => member.version, (member) => member.version, "wide extra"],
   ["Tags", tagText, tagText, "wide extra"],
@@ -32,9 +32,14 @@ function worstCheck(checks) {
   return checks.critical ? "critical" : "warning";
 }
 
-function statusCell({ status, checks, health, restarting_until: until }) {
+function statusCell({ status, checks, health, doubt, restarting_until: until }) {
+  if (doubt === "stale") return make("div", { class: "chips" }, statusMark("unknown"), make("span", { class: "soft" }, `(was ${status})`));
+  if (doubt === "unconfirmed") return statusMark("unknown", "unreachable");
   if (until && status === "alive") return make("div", { class: "chips" }, statusMark(status), badge("warning", "restarting"));
-  if (!checks || status === "failed" || status === "left") return statusMark(status);
+  if (health === "passing" || status === "failed" || status === "left") return statusMark(status);
+  if (health === "unknown") {
+    return make("div", { class: "chips", "data-health": health }, statusMark(status), doubt === "checks" ? badge(health, "checks unknown") : null);
+  }
   const maintenance = checks.maintenance ? "maintenance" : "service maintenance";
   const text = health === "maintenance" ? maintenance : counted(checks.failing, "failing check");
   return make("div", { class: "chips", "data-health": health }, statusMark(status), badge(health, text));
@@ -94,7 +99,8 @@ export class MembersView {
     const all = [...this.#cluster.members.values()];
     for (const member of all) {
       member.checks = this.#catalog.unhealthy.get(member.id);
-      member.health = worstCheck(member.checks);
+      member.health = this.#catalog.isKnown ? worstCheck(member.checks) : "unknown";
+      member.doubt = this.#doubtAbout(member);
     }
     this.#datacenters.render(all.map(datacenterOf));
     this.#drawHead();
@@ -110,6 +116,13 @@ export class MembersView {
     });
     this.table.setAttribute("aria-rowcount", this.#rows.length + 1);
     this.#draw();
+  }
+
+  /** Return why a member's row cannot be taken at face value, if there is a reason. */
+  #doubtAbout(member) {
+    if (this.#cluster.isStale) return "stale";
+    if (this.#cluster.isUnconfirmed(member)) return "unconfirmed";
+    return this.#catalog.error ? "checks" : null;
   }
 
   #drawHead() {

@@ -2,12 +2,21 @@
 
 import { badge, counted, make, prose, redraw, statusMark } from "./dom.js";
 import { link } from "./location.js";
+import { verdictOf } from "./status.js";
 import { localizeTimes, readTime, timestamp } from "./time.js";
 
 /** Names listed per finding. */
 const NAMES_MAX = 12;
+const HEADLINES = {
+  healthy: "The cluster is healthy",
+  degraded: "The cluster is degraded",
+  critical: "The cluster is in a critical state",
+  unknown: "The health of services is unknown",
+};
 
 export class OverviewView {
+  #cluster;
+  #catalog;
   #status;
   #logIn;
   #verdict = make("h2");
@@ -16,7 +25,9 @@ export class OverviewView {
   #body = make("div");
 
   /** `logIn` prompts for a token. */
-  constructor(place, status, logIn) {
+  constructor(place, cluster, catalog, status, logIn) {
+    this.#cluster = cluster;
+    this.#catalog = catalog;
     this.#status = status;
     this.#logIn = logIn;
     place.append(make("div", { class: "page" }, this.#banner, this.#body));
@@ -24,27 +35,30 @@ export class OverviewView {
 
   render() {
     const { report, error } = this.#status;
-    this.#banner.dataset.verdict = report?.verdict ?? "unknown";
+    const verdict = verdictOf(report, this.#catalog);
+    this.#banner.dataset.verdict = verdict;
     if (!report) {
       this.#verdict.replaceChildren(statusMark("unknown", error ? "The cluster's status is unknown" : "Checking the cluster…"));
-      this.#checked.textContent = error?.needsToken ? error.signInReason : error?.message ?? "Waiting for the members to report.";
+      this.#checked.textContent = error?.explanation ?? "Waiting for the members to report.";
       redraw(this.#body, !!error?.needsToken, () => [error?.needsToken && make(
         "p", {}, make("button", { class: "offer", onclick: () => this.#logIn(error.signInReason) }, "Sign in with another token"),
       )]);
       return;
     }
-    const { verdict, findings, notes } = report;
-    this.#verdict.replaceChildren(statusMark(verdict, `The cluster is ${verdict === "critical" ? "in a critical state" : verdict}`));
+    const { findings, notes } = report;
+    const hasServices = this.#catalog.isKnown;
+    const isPartial = !!this.#cluster.about.partial;
+    this.#verdict.replaceChildren(statusMark(verdict, HEADLINES[verdict]));
     this.#checked.replaceChildren(
-      `${findings.length ? counted(findings.length, "problem") : "No problems"} found. `,
+      `${findings.length ? counted(findings.length, "problem") : "No problems"} found${hasServices ? "" : " among the members"}. `,
       `${report.responded.toLocaleString()} of ${counted(report.asked, "live member")} reported to ${report.node} at `,
       make("time", {}, timestamp(readTime(report.time))), ".",
     );
-    redraw(this.#body, { ...report, time: 0 }, () => [
+    redraw(this.#body, [{ ...report, time: 0 }, hasServices, isPartial], () => [
       make(
         "div", { class: "tallies" },
-        tally("Members", report.members, (status) => link("members", "", { q: `status=${status}` })),
-        tally("Services", report.services, (health) => link("services", "", { health })),
+        tally("Members", report.members, (status) => link("members", "", { q: `status=${status}` }), { isPartial }),
+        tally("Services", report.services, (health) => link("services", "", { health }), { isPartial, isKnown: hasServices }),
       ),
       findings.length ? [make("h3", {}, "Problems"), make("ul", { class: "findings" }, findings.map(finding))] : null,
       notes.length ? [make("h3", {}, "Notes"), make("ul", { class: "notes" }, notes.map((note) => make("li", {}, sentence(note))))] : null,
@@ -58,10 +72,17 @@ export class OverviewView {
 const memberLink = (member) => link("overview", "", { member });
 const sentence = (text) => prose(localizeTimes(text));
 
-function tally(title, counts, href) {
-  return make("div", {}, make("h3", {}, title), make("div", { class: "tally" }, Object.entries(counts).map(([status, count]) => make(
-    "a", { href: href(status), class: !count && "is-zero" }, make("strong", {}, count.toLocaleString()), " ", statusMark(status),
-  ))));
+/** A partial view may lack whole members with their services, so a count of zero proves nothing there. */
+function tally(title, counts, href, { isPartial, isKnown = true }) {
+  const cell = ([status, count]) => {
+    const isCounted = isKnown && (count > 0 || !isPartial);
+    const number = isCounted ? make("strong", {}, count.toLocaleString()) : make("strong", { title: "Unknown" }, "?");
+    return make("a", { href: href(status), class: !(isCounted && count) && "is-zero" }, number, " ", statusMark(status));
+  };
+  return make(
+    "div", {}, make("h3", {}, title, isKnown && isPartial ? make("span", { class: "soft" }, " that this node knows of") : null),
+    make("div", { class: "tally" }, Object.entries(counts).map(cell)),
+  );
 }
 
 function finding({ kind, severity, summary, advice, members, services }) {

@@ -27,24 +27,41 @@ const EVENTS = {
 
 export const isMaintenanceId = (id) => id === "_node_maintenance" || id.startsWith("_service_maintenance:");
 
-/** Return rows, oldest first. Each has an `event`, its `kind`, a `symbol`, a `subject`, `what` happened, and a `detail`. */
-export function describeAll(entries, userEvents) {
+/** Return whether an entry is about an instance that went away although nobody deregistered it. */
+export const isLoss = (entry) => entry.event === "service-deregister" && !!entry.reason;
+
+/** Return a member's status `before` and `after` an entry. Only the text tells that a failure was unconfirmed. */
+export function memberStatus({ previous, status, text }) {
+  return {
+    before: text.startsWith("is reachable again") ? "unknown" : previous,
+    after: text.startsWith("became unreachable") ? "unknown" : status,
+  };
+}
+
+/**
+ * Return rows, oldest first. Each has an `event`, its `kind`, a `symbol`, a `subject`, `what` happened, and a `detail`.
+ * `locate` returns " in DATACENTER" for a node's name, or an empty string.
+ */
+export function describeAll(entries, userEvents, locate) {
   // A check has the instance ID as its service if it arrives before its service, or is removed along with it.
   const names = new Map(entries.filter(({ kind }) => kind === "service").map(({ node, id, name }) => [`${node}/${id}`, name]));
   return [
-    ...entries.map((entry) => describe(entry, names)),
+    ...entries.map((entry) => describe(entry, names, locate)),
     ...userEvents.map(describeUserEvent),
   ].sort((one, other) => one.event.at - other.event.at);
 }
 
-function describe(event, serviceNames) {
+function describe(event, serviceNames, locate) {
   const { kind, name, node, status } = event;
   const [symbol, what] = EVENTS[event.event] ?? ["update", event.event.replaceAll("-", " ")];
-  const where = node ? ` on ${node}` : kind === "member" && event.address ? ` at ${event.address}` : "";
+  let where = node ? ` on ${node}${locate(node)}` : "";
+  if (kind === "member") where = `${locate(name)}${event.address ? ` at ${event.address}` : ""}`;
   const row = { event, kind, symbol, subject: name, what, detail: `${kind === "service" ? event.id : name}${where} ${localizeTimes(event.text)}` };
   if (event.until) row.detail += `. Resumed at ${timestamp(event.end)}, after ${period(event.end - event.at)}`;
   if (event.reason) row.detail += `: ${event.reason}`;
   if (kind === "admin" && event.token) row.detail += ` (token ${event.token})`;
+  if (isLoss(event)) return { ...row, what: "lost" };
+  if (kind === "member" && memberStatus(event).after === "unknown") return { ...row, symbol: "unknown", what: "unreachable" };
   if (kind !== "check") return row;
   row.subject = serviceNames.get(`${node}/${event.service_id}`) || event.service || node;
   if (isMaintenanceId(event.id)) return { ...row, symbol: status ? "maintenance" : "passing", what: `maintenance ${status ? "began" : "ended"}` };

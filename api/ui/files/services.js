@@ -1,10 +1,12 @@
 // The Services tab: a searchable list, or the instances of the service that the URL names. Failing ones come first.
 
-import { HEALTH, SERVICE_HEALTH, byHealth, checkCards, describeCounts, endpoint, failureOf, healthOf, maintenanceNotices, serviceHealth } from "./checks.js";
+import { HEALTH, byHealth, checkCards, describeCounts, endpoint, failureOf, healthOf, knownHealthOf, maintenanceNotices } from "./checks.js";
 import { EXPLANATIONS_MAX } from "./cluster.js";
 import { DatacenterFilter, datacenterOf, inSelectedDatacenter } from "./datacenter.js";
-import { badge, byName, chips, counted, make, redraw, statusMark, table } from "./dom.js";
+import { badge, byName, chips, counted, make, redraw, statusMark, table, unknownNotice } from "./dom.js";
 import { current, go, link, param, setParams } from "./location.js";
+import { lossNotice } from "./loss.js";
+import { NOT_COUNTED, SERVICE_STATES, worstStates } from "./verdicts.js";
 
 /** Rows and cards drawn at once. The search finds the others. */
 const SERVICES_MAX = 1000;
@@ -27,7 +29,7 @@ export class ServicesView {
     "aria-label": "Search by name or tag",
     oninput: () => setParams({ q: this.#search.value }),
   });
-  #health = filter("health", "Filter by service health", "Any health", SERVICE_HEALTH);
+  #health = filter("health", "Filter by service health", "Any health", SERVICE_STATES);
   #status = filter("status", "Filter by instance status", "Any instance", HEALTH);
   #datacenters = new DatacenterFilter("service-dc");
   #summary = make("span", { class: "chips summary" });
@@ -45,12 +47,14 @@ export class ServicesView {
     const name = current().item;
     if (this.#search.value !== param("q")) this.#search.value = param("q");
     this.#status.value = HEALTH.includes(param("status")) ? param("status") : "";
-    this.#health.value = SERVICE_HEALTH.includes(param("health")) ? param("health") : "";
-    const response = await (name ? this.#catalog.instances(name) : this.#catalog.services()).catch((error) => ({ error: error.message }));
+    this.#health.value = SERVICE_STATES.includes(param("health")) ? param("health") : "";
+    const response = await (name ? this.#catalog.service(name) : this.#catalog.services()).catch((error) => ({ error: error.explanation ?? error.message }));
     const failures = await this.#failures(response.instances ?? []);
     if (href !== location.hash) return;
 
-    this.#datacenters.render([...(response.datacenters ?? []), ...[...this.#cluster.members.values()].map(datacenterOf)]);
+    // A lost service may be all that is left of its datacenter.
+    const located = [...this.#cluster.members.values(), ...response.verdicts ?? []];
+    this.#datacenters.render([...response.datacenters ?? [], ...located.map(datacenterOf)]);
     const isNewPage = name !== this.#name;
     if (isNewPage && !this.#name) this.#list.top = this.#body.scrollTop;
     if (!name) this.#list.href = href;
@@ -60,12 +64,13 @@ export class ServicesView {
     this.#health.hidden = !!name;
     this.#body.classList.toggle("cards", !!name);
     redraw(this.#title, name, () => [make("a", { href: this.#list.href }, "Services"), make("span", { class: "soft" }, "/"), make("h2", { tabindex: "-1" }, name), this.#summary]);
-    redraw(this.#body, [href, { ...response, index: 0 }, failures, this.#datacenters.hasSeveral], () => {
+    redraw(this.#body, [href, response, failures, this.#cluster.about.partial, this.#datacenters.hasSeveral], () => {
       this.#count.textContent = this.#summary.textContent = "";
-      if (response.error) return [empty(response.error)];
+      if (response.error) return [unknownNotice(`The health of ${name || "services"} is unknown`, response.error)];
       return [
-        response.partial ? make("p", { class: "notice" }, "This node is not in sync with its cluster, so this list may be incomplete.") : null,
-        name ? this.#instances(response.instances, failures) : this.#services(response),
+        // The header has a notice of its own once the member list is partial too.
+        response.partial && !this.#cluster.about.partial && make("p", { class: "notice" }, "This node is not in sync with its cluster, so this list may be incomplete."),
+        name ? this.#service(response, failures) : this.#services(response),
       ].flat();
     });
     if (isNewPage) this.#body.scrollTop = name ? 0 : this.#list.top;
@@ -78,45 +83,58 @@ export class ServicesView {
     const failed = [...members].filter((member) => member?.status === "failed").sort((one, other) => byName(one.name, other.name));
     const explained = failed.slice(0, EXPLANATIONS_MAX - 1); // the member panel needs one too
     const explanations = await Promise.all(explained.map((member) => this.#cluster.explain(member.id)));
-    return Object.fromEntries(failed.map((member, index) => [member.id, failureOf(member, explanations[index])]));
+    return Object.fromEntries(failed.map((member, index) => [member.id, failureOf(member, explanations[index], this.#cluster.isUnconfirmed(member))]));
   }
 
   /** A service has a row for each of its datacenters, because healthy instances elsewhere must not hide an outage. */
-  #services({ services, datacenters }) {
-    if (!services.length) {
+  #services({ verdicts, partial }) {
+    if (!verdicts.length) {
+      if (partial) return unknownNotice("This node knows of no services");
       return empty("No services are registered. To add one, run ", make("code", {}, "shoal services register web --port 8080"), ".");
     }
-    const parts = services.flatMap((service) => service.by_datacenter ?? { ...service, datacenter: datacenters[0] });
-    const rows = parts.map((service) => {
-      const counts = { ...service, critical: service.critical - service.maintenance };
-      return { ...counts, health: serviceHealth(counts) };
-    });
     const status = this.#status.value;
-    const found = rows
-      .filter(inSelectedDatacenter)
-      .filter((row) => !status || (status === "passing" ? row.passing === row.instances : row[status]))
-      .filter((row) => [row.health, ""].includes(this.#health.value) && matches([row.name, ...row.tags]))
-      .sort((one, other) => rank(one) - rank(other) || !one.critical - !other.critical || byName(one.name, other.name));
+    const hasStatus = ({ counts }) => counts[status] && (status !== "passing" || HEALTH.every((one) => one === status || !counts[one]));
+    // The overview counts a service under its worst state, and its links must find just as many.
+    const selected = verdicts.filter(inSelectedDatacenter);
+    const worst = worstStates(selected);
+    const health = this.#health.value;
+    const found = selected
+      .filter((row) => !status || hasStatus(row))
+      .filter((row) => !health || (row.state === health && worst.get(row.id) === health))
+      .filter((row) => matches([row.name, ...row.tags]))
+      .sort((one, other) => rank(one) - rank(other) || hasOutage(other) - hasOutage(one)
+        || byName(one.name, other.name) || byName(one.datacenter, other.datacenter));
     const { hasSeveral } = this.#datacenters;
-    this.#showCount(new Set(found.map((row) => row.name)).size, services.length, "service");
+    this.#showCount(serviceCount(found), serviceCount(verdicts), "service");
     return this.#results(found, "service", SERVICES_MAX, (shown) => table(["Service", "Health", "Instances", "Tags"], shown.map((row) => serviceRow(row, hasSeveral))));
   }
 
-  #instances(instances, failures) {
-    if (!instances.length) return empty(`No instances of ${this.#name} are registered.`);
-    for (const datacenter of [...new Set(instances.map(datacenterOf))].sort(byName)) {
-      const local = instances.filter((one) => datacenterOf(one) === datacenter);
-      const counts = Object.fromEntries(HEALTH.map((status) => [status, local.filter((one) => healthOf(one) === status).length]));
-      const health = serviceHealth(counts);
-      this.#summary.append(badge(health, health + this.#where(datacenter)), make("span", { class: "soft" }, describeCounts(counts)));
+  #service({ verdicts, instances, partial }, failures) {
+    if (!verdicts.length) {
+      return partial ? unknownNotice(`This node knows of no instances of ${this.#name}`) : empty(`No instances of ${this.#name} are registered.`);
     }
+    for (const verdict of verdicts.toSorted((one, other) => byName(one.datacenter, other.datacenter))) {
+      const mark = badge(verdict.state, stateName(verdict) + this.#where(verdict.datacenter));
+      this.#summary.append(make("span", {}, mark, " ", make("span", { class: "soft" }, verdict.lostAt ? "lost" : knownCounts(verdict))));
+    }
+    const selected = verdicts.filter(inSelectedDatacenter);
+    const notices = selected.filter(remarkOn).map((verdict) => make("div", { class: "finding", "data-status": verdict.state }, remarkOn(verdict)));
+    const isExplained = notices.length && !instances.some(inSelectedDatacenter);
+    return isExplained ? notices : [...notices, this.#instances(instances, verdicts, failures)].flat();
+  }
+
+  #instances(instances, verdicts, failures) {
+    // Where a service with roles passes, its critical instances only lack their role at the moment.
+    const passesWithRoles = new Set(verdicts.filter((one) => one.state === "passing" && one.requiredTags.length).map(datacenterOf));
+    const isStandby = (one) => healthOf(one) === "critical" && passesWithRoles.has(datacenterOf(one));
+    const mark = (one) => badge(isStandby(one) ? "standby" : knownHealthOf(one, failures[one.node_id]));
     const status = this.#status.value;
     const found = instances
       .filter(inSelectedDatacenter)
       .filter((one) => (!status || healthOf(one) === status) && matches([one.id, one.node, endpoint(one), ...one.tags, ...pairs(one.meta)]))
-      .sort((one, other) => byHealth(healthOf(one), healthOf(other)) || byName(one.node, other.node) || byName(one.id, other.id));
+      .sort((one, other) => isStandby(one) - isStandby(other) || byHealth(healthOf(one), healthOf(other)) || byName(one.node, other.node) || byName(one.id, other.id));
     this.#showCount(found.length, instances.length, "instance");
-    return this.#results(found, "instance", INSTANCES_MAX, (shown) => shown.map((one) => this.#instanceCard(one, failures[one.node_id])));
+    return this.#results(found, "instance", INSTANCES_MAX, (shown) => shown.map((one) => this.#instanceCard(one, mark(one), failures[one.node_id])));
   }
 
   #where(datacenter) {
@@ -134,13 +152,13 @@ export class ServicesView {
     return [show(found.slice(0, limit)), more > 0 ? empty(`${more.toLocaleString()} more are not shown. Narrow the search to find them.`) : null].flat();
   }
 
-  #instanceCard(instance, failure) {
+  #instanceCard(instance, mark, failure) {
     const href = this.#memberLink(instance.node_id);
     return make(
       "article", { class: "instance" },
       make(
         "div", {},
-        make("div", { class: "heading" }, make("h3", {}, instance.id), badge(healthOf(instance))),
+        make("div", { class: "heading" }, make("h3", {}, instance.id), mark),
         make("div", { class: "where" }, endpoint(instance), " on ", href ? make("a", { href }, instance.node) : instance.node, this.#where(datacenterOf(instance))),
       ),
       make(
@@ -161,15 +179,27 @@ function filter(name, label, any, values) {
 function serviceRow(service, showsDatacenter) {
   const href = link("services", service.name, { dc: showsDatacenter ? service.datacenter : null });
   const where = showsDatacenter ? make("span", { class: "soft datacenter" }, ` in ${service.datacenter}`) : null;
-  const reasons = service.maintenance_reasons.filter(Boolean).join("; ");
+  const reasons = service.reasons.filter(Boolean).join("; ");
   const more = service.tags.length - TAGS_MAX;
   return make(
     "tr", { "data-service": service.name, onclick: (event) => event.target.closest("a") || go(href) },
     make("th", { scope: "row" }, make("a", { href }, service.name), where),
-    make("td", {}, (service.health === "passing" ? statusMark : badge)(service.health)),
-    make("td", {}, describeCounts(service), reasons ? make("div", { class: "hint reason" }, reasons) : null),
+    make("td", {}, (service.state === "passing" ? statusMark : badge)(service.state, stateName(service))),
+    make("td", {}, knownCounts(service), make("div", { class: "reason" }, remarkOn(service), reasons ? hint(reasons) : null)),
     make("td", {}, chips([...service.tags.slice(0, TAGS_MAX), ...(more > 0 ? [`+${more}`] : [])])),
   );
+}
+
+/** Explain a verdict that does not follow from the counts of instances, or return null. */
+function remarkOn(verdict) {
+  const { state, summary, requiredTags, counts } = verdict;
+  if (verdict.lostAt) return lossNotice(verdict);
+  if (state === NOT_COUNTED) return hint("Status reports the members instead of their metrics service.");
+  const hasInstances = HEALTH.some((status) => counts[status]);
+  if (summary && (state === "unknown" || requiredTags.length || !hasInstances)) return make("div", {}, summary);
+  if (!requiredTags.length) return null;
+  const standby = state === "passing" && counts.critical ? " The critical instances are on standby for another role." : "";
+  return hint(`Required tags: ${requiredTags.join(", ")}.${standby}`);
 }
 
 /** Return whether every word of the search occurs in one of the texts. */
@@ -178,6 +208,12 @@ function matches(texts) {
   return param("q").toLowerCase().split(/\s+/).every((word) => text.includes(word));
 }
 
-const rank = (service) => SERVICE_HEALTH.indexOf(service.health);
+const rank = ({ state }) => [...SERVICE_STATES, NOT_COUNTED].indexOf(state);
+const hasOutage = ({ state, counts }) => state !== "passing" && counts.critical > 0;
+const stateName = ({ state }) => (state === NOT_COUNTED ? "not counted" : state);
+/** The API counts the instances on an unreachable member as critical. */
+const knownCounts = ({ state, counts }) => (state === "unknown" ? "" : describeCounts(counts));
+const serviceCount = (verdicts) => new Set(verdicts.map((verdict) => verdict.id)).size;
+const hint = (text) => make("div", { class: "hint" }, text);
 const pairs = (meta) => Object.entries(meta).map(([key, value]) => `${key}=${value}`);
 const empty = (...content) => make("p", { class: "empty" }, content);

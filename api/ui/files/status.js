@@ -6,13 +6,20 @@ import { read } from "./api.js";
 const POLL_MS = 5000;
 /** The delay after a change in the cluster, which also limits the request rate during a burst of changes. */
 const SOON_MS = 1000;
-/** A frozen node accepts the request and never responds. */
-const TIMEOUT_MS = 10000;
+/** A page that was hidden for longer than this does not show its last report while it waits for the next. */
+const REPORT_AGE_MAX_MS = 15000;
+
+/** Return a report's verdict, or `unknown`. Status calls a cluster healthy even if the token may not read its services. */
+export function verdictOf(report, catalog) {
+  if (!report) return "unknown";
+  return report.verdict === "healthy" && !catalog.isKnown ? "unknown" : report.verdict;
+}
 
 export class Status extends EventTarget {
   /** The latest response. It is null after an error, so that a stale verdict is never shown. */
   report = null;
   error = null;
+  #receivedAt = 0;
   #timer = 0;
   #isSoon = false;
   #isPolling = false;
@@ -24,10 +31,18 @@ export class Status extends EventTarget {
     this.#isSoon = false;
     if (document.hidden) return;
     this.#isPolling = true;
-    [this.report, this.error] = await read("/v1/cluster/status", AbortSignal.timeout(TIMEOUT_MS))
-      .then((report) => [report, null], (error) => [null, error]);
+    if (this.report && Date.now() - this.#receivedAt > REPORT_AGE_MAX_MS) this.discard();
+    [this.report, this.error] = await read("/v1/cluster/status").then((report) => [report, null], (error) => [null, error]);
+    this.#receivedAt = Date.now();
     this.#isPolling = false;
     if (this.#isSoon || !this.error?.needsToken) this.#schedule();
+    this.dispatchEvent(new Event("change"));
+  }
+
+  /** Drop a report that may no longer be true. */
+  discard(error = null) {
+    this.report = null;
+    this.error = error;
     this.dispatchEvent(new Event("change"));
   }
 

@@ -1,12 +1,14 @@
 // The timeline: a lane for each member and service that changed, above a list of the journal's entries.
 // Statuses differ in height, pattern and lightness as well as in hue, so they do not depend on color vision.
 
-import { draw, make, redraw } from "./dom.js";
+import { draw, make, redraw, statusMark, unknownNotice } from "./dom.js";
 import { Journal } from "./journal.js";
-import { memberLanes, serviceLanes } from "./lanes.js";
+import { memberLanes } from "./lanes.js";
 import { current, link, param, setParams } from "./location.js";
+import { lossNotice } from "./loss.js";
 import { describeAll } from "./rows.js";
 import { timeTicks } from "./scales.js";
+import { nodeDatacenters, serviceLanes } from "./service_lanes.js";
 import { localizeTimes, readTime, timestamp } from "./time.js";
 
 const RANGES = {
@@ -30,11 +32,11 @@ const TICK_SPACING_PX = 76;
 const TRACK_SHARE = 0.68;
 /** Keeps a suspicion of half a second visible in a range of an hour. */
 const BAR_PERCENT_MIN = 0.4;
-const BAR_PX = { alive: 6, passing: 6, left: 2, suspect: 16, warning: 16, degraded: 16, failed: 16, critical: 16, down: 16, maintenance: 10, unrecorded: 16 };
+const BAR_PX = { alive: 6, passing: 6, left: 2, suspect: 16, warning: 16, degraded: 16, failed: 16, critical: 16, down: 16, maintenance: 10, unknown: 16, unrecorded: 16 };
 const MARKS = { register: "M0-6 6 5H-6Z", deregister: "M0 4 4-3.5H-4Z", update: "M-4-4H4V4H-4Z", user: "M0-7 7 0 0 7-7 0Z" };
 const LEGEND = {
   alive: "Alive or passing", suspect: "Suspect or degraded", failed: "Failed or down", maintenance: "Maintenance", left: "Left",
-  unrecorded: "Not recorded", register: "Registered", deregister: "Deregistered", update: "Updated", user: "User event",
+  unknown: "Unknown", unrecorded: "Not recorded", register: "Registered", deregister: "Deregistered", update: "Updated", user: "User event",
 };
 
 export class TimelineView {
@@ -79,7 +81,7 @@ export class TimelineView {
 
   /** Only a new URL is drawn at once. Events wait for the next update, since drawing a long journal is slow. */
   render() {
-    if (location.hash !== this.#drawnHref) this.#draw();
+    if (location.hash !== this.#drawnHref || this.#cluster.isStale) this.#draw();
     this.#drawnHref = location.hash;
     this.#load();
   }
@@ -95,7 +97,7 @@ export class TimelineView {
     this.#isDue = true;
     if (this.#isLoading) return;
     this.#isLoading = true;
-    while (this.#isDue && !this.#place.hidden && !document.hidden) {
+    while (this.#isDue && !this.#place.hidden && !document.hidden && !this.#cluster.isStale) {
       const started = performance.now();
       const { since } = timeRange();
       if (this.#isInvalid) this.#journal.invalidate();
@@ -104,7 +106,7 @@ export class TimelineView {
         await this.#journal.update(since);
         [this.#loadedSince, this.#error] = [since, ""];
       } catch (error) {
-        this.#error = error.message;
+        this.#error = error.explanation ?? error.message;
       }
       if (!this.#place.hidden) this.#draw();
       await new Promise((resolve) => setTimeout(resolve, Math.max(PAUSE_MS, BACKOFF_FACTOR * (performance.now() - started))));
@@ -122,42 +124,54 @@ export class TimelineView {
     const kind = this.#kind.value = Object.hasOwn(KINDS, param("kind")) ? param("kind") : "";
     if (this.#search.value !== param("q")) this.#search.value = param("q");
     const query = param("q").trim().toLowerCase();
-    const all = describeAll(journal.feeds.flatMap((feed) => feed.entries), this.#cluster.userEvents);
+    const cluster = this.#cluster;
+    const datacenters = nodeDatacenters(journal, cluster);
+    const hasSeveral = new Set(datacenters.values()).size > 1;
+    const where = (datacenter) => (hasSeveral && datacenter ? ` in ${datacenter}` : "");
+    const all = describeAll(journal.feeds.flatMap((feed) => feed.entries), cluster.userEvents, (node) => where(datacenters.get(node)));
+    const failure = cluster.error?.explanation ?? this.#error;
     const { name, since, until, isLive } = timeRange(all.at(-1)?.event.at);
     this.#range.value = name;
     this.#later.disabled = this.#now.disabled = isLive;
     this.#drawNote(since, until, kind);
     if (since < this.#loadedSince) {
       this.#chart.hidden = true;
-      redraw(this.#list, this.#error, () => [make("p", { class: "chart-empty" }, this.#error || "Loading…")]);
+      redraw(this.#list, failure, () => [failure ? unknownNotice("The history is unknown", failure) : make("p", { class: "chart-empty" }, "Loading…")]);
       return;
     }
 
     const isInRange = ({ event }) => (event.end ?? event.at) >= since && event.at <= until;
     const matches = (row) => isInRange(row) && (!kind || row.kind === kind)
       && `${row.subject} ${row.what} ${row.detail}`.toLowerCase().includes(query);
-    const isShown = (lane) => (!kind && lane.name.toLowerCase().includes(query)) || lane.rows.some(matches);
+    const isShown = (lane) => (!kind && `${lane.name}${lane.where}`.toLowerCase().includes(query)) || lane.rows.some(matches);
     const gaps = all.filter((row) => row.event.until && isInRange(row))
       .map(({ event, subject, what }) => ({ from: event.at, to: event.end, label: `${subject} ${what}`, text: `${subject} was ${what} from ${timestamp(event.at)} to ${timestamp(event.end)}` }));
-    const group = (title, build, state, { wholeSince, isTruncated }) => [
-      title, build(all, state, { since, until, wholeSince }).filter(isShown),
-      wholeSince > since ? [{ from: since, to: wholeSince, label: isTruncated ? "not loaded" : "no records", text: `Unknown before ${timestamp(wholeSince)}` }, ...gaps] : gaps,
-    ];
-    const groups = [
-      group("Members", memberLanes, this.#cluster.members, journal.members),
-      group("Services", serviceLanes, journal.nodes, journal.catalog),
-    ].filter(([, lanes]) => lanes.length);
+    if (failure && journal.readAt < until) {
+      gaps.push({ from: journal.readAt, to: until, label: "unknown", text: `Unknown since ${timestamp(journal.readAt)}` });
+    }
+    const group = (title, build, state, { wholeSince, isTruncated }) => {
+      const lanes = build(all, state, { since, until, wholeSince }).map((lane) => ({ ...lane, where: where(lane.datacenter) }));
+      const before = { from: since, to: wholeSince, label: isTruncated ? "not loaded" : "no records", text: `Unknown before ${timestamp(wholeSince)}` };
+      return { title, lanes: lanes.filter(isShown), gaps: wholeSince > since ? [before, ...gaps] : gaps };
+    };
+    const hasCatalog = !journal.catalog.isDenied && !journal.catalogError;
+    const noCatalog = { from: since, to: until, label: "unknown", text: "The services cannot be read" };
+    const members = group("Members", memberLanes, cluster, journal.members);
+    const services = hasCatalog ? group("Services", serviceLanes, { journal, cluster, datacenters }, journal.catalog) : { title: "Services", lanes: [], gaps: [noCatalog] };
+    // Without lanes, a group has had no problems. That must not be implied for a time that is unknown.
+    const groups = [members, services].filter((one) => one.lanes.length || (one.gaps.length && !query && !kind));
 
     const focused = this.#chart.contains(document.activeElement) && document.activeElement.dataset.key;
     this.#chart.hidden = !groups.length;
     this.#drawChart(groups, since, until);
-    this.#drawList(all.filter(matches), query || kind);
+    const isUnrecorded = members.gaps.some(({ from, to }) => from <= since && to >= until);
+    this.#drawList(all.filter(matches), query || kind, isUnrecorded);
     if (focused) this.#chart.querySelector(`[data-key="${CSS.escape(focused)}"]`)?.focus({ preventScroll: true });
   }
 
   /** Give the time range, and every reason why events in it may be missing. */
   #drawNote(since, until, kind) {
-    const { members, catalog, actions, feeds } = this.#journal;
+    const { members, catalog, actions, feeds, catalogError } = this.#journal;
     const missing = [catalog.isDenied && "service:read", !this.#cluster.kinds.includes("user") && "event:read"].filter(Boolean);
     const sentences = [
       `${timestamp(since)} to ${timestamp(until)}.`,
@@ -165,7 +179,8 @@ export class TimelineView {
       feeds.some((feed) => feed.isTruncated && feed.wholeSince > since) && "There are too many events to load; shoal history lists the earlier ones.",
       members.failure && `The journal cannot be written: ${members.failure}.`,
       missing.length && `Some events are hidden because this token lacks ${missing.join(" and ")}.`,
-      this.#error && `Cannot read the journal. ${this.#error}`,
+      catalogError && `Cannot read the services. ${catalogError.explanation}`,
+      this.#error && !this.#cluster.isStale && `Cannot read the journal. ${this.#error}`,
     ];
     this.#note.firstChild.textContent = `${sentences.filter(Boolean).join(" ")} `;
     this.#note.lastChild.hidden = !actions.isDenied || !["", "admin"].includes(kind);
@@ -184,28 +199,29 @@ export class TimelineView {
         "svg", { height: LANE_PX, "aria-hidden": "true" },
         ticks.map(({ at, label }) => draw("text", { class: "tick", x: `${percent(at)}%`, y: 17 }, label)),
       )),
-      ...groups.flatMap(([title, lanes, gaps]) => [
+      ...groups.flatMap(({ title, lanes, gaps }) => [
         make(
-          "div", { class: "lane lane-group" }, make("div", {}, title, " ", make("span", {}, counted(lanes.length, LANES_MAX))),
+          "div", { class: "lane lane-group" }, make("div", {}, title, " ", make("span", {}, lanes.length > LANES_MAX ? counted(lanes.length, LANES_MAX) : "")),
           draw("svg", { height: 16, "aria-hidden": "true" }, gaps.map(gapLabel)),
         ),
-        ...lanes.slice(0, LANES_MAX).map((lane) => make(
-          "div", { class: "lane" },
-          make("a", { href: laneLink(lane), title: lane.name, "data-key": lane.id }, lane.name),
-          draw("svg", { height: LANE_PX, role: "img", "aria-label": summarize(lane) }, grid(), track(lane, gaps, percent)),
+        ...(lanes.length ? lanes.slice(0, LANES_MAX) : [placeholderLane(title)]).map((lane) => make(
+          "div", { class: "lane" }, laneName(lane),
+          draw("svg", { height: LANE_PX, role: "img", "aria-label": summarize(lane, gaps) }, grid(), track(lane, gaps, percent)),
+          lane.loss && !this.#cluster.isStale ? lossNotice(lane.loss) : null,
         )),
       ]),
     );
   }
 
-  #drawList(rows, isFiltered) {
+  #drawList(rows, isFiltered, isUnrecorded) {
+    const nothing = isUnrecorded ? statusMark("unknown", "There is no history for this time range.") : `No ${isFiltered ? "matching " : ""}events in this time range.`;
     const shown = rows.slice(-ROWS_MAX).reverse();
-    redraw(this.#list, [shown, rows.length, location.hash], () => [rows.length ? make(
+    redraw(this.#list, [shown, rows.length, location.hash, isUnrecorded], () => [rows.length ? make(
       "table", {},
       rows.length > ROWS_MAX ? make("caption", {}, `The latest ${counted(rows.length, ROWS_MAX)} events. Filter or change the time range to see others.`) : null,
       make("thead", {}, make("tr", {}, ["Time", "Subject", "Event", "Details"].map((title) => make("th", { scope: "col" }, title)))),
       make("tbody", {}, shown.map(eventRow)),
-    ) : make("p", { class: "chart-empty" }, `No ${isFiltered ? "matching " : ""}events in this time range.`)]);
+    ) : make("p", { class: "chart-empty" }, nothing)]);
   }
 }
 
@@ -251,14 +267,28 @@ function counted(count, limit) {
   return count > limit ? `${limit} of ${count.toLocaleString()}` : count;
 }
 
+/** Return the lane that carries the gaps of a group without any. */
+function placeholderLane(title) {
+  return { name: `All ${title.toLowerCase()}`, bars: [], marks: [] };
+}
+
+function laneName(lane) {
+  if (!lane.id) return make("span", { class: "soft" }, lane.name);
+  return make(
+    "a", { href: laneLink(lane), title: lane.name + lane.where, "data-key": lane.id },
+    make("span", {}, lane.name), lane.where ? make("span", { class: "soft datacenter" }, lane.where) : null,
+  );
+}
+
 /** Link to a service's page, or to a member's panel next to the timeline. */
 function laneLink(lane) {
-  if (lane.service) return link("services", lane.service);
+  if (lane.service) return link("services", lane.service, { dc: lane.where && lane.datacenter });
   return timelineLink({ member: lane.node ?? lane.id });
 }
 
-function summarize(lane) {
-  return [...new Set([...lane.bars.map((one) => one.status), ...lane.marks.map((one) => one.what)])].join(", ") || "no events";
+function summarize(lane, gaps) {
+  const parts = [...lane.bars.map((one) => one.status), ...lane.marks.map((one) => one.what), ...gaps.map((gap) => gap.label)];
+  return [...new Set(parts)].join(", ") || "no events";
 }
 
 /** Draw a lane's bars and marks. Positions are percentages, so they follow the width of the window. */
@@ -268,7 +298,7 @@ function track(lane, gaps, percent) {
   const visible = new Map(lane.bars.map((bar) => [[bar.status, ...[bar.from, bar.to].map((at) => Math.round(percent(at) * 4))].join(), bar]));
   const bars = [...visible.values()].map(({ status, from, to, detail, hasStart }) => draw(
     "rect", { class: `span ${status}`, ...extent(from, to), y: (LANE_PX - BAR_PX[status]) / 2, height: BAR_PX[status], rx: 2 },
-    draw("title", {}, `${lane.name}: ${status}`, hasStart ? ` from ${timestamp(from)}` : "", to < Infinity ? ` until ${timestamp(to)}` : "", detail && `\n${detail}`),
+    draw("title", {}, `${lane.name}${lane.where}: ${status}`, hasStart ? ` from ${timestamp(from)}` : "", to < Infinity ? ` until ${timestamp(to)}` : "", detail && `\n${detail}`),
   ));
   // Gaps have no minimum width, which could hide a short outage. Their outline keeps them visible.
   const covers = gaps.map(({ from, to, text }) => draw(

@@ -46,3 +46,8 @@ def violations(page: Page) -> list[str]:
     shown = "`${one.id} (${one.impact}): ${one.nodes[0].html.slice(0, 200)}`"
     found: list[str] = page.evaluate(f"axe.run().then((found) => found.violations.map((one) => {shown}))")
     return found
+
+
+def lanes(status: str) -> str:
+    """Return a selector for the names of the timeline's lanes that have a bar of this status."""
+    return f"#timeline .lane:has(.{status}) > a"

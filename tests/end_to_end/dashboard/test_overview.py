@@ -6,7 +6,7 @@ from datetime import datetime, timedelta, timezone
 import pytest
 
 from shoal.simulations.processes.cluster import running_cluster
-from tests.end_to_end.dashboard.page_checks import click, expect, sign_in
+from tests.end_to_end.dashboard.page_checks import click, expect, lanes, sign_in
 from tests.support.browser import CHROMIUM, Page, open_browser
 from tests.support.consul_cluster import CONSUL
 from tests.support.polling import wait_until
@@ -28,20 +28,6 @@ def browser() -> Iterator[Page]:
     with open_browser() as opened:
         opened.call("Emulation.setTimezoneOverride", timezoneId="Asia/Tokyo")
         yield opened
-
-
-@pytest.fixture
-def page(browser: Page) -> Iterator[Page]:
-    """Close the dashboard after the test, and fail on any uncaught exception."""
-    browser.errors.clear()
-    yield browser
-    browser.open("about:blank")
-    assert [error for error in browser.errors if not error.startswith("Failed to load")] == []
-
-
-def lanes(status: str) -> str:
-    """Return a selector for the names of the lanes that have a bar of this status."""
-    return f"#timeline .lane:has(.{status}) > a"
 
 
 def test_failure_is_reported_and_keeps_its_time_after_a_restart(page, tmp_path):

@@ -8,7 +8,7 @@ import pytest
 
 from shoal.simulations.processes.cluster import Cluster, running_cluster
 from tests.end_to_end.dashboard.page_checks import AXE, HOSTILE, click, enter, expect, reload, violations
-from tests.support.browser import CHROMIUM, Page, open_browser
+from tests.support.browser import CHROMIUM, Page
 from tests.support.sample_services import REASON, REFUSED, cluster_with_services, consul, register, report
 
 pytestmark = [
@@ -16,22 +16,6 @@ pytestmark = [
     pytest.mark.long,
     pytest.mark.skipif(CHROMIUM is None, reason="there is no Chromium: apt-get install chromium"),
 ]
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Page]:
-    """Run one browser for all tests of this file."""
-    with open_browser() as opened:
-        yield opened
-
-
-@pytest.fixture
-def page(browser: Page) -> Iterator[Page]:
-    """Start from a blank page, and fail on any uncaught exception."""
-    browser.open("about:blank")
-    browser.errors.clear()
-    yield browser
-    assert [error for error in browser.errors if not error.startswith("Failed to load")] == []
 
 
 @pytest.fixture(scope="module")

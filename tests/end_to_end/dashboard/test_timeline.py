@@ -26,7 +26,8 @@ MEASURE = """(async () => {
     coordinate: %s ? { vec: [ms * 0.0006, ms * 0.0008, 0] } : null,
   }];
   const place = document.createElement('div');
-  new DistancesView(place, { members: new Map([member('here', 0), member('there', 30)]) }).render();
+  const members = new Map([member('here', 0), member('there', 30)]);
+  new DistancesView(place, { members, isUnconfirmed: () => false }).render();
   const [here, there] = [...place.querySelectorAll('g circle')]
     .map((one) => [one.cx, one.cy].map((c) => c.baseVal.value));
   const length = place.querySelector('.scale-bar')?.getAttribute('d').match(/h([0-9.]+)/)[1]

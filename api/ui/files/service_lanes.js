@@ -1,0 +1,116 @@
+// The timeline's lanes for services, one for each datacenter, and for the checks of nodes. See lanes.js for the arguments.
+
+import { describeCounts } from "./checks.js";
+import { datacenterOf } from "./datacenter.js";
+import { Lanes } from "./lanes.js";
+import { CatalogReplay } from "./replay.js";
+import { isLoss } from "./rows.js";
+import { NOT_COUNTED, serviceKey } from "./verdicts.js";
+
+/** Return the datacenter of each node by name, including the nodes that only the journal still knows. */
+export function nodeDatacenters(journal, cluster) {
+  const members = [...cluster.members.values()];
+  const located = [
+    ...journal.members.entries.filter((entry) => entry.datacenter).map((entry) => [entry.name, datacenterOf(entry)]),
+    ...members.map((member) => [member.name, datacenterOf(member)]),
+    ...journal.nodes.map((node) => [node.node, datacenterOf(node)]),
+  ];
+  const datacenters = new Map(located);
+  const names = new Set(datacenters.values());
+  if (names.size === 1) {
+    const [only] = names;
+    for (const entry of [...journal.earlier, ...journal.catalog.entries]) datacenters.set(entry.node, only);
+  }
+  return datacenters;
+}
+
+/** Return the lanes. `datacenters` is the result of `nodeDatacenters`. */
+export function serviceLanes(rows, { journal, cluster, datacenters }, range) {
+  const lanes = new ServiceLanes(range, journal.verdicts);
+  const failed = [...cluster.members.values()].filter((member) => member.status === "failed");
+  const unconfirmed = new Set(failed.filter((member) => cluster.isUnconfirmed(member)).map((member) => member.name));
+  const present = { nodes: journal.nodes, verdicts: journal.verdicts, datacenters, unconfirmed };
+  const nodeLane = (node, row) => Object.assign(lanes.add(`node/${node}`, `${node} (node)`, row), { node, datacenter: datacenters.get(node) });
+  const known = rows.filter(({ event }) => event.at >= range.wholeSince);
+  const entries = known.map(({ event }) => event);
+  // Changes may have gone unrecorded during a gap, so the time after the last one is reconstructed separately.
+  const resumed = entries.findLastIndex((entry) => entry.until);
+  let catalog;
+  const rewind = (index, at) => {
+    const before = catalog;
+    catalog = new CatalogReplay(present, entries.slice(index));
+    restoreLosses(catalog, [...journal.earlier, ...entries.slice(0, index)], entries.slice(index));
+    const current = new Map(catalog.services.map((service) => [service.key, service]));
+    for (const service of before?.services ?? []) {
+      if (!current.has(service.key)) lanes.setStatus(lanes.laneOf(service), null, at);
+    }
+    for (const service of current.values()) lanes.show(service, at);
+    for (const node of (before ?? catalog).nodes) lanes.setStatus(nodeLane(node), catalog.nodeHealth(node), at);
+  };
+  rewind(0, range.wholeSince);
+  known.forEach((row, index) => {
+    const { event } = row;
+    if (index === resumed) rewind(index, event.at);
+    for (const service of new Set(catalog.apply(event))) lanes.show(service, event.at);
+    if (row.kind === "service") lanes.laneOf(catalog.service(row.subject, event.node), row).marks.push(row);
+    else if (row.kind === "check" && event.service_id) lanes.laneOf(catalog.service(row.subject, event.node), row);
+    else if (row.kind === "check") lanes.setStatus(nodeLane(event.node, row), catalog.nodeHealth(event.node), event.at, row.detail);
+  });
+  lanes.conclude(catalog.services, failed, journal.readAt);
+  return lanes.list(false);
+}
+
+/** Mark the services that were lost before a replay begins and return during it. Those still lost have a verdict. */
+function restoreLosses(catalog, before, during) {
+  const returning = new Set(during.filter((entry) => entry.event === "service-register").map((entry) => catalog.service(entry.name, entry.node)));
+  for (const entry of before.filter(({ kind }) => kind === "service")) {
+    const service = catalog.service(entry.name, entry.node);
+    service.loss = isLoss(entry) && returning.has(service) ? entry : null;
+  }
+}
+
+class ServiceLanes extends Lanes {
+  #range;
+  #verdicts;
+  #names;
+
+  constructor(range, verdicts) {
+    super(range);
+    this.#range = range;
+    this.#verdicts = new Map(verdicts.map((verdict) => [serviceKey(verdict.id, verdict.datacenter), verdict]));
+    this.#names = new Map(verdicts.map((verdict) => [verdict.id, verdict.name]));
+  }
+
+  /** Return the lane of a service in a datacenter, and record an event in it. */
+  laneOf({ key, name, datacenter }, row) {
+    const lane = this.add(key, this.#names.get(name.toLowerCase()) ?? name, row);
+    return Object.assign(lane, { service: lane.name, datacenter });
+  }
+
+  /** Draw the state of a `PastService` from some time on. */
+  show(service, at) {
+    const lane = this.laneOf(service);
+    const { state } = service;
+    if (state && service.datacenter === null) this.setStatus(lane, "unknown", at, "Its members were removed, and their datacenter is not recorded.");
+    else this.setStatus(lane, state, at, service.isLost ? `Lost on ${service.loss.node}: ${service.loss.reason}` : describeCounts(service.counts));
+  }
+
+  /** Give the node's verdicts the last word. `services` are the result of the replay, and `failed` are members. */
+  conclude(services, failed, readAt) {
+    const lastFailures = new Map(failed.toSorted((one, other) => one.since - other.since).map((member) => [datacenterOf(member), member.since]));
+    for (const [key, verdict] of this.#verdicts) {
+      const lane = this.laneOf({ ...verdict, key });
+      const state = verdict.state === NOT_COUNTED ? undefined : verdict.state;
+      const lastChange = lane.open?.from ?? lane.bars.at(-1)?.to ?? this.#range.wholeSince;
+      if (verdict.lostAt) lane.loss = verdict;
+      if (lane.open?.status === state) continue;
+      // A problem that the journal cannot explain began with a loss or a failure. Good health is certain only now.
+      const from = verdict.summary ? verdict.lostAt ?? lastFailures.get(verdict.datacenter) ?? lastChange : readAt;
+      this.setStatus(lane, state, Math.max(from, lastChange), verdict.summary);
+    }
+    for (const service of services.filter(({ key, isLost }) => isLost && !this.#verdicts.has(key))) {
+      const lane = this.laneOf(service);
+      this.setStatus(lane, "unknown", lane.open.from, "It was lost, and has been retired since. The journal does not record when.");
+    }
+  }
+}
