@@ -226,7 +226,7 @@ def test_node_that_is_cut_off(page: Page, cluster: Cluster) -> None:
     click(page, "#tab-members")
     expect(page, "tr[data-id] .status", ["unreachable"] * 3 + ["alive"])
     expect_present(page, "db in dc2: unknown", "web in dc1: passing")
-    expect(page, lanes("unknown"), ["n2", "n3", "n4", "db in dc2"])
+    expect(page, lanes("unknown"), ["n2 in dc1", "n3 in dc2", "n4 in dc2", "db in dc2"])
     expect(page, f"{lanes('failed')}, #outage", [])
 
 

@@ -100,7 +100,7 @@ def test_revoked_token(page: Page, cluster: Cluster) -> None:
 def test_token_that_cannot_read_services(page: Page, cluster: Cluster) -> None:
     """Status calls the cluster healthy and counts no services, because it has not checked them."""
     open_with(page, cluster, "overview", "node:read")
-    expect(page, SERVICE_COUNTS, ["?"] * 5)
+    expect(page, SERVICE_COUNTS, ["?"] * 4)
     expect(page, "#verdict .unknown", ["services unknown"])
     expect(page, "#overview .healthy", [])
     assert "healthy" not in page.evaluate("document.title")
