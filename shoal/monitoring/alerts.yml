@@ -53,7 +53,8 @@ groups:
           unless (shoal:up{node=""} and on (job, cluster) shoal_member_failed)
           unless on (job, cluster) (shoal_members{status="failed"} > 0 unless on (job, cluster) shoal_member_failed)
           unless on (job, cluster) (
-            sum by (job, cluster) (shoal:up) >= sum by (job, cluster) (max by (job, cluster, status) (shoal_members{status=~"alive|suspect"}))
+            sum by (job, cluster) (shoal:up)
+            >= sum by (job, cluster) (max by (job, cluster, status) (shoal_members{status=~"alive|suspect"}))
             and shoal:left_members > 0
           )
 
@@ -138,9 +139,12 @@ groups:
 
       # --- Alerts that lack the data to resolve ----------------------------------------------------------------------
 
-      # The value is 0, which tells a summary that there is no current figure to show.
+      # Held alerts are included, because Prometheus forgets what was firing when it restarts. The value is 0, which
+      # tells a summary that there is no current figure to show.
       - record: shoal:firing_alerts
-        expr: 0 * max without (alertstate, severity) (ALERTS{alertname=~"Shoal.+", alertstate="firing"}) or shoal:held_alerts
+        expr: >
+          0 * max without (alertstate, severity) (ALERTS{alertname=~"Shoal.+", alertstate="firing"})
+          or shoal:held_alerts
       # An alert is held while its cluster, node or datacenter is silent. One about the whole cluster is also held while
       # no agent has a complete view, and when a live member stops responding, because that member may have raised it.
       - record: shoal:held_alerts
@@ -162,7 +166,11 @@ groups:
       - alert: ShoalClusterNotScraped
         expr: >
           shoal:scrapes_failed_at - shoal:scrapes_failed_since >= 40
-          or (shoal:cluster_scraped == 0 and max_over_time(shoal:cluster_scraped[2m]) == 0 and shoal:cluster_scraped offset 2m == 0)
+          or (
+            shoal:cluster_scraped == 0
+            and shoal:cluster_scraped offset 2m == 0
+            and max_over_time(shoal:cluster_scraped[2m]) == 0
+          )
           or ignoring (alertname) (
             shoal:firing_alerts{alertname="ShoalClusterNotScraped"} and on (job, cluster) shoal:cluster_scraped == 0
           )
@@ -199,7 +207,7 @@ groups:
           summary: "Service {{ $labels.service }} is down in {{ $labels.datacenter }}"
           runbook: "It has no passing instance, or none with a required tag. `shoal status` and `shoal services NAME` show why. If the service is gone for good, run `shoal services deregister NAME`, or `shoal force-leave` its failed hosts."
       # Four outages in ten minutes. Scrapes can keep step with a crash loop, so that one exporter always sees the service
-      # down and another never does. That counts too, unless a long outage or a partition explains it.
+      # down and another always sees it up. That counts too, unless a long outage or a partition explains it.
       - alert: ShoalServiceFlapping
         expr: >
           (
@@ -207,7 +215,8 @@ groups:
             or (
               avg_over_time(shoal:service_suspect[10m]) > 0.6
               and ignoring (health) max_over_time(shoal:service_instances{health=~"passing|warning"}[10m]) > 0
-              unless on (job, cluster, datacenter, service) last_over_time(shoal:firing_alerts{alertname="ShoalServiceDown"}[10m])
+              unless on (job, cluster, datacenter, service)
+              last_over_time(shoal:firing_alerts{alertname="ShoalServiceDown"}[10m])
               unless on (job, cluster) last_over_time(shoal:firing_alerts{alertname="ShoalPartition"}[10m])
             )
           )
