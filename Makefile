@@ -148,12 +148,9 @@ test-interop: setup
 	fi
 
 PROGRAMS := consul prometheus prometheus-2.24 promtool promtool-2.42 prometheus-alertmanager traefik
+ALERT_TESTS := tests/shoal/monitoring tests/shoal/agent/test_alert_rules.py
 PROGRAM_TESTS := \
-    tests/shoal/monitoring/test_recorded_scrapes.py \
     tests/end_to_end/discovery/test_targets.py \
-    tests/shoal/agent/test_alert_rules.py \
-    tests/shoal/monitoring/test_routing.py \
-    tests/shoal/monitoring/test_grafana.py \
     tests/end_to_end/consul/test_watchers.py::test_round_trip_is_estimated \
     "tests/end_to_end/consul/test_watchers.py::test_consul_watch_makes_few_requests[-type=services]" \
     tests/end_to_end/http_api/test_messaging_clients.py::test_consul_watch_gets_each_event_once \
@@ -164,6 +161,7 @@ PROGRAM_TESTS := \
 test-programs: setup
 	@sh tests/clients/fetch_programs.sh $(CLIENTS) $(PROGRAMS)
 	$(PYTEST_NO_SKIPS) -n $(WORKERS) --dist loadfile $(PROGRAM_TESTS)
+	$(PYTEST_NO_SKIPS) -n $(FAST_WORKERS) --dist worksteal $(ALERT_TESTS)
 
 # Upgrades from the last two releases. `make test-packages` adds the earlier ones.
 test-host: export SHOAL_PACKAGES = 1

@@ -20,10 +20,10 @@ route:
       receiver: page
       group_by: [alertname, cluster, job]
       group_wait: 5s
-    - matchers: ['severity="critical"']
+    # The handler sends these without a severity. They share a route with Prometheus's, so that both make one page.
+    - matchers: ['alertname=~"ShoalServiceDown|ShoalDatacenterDown|ShoalNodeIsolated"']
       receiver: page
-    # The handler's alerts have no severity.
-    - matchers: ['severity=""', 'alertname=~"ShoalServiceDown|ShoalDatacenterDown|ShoalNodeIsolated"']
+    - matchers: ['severity="critical"']
       receiver: page
 
 # One outage is one page: an alert about a cause mutes the alerts about its consequences.

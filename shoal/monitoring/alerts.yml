@@ -454,7 +454,7 @@ groups:
           runbook: "`shoal status` names the member, and `shoal history NODE` shows each outage. Check for a crash loop, overload or an unstable link."
       - alert: ShoalAddressUnreachable
         expr: >
-          max_over_time(shoal_finding{kind="address-unreachable"}[2m]) == 1
+          max_over_time(shoal_finding{kind="address-unreachable"}[3m]) == 1
           or ignoring (alertname) shoal:held_alerts{alertname="ShoalAddressUnreachable"}
         for: 5m
         labels: {severity: warning}

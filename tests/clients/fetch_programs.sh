@@ -31,7 +31,7 @@ from_conda_provider() {
     done
 }
 
-# from_debian PROGRAM SUITE [PACKAGE]: uses this machine's Debian mirror, with package lists kept apart from the system's.
+# from_debian PROGRAM SUITE [PACKAGE]: uses this machine's Debian mirror, with package lists apart from the system's.
 # A second version of a program is named PROGRAM-VERSION.
 from_debian() {
     package=${3:-$1}

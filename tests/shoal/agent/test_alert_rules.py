@@ -240,12 +240,19 @@ SILENT_MINUTES = 20
 
 
 def check_firing(directory, inputs, timelines, minutes):
-    checks = []
+    expected = {}
     for minute in minutes:
         counts = {name: int(timeline[: minute + 1][-1]) for name, timeline in timelines.items()}
-        samples = [{"labels": f'{{alertname="Shoal{name}"}}', "value": n} for name, n in counts.items() if n]
-        query = 'count by (alertname) (ALERTS{alertstate="firing"})'
-        checks.append({"expr": query, "eval_time": f"{minute + 1}m", "exp_samples": samples})
+        expected[minute] = [{"labels": f'{{alertname="Shoal{name}"}}', "value": n} for name, n in counts.items() if n]
+    check_samples(directory, inputs, "alertname", expected)
+
+
+def check_samples(directory, inputs, labels, expected):
+    """Count the firing alerts by `labels`, at each minute in `expected`."""
+    query = f'count by ({labels}) (ALERTS{{alertstate="firing"}})'
+    checks = [
+        {"expr": query, "eval_time": f"{minute + 1}m", "exp_samples": samples} for minute, samples in expected.items()
+    ]
     test = {"interval": "1m", "input_series": inputs, "promql_expr_test": checks}
     path = directory / "test.yml"
     path.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": [test]}))
@@ -262,25 +269,24 @@ def test_every_alert_has_an_input():
     assert tested == set(re.findall(r"- alert: Shoal(\w+)", RULES.read_text()))
 
 
-def check_alert_outlasts_its_data(directory, name, inputs):
-    """All series end after `MINUTES`, as they do when Prometheus restarts and finds no targets."""
-    timelines = {name: "1", "ClusterNotScraped": "0" * (MINUTES + 1) + "1"}
-    check_firing(directory, inputs + HEALTHY_TARGET, timelines, [MINUTES, MINUTES + SILENT_MINUTES])
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", ALERTS)
-async def test_finding_raises_only_its_alert_which_outlasts_the_data(tmp_path, kind):
-    name, inputs = ALERTS[kind]
-    if any(sample.labels["kind"] == kind for sample in MemoryNode(1).status.measure().samples):
-        inputs = inputs + series("shoal_finding", "1", kind=kind)
-    check_alert_outlasts_its_data(tmp_path, name, inputs)
+async def test_each_problem_raises_only_its_alert_which_outlasts_the_data(tmp_path):
+    """Each problem has its own cluster. All series end after `MINUTES`, as if Prometheus restarted without targets."""
+    exported = {sample.labels["kind"] for sample in MemoryNode(1).status.measure().samples}
+    problems = {name: (name, inputs) for name, inputs in OTHER_ALERTS.items()}
+    for kind, (name, inputs) in ALERTS.items():
+        finding = series("shoal_finding", "1", kind=kind) if kind in exported else []
+        problems[kind] = name, inputs + finding
 
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", OTHER_ALERTS)
-def test_other_alert_outlasts_the_data(tmp_path, name):
-    check_alert_outlasts_its_data(tmp_path, name, OTHER_ALERTS[name])
+    all_inputs, raised, silent = [], [], []
+    for cluster, (name, inputs) in problems.items():
+        for one in inputs + HEALTHY_TARGET:
+            all_inputs.append(one | {"series": one["series"].replace("{", f'{{cluster="{cluster}",')})
+        raised.append({"labels": f'{{alertname="Shoal{name}",cluster="{cluster}"}}', "value": 1})
+        silent.append({"labels": f'{{alertname="ShoalClusterNotScraped",cluster="{cluster}"}}', "value": 1})
+    check_samples(
+        tmp_path, all_inputs, "alertname, cluster", {MINUTES: raised, MINUTES + SILENT_MINUTES: raised + silent}
+    )
 
 
 @pytest.mark.slow
