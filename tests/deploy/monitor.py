@@ -15,6 +15,7 @@ from tests.support.polling import wait_until
 GUIDE = "docs/monitoring.md"
 MONITOR = "10.0.0.9"
 DISCOVERY_TIMEOUT_S = 90.0
+SHORT_INTERVAL = "1s"
 ARGUMENTS = {
     "prometheus": "--web.listen-address=127.0.0.1:9090",
     "prometheus-alertmanager": "--web.listen-address=127.0.0.1:9093 --cluster.listen-address=",
@@ -36,19 +37,30 @@ def boot_monitor(site: Site, downloads: Path) -> None:
     machine.output("sh", "-c", "apt-get install -o Dpkg::Options::=--force-confold /mnt/*.deb")
 
 
-def start_scraping(reader: Reader, receiver: str = "", scrape_interval: str = "1s") -> None:
+def start_scraping(reader: Reader, receiver: str = "", scrape_interval: str = SHORT_INTERVAL) -> None:
     """Follow the guide until its files are installed. Notifications go to /page and /ticket at `receiver`, if given."""
     manual = Manual()
-    reader.paste(*manual.blocks(GUIDE, "Write the files"), *manual.blocks(GUIDE, "Create a token"))
-    directory = reader.site.workdir / "monitoring"
-    job = directory / "prometheus.yml"
-    job.write_text(job.read_text().replace("scrape_interval: 15s", f"scrape_interval: {scrape_interval}"))
+    _write_files(reader, scrape_interval)
+    reader.paste(*manual.blocks(GUIDE, "Create a token"))
     if receiver:
         (example,) = manual.blocks(GUIDE, "Fill in the receivers", "yaml")
         receivers = yaml.safe_load(example.replace("https://pager.example.com", f"http://{receiver}"))
-        routing = directory / "alertmanager.yml"
+        routing = reader.site.workdir / "monitoring" / "alertmanager.yml"
         routing.write_text(yaml.safe_dump(yaml.safe_load(routing.read_text()) | receivers))
     reader.paste(*manual.blocks(GUIDE, "Install the files"))
+
+
+def update_job(reader: Reader) -> None:
+    """Write and install the files again, as the guide says to after retiring a source of discovery."""
+    _write_files(reader, SHORT_INTERVAL)
+    reader.paste(*Manual().blocks(GUIDE, "Install the files"))
+
+
+def _write_files(reader: Reader, scrape_interval: str) -> None:
+    job = reader.site.workdir / "monitoring" / "prometheus.yml"
+    job.unlink(missing_ok=True)  # the command would keep it because of the edit below
+    reader.paste(*Manual().blocks(GUIDE, "Write the files"))
+    job.write_text(job.read_text().replace("scrape_interval: 15s", f"scrape_interval: {scrape_interval}"))
 
 
 def targets(site):

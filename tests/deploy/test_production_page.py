@@ -13,7 +13,14 @@ import pytest
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from tests.deploy.machine import why_no_machine
 from tests.deploy.manual import Manual
-from tests.deploy.monitor import DISCOVERY_TIMEOUT_S, MONITOR, boot_monitor, start_scraping, wait_for_targets
+from tests.deploy.monitor import (
+    DISCOVERY_TIMEOUT_S,
+    MONITOR,
+    boot_monitor,
+    start_scraping,
+    update_job,
+    wait_for_targets,
+)
 from tests.deploy.site import Reader, running_site
 from tests.support import ROOT
 from tests.support.polling import wait_until
@@ -85,6 +92,13 @@ def test_the_page_sets_up_monitors_and_maintains_a_cluster(site, tmp_path_factor
     site.boot("10.0.0.5", "n3")
     reader.paste(*blocks("Replace a machine"))
     hosts[5] = hosts.pop(3)
+
+    def is_replaced():
+        listed = json.loads(reader.shell("shoal services shoal --json"))
+        return "10.0.0.5" in str(listed) and "10.0.0.3" not in str(listed)
+
+    wait_until("the new host has replaced the old one", is_replaced, DISCOVERY_TIMEOUT_S)
+    update_job(reader)
     wait_for_targets(site, hosts)
 
     for address in site.machines.keys() - {MONITOR}:
