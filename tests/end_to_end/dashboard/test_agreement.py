@@ -23,6 +23,7 @@ pytestmark = [
     pytest.mark.skipif(CHROMIUM is None, reason="there is no Chromium: apt-get install chromium"),
 ]
 
+DOUBT_TIMEOUT_S = 120.0
 NAMES = "[data-service] th"
 STATES = "[data-service] .status"
 PRESENT = """[...document.querySelectorAll('#timeline .lane:has(> a[href^="#services"])')].map((lane) => {
@@ -72,6 +73,13 @@ def expect_present(page: Page, *states: str) -> None:
 def expect_text(page: Page, selector: str, *parts: str) -> None:
     """Wait until an element's visible text has all of these parts."""
     page.wait(f"{list(parts)!r}.every((part) => document.querySelector({selector!r})?.innerText.includes(part))")
+
+
+def isolate_seed(cluster: Cluster) -> None:
+    """Freeze all other agents, which looks the same as a partition."""
+    for agent in cluster.agents[1:]:
+        agent.send_signal(signal.SIGSTOP)
+    wait_until("n1 is isolated", lambda: cluster.seed.get("/v1/cluster/members").get("isolated"), DOUBT_TIMEOUT_S)
 
 
 def crash_program(cluster: Cluster, *services: str, datacenter: str = "dc1") -> None:
@@ -208,15 +216,12 @@ def test_service_with_required_tags(page: Page, tmp_path: Path) -> None:
 
 
 def test_node_that_is_cut_off(page: Page, cluster: Cluster) -> None:
-    """Frozen peers look the same as a partition."""
-    n1, *others = cluster.agents
+    n1 = cluster.seed
     register(n1, "web", 80)
     register(cluster.agent("n3"), "db", 5432)
     page.open(f"{n1.url}/ui/")
     expect_counts(page, n1, passing=2)
-    for agent in others:
-        agent.send_signal(signal.SIGSTOP)
-    wait_until("n1 is isolated", lambda: n1.get("/v1/cluster/members").get("isolated"), timeout_s=120)
+    isolate_seed(cluster)
     expect_counts(page, n1, passing=1, unknown=1)
     expect(page, STATES, ["unknown", "passing"])
     click(page, "[data-service=db]")
@@ -231,16 +236,16 @@ def test_node_that_is_cut_off(page: Page, cluster: Cluster) -> None:
 
 
 def test_large_loss_is_unknown_until_it_is_confirmed(page: Page, tmp_path: Path) -> None:
-    """No event marks the end of the doubt."""
+    """An isolated node that hears from a peer again doubts the other failures for a while. No event ends that."""
     with running_cluster(tmp_path, 5, *CONSUL) as cluster:
         register(cluster.seed, "web", 80)
         register(cluster.agent("n5"), "db", 5432)
         page.open(f"{cluster.seed.url}/ui/#services")
         expect(page, STATES, ["passing", "passing"])
-        for agent in cluster.agents[2:]:
-            agent.send_signal(signal.SIGSTOP)
-        for state in ("unknown", "down"):
-            page.wait(f"!!document.querySelector('[data-service=db] .{state}')", timeout_s=120)
+        isolate_seed(cluster)
+        expect(page, STATES, ["unknown", "passing"])
+        cluster.agent("n2").send_signal(signal.SIGCONT)
+        page.wait("!!document.querySelector('[data-service=db] .down')", timeout_s=DOUBT_TIMEOUT_S)
         expect_counts(page, cluster.seed, passing=1, down=1)
         expect_present(page, "db: down", "web: passing")
         expect(page, lanes("failed"), ["n3", "n4", "n5"])
