@@ -151,6 +151,7 @@ PROGRAMS := consul prometheus prometheus-2.24 promtool promtool-2.42 prometheus-
 ALERT_TESTS := tests/shoal/monitoring tests/shoal/agent/test_alert_rules.py
 PROGRAM_TESTS := \
     tests/end_to_end/discovery/test_targets.py \
+    tests/end_to_end/discovery/test_generated_job.py \
     tests/end_to_end/consul/test_watchers.py::test_round_trip_is_estimated \
     "tests/end_to_end/consul/test_watchers.py::test_consul_watch_makes_few_requests[-type=services]" \
     tests/end_to_end/http_api/test_messaging_clients.py::test_consul_watch_gets_each_event_once \
