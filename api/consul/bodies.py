@@ -110,6 +110,8 @@ class ConsulInstanceBody(ConsulTenancyBody, total=False):
     ID: str
     """Defaults to the service name."""
     Tags: list[str]
+    RequiredTags: list[str]
+    """The tags that must each have a passing instance, or else the service is reported as down. Not in Consul."""
     Address: str
     """Defaults to the node's address."""
     Port: int

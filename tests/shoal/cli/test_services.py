@@ -179,12 +179,26 @@ def test_empty_service_list_prints_a_message_or_empty_json(
 @pytest.mark.parametrize("flags", [[], ["--tag", "a"], ["--passing"]])
 def test_unknown_service_exits_1_with_a_hint(agent: FakeAgent, run: Run, flags: list[str]) -> None:
     agent.answer(WEB, {"index": 1, "service": "web", "instances": []})
+    agent.answer(SERVICES, {"index": 1, "services": []})
 
     plain, as_json = run("services", "web", *flags), run("services", "web", *flags, "--json")
 
     assert (plain.exit_code, plain.stdout) == (1, "")
     assert plain.stderr == as_json.stderr == "shoal: no service is named 'web': `shoal services` lists them\n"
     assert (as_json.exit_code, json.loads(as_json.stdout)) == (1, [])
+
+
+def test_lost_service_is_named_although_it_has_no_row(agent: FakeAgent, run: Run) -> None:
+    summary = "Service web is lost."
+    lost = {"name": "web", "datacenter": "dc1", "state": "down", "summary": summary, "lost_at": "2026-01-01T00:00:00Z"}
+    agent.answer("GET /v1/cluster/services/Web", {"index": 1, "service": "Web", "instances": []})
+    agent.answer(SERVICES, {"index": 1, "services": [], "problems": [lost]})
+
+    listed, shown = run("services"), run("services", "Web")
+
+    assert listed.exit_code == 0
+    assert summary in listed.stderr
+    assert (shown.exit_code, shown.stderr) == (1, f"shoal: {summary}\n")
 
 
 @pytest.mark.parametrize("answer", [[], {}, {"index": 1}, {"index": 1, "services": [{"name": 5}]}, {"index": "x"}])
