@@ -1,7 +1,7 @@
 """This node's own reapings and dismissals (`protocol.catalog.loss`). They are stored, and expire after `reap_after`.
 
-A loss matters only while its service has no instance in that datacenter. But it must also not reappear when the service
-is retired later. So a node that has an instance dismisses the service's losses, and takes over the duty to report one.
+A loss matters only while no instance in its datacenter stands in for it. But it must also not reappear when the service
+is retired later. So a node that has such an instance dismisses the loss, and takes over the duty to report one.
 """
 
 import logging
@@ -23,8 +23,16 @@ from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import Edit
 from shoal.node.storage.state import State
 from shoal.node.view.datacenters import datacenter_of
+from shoal.protocol.catalog.check import maintenance_id
 from shoal.protocol.catalog.listed import Indexed
-from shoal.protocol.catalog.loss import DISMISSED, REAPING_PREFIX, Reaping, dismissal_key, reaping_key
+from shoal.protocol.catalog.loss import (
+    DISMISSED,
+    REAPING_PREFIX,
+    Reaping,
+    dismissal_key,
+    reaping_key,
+    required_tags_of,
+)
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.swim.engine import Engine
@@ -86,21 +94,32 @@ class LossMarks:
         """Handle an edit of the registry before it is published, so that a lost service never seems retired."""
         for id, service in edit.services.items():
             if service is not None:
-                if self._marks:
+                if self._marks and self._reaped_tags(service.name.lower()) <= required_tags_of(service):
                     self._remove(reaping_key(service.name.lower()))
             elif (before := self._own_services.get(id)) is not None:
-                self._handle_removal(before.value.name.lower(), id, is_reaped=edit.is_reaping)
+                self._handle_removal(before.value, is_reaped=edit.is_reaping)
         self._save()
         if self._losses:
             self._losses.changed.set()
 
-    def _handle_removal(self, service: str, id: str, *, is_reaped: bool) -> None:
-        if not (is_reaped or self._losses) or len(self._catalog.instances(service, self._engine.context.own_id)) > 1:
+    def _handle_removal(self, instance: Service, *, is_reaped: bool) -> None:
+        own_id = self._engine.context.own_id
+        service = instance.name.lower()
+        tags = required_tags_of(instance)
+        if not (is_reaped or self._losses) or self._losses.stands_in(own_id, service, tags, without=instance.id):
             return
-        if is_reaped:
-            self._put(reaping_key(service), Reaping(service, id, unix_ms()).encode())
-        else:
-            self._dismiss(self._local(service))
+        if not is_reaped:
+            self._dismiss(loss for loss in self._local(service) if loss.required_tags <= tags)
+        elif maintenance_id(instance.id) not in self._catalog.of(own_id).checks:
+            reaping = Reaping(service, instance.id, unix_ms(), tags | self._reaped_tags(service))
+            self._put(reaping_key(service), reaping.encode())
+
+    def _reaped_tags(self, service: str) -> frozenset[str]:
+        """Return the tags that this node's reaping of a service requires, if it has one."""
+        with suppress(KeyError, MalformedMessage):
+            value, _ = self._marks[reaping_key(service)]
+            return Reaping.decode(value).required_tags
+        return frozenset()
 
     async def retire(self, text: str) -> bool:
         """Dismiss a lost service of this datacenter, given its name or an instance's ID. Return whether there was one.
@@ -110,7 +129,7 @@ class LossMarks:
         """
         losses = self._local()
         names = {loss.service for loss in losses if text == loss.instance_id or text.lower() == loss.service}
-        lost = {name for name in names if not self._has_instance(name)}
+        lost = {loss.service for loss in losses if loss.service in names and not self._has_stand_in(loss)}
         if not lost:
             return False
         self._dismiss(loss for loss in losses if loss.service in lost)
@@ -119,8 +138,9 @@ class LossMarks:
         await self._state.flush("the lost service was retired")
         return True
 
-    def _has_instance(self, service: str) -> bool:
-        return any(self._catalog.datacenter_of(id) == self._datacenter for id in self._catalog.shown_ids(service))
+    def _has_stand_in(self, loss: Loss) -> bool:
+        ids = (id for id in self._catalog.shown_ids(loss.service) if self._catalog.datacenter_of(id) == loss.datacenter)
+        return any(self._losses.stands_in(id, loss.service, loss.required_tags) for id in ids)
 
     # --- dismissing and expiring ----------------------------------------------------------------
 
@@ -140,13 +160,13 @@ class LossMarks:
             await trio.sleep(self._engine.context.settings.gossip_interval_s)  # a burst of changes shares one pass
 
     def _superseded(self) -> list[Loss]:
-        """Return other members' losses of the services that this node has an instance of."""
+        """Return other members' losses that this node's instances stand in for."""
         own_id = self._engine.context.own_id
         if self._engine.context.silent or not self._own_services:
             return []
         # This node's own reaping is published before the deletion, which may have to wait.
         others = (loss for loss in self._local() if loss.owner != own_id)
-        return [loss for loss in others if own_id in self._catalog.listings.by_name.get(loss.service, ())]
+        return [loss for loss in others if self._losses.stands_in(own_id, loss.service, loss.required_tags)]
 
     def _local(self, service: str | None = None) -> list[Loss]:
         """Return the pending losses in this node's datacenter."""

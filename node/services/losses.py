@@ -1,17 +1,19 @@
 """The losses that all members have published (`protocol.catalog.loss`). Lookups never see them."""
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 import trio
 
-from shoal.node.services.listings import Listings
+from shoal.node.services.listings import Listings, NodeFacts
 from shoal.node.services.topic_index import SERVICES
 from shoal.node.transport.driver import MembersChanged
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.bounded import discard_from
+from shoal.protocol.catalog.check import maintenance_id
 from shoal.protocol.catalog.dns import METRICS_ID
-from shoal.protocol.catalog.loss import Reaping, dismissal_key, reaping_key
+from shoal.protocol.catalog.loss import Reaping, dismissal_key, reaping_key, required_tags_of
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.member import Member
@@ -34,6 +36,7 @@ class Loss(NamedTuple):
     is_reaped: bool
     """Otherwise its owner left on an error."""
     dismissal_key: bytes
+    required_tags: frozenset[str]
 
 
 class Losses:
@@ -106,6 +109,16 @@ class Losses:
         """Return whether any member has published a dismissal."""
         return key in self._dismissers
 
+    def stands_in(self, node: MemberId, service: str, required_tags: frozenset[str], *, without: str = "") -> bool:
+        """Return whether a node's instances would show an outage, as a loss with these required tags does.
+
+        Instances in maintenance show none. `without` is the ID of one to leave out.
+        """
+        ids = self._listings.by_name.get(service, {}).get(node, ())
+        facts = self._listings.nodes[node] if ids else NodeFacts()
+        active = [facts.services[id].value for id in ids if id != without and not _is_in_maintenance(facts, id)]
+        return bool(active) and required_tags <= required_tags_of(*active)
+
     def reason_for_removal(self, owner: MemberId, service: Service) -> str:
         """Return why an instance that has just left the catalog is a loss, or an empty string if it was retired."""
         reaping = self._reapings.get(owner, {}).get(reaping_key(service.name.lower()))
@@ -143,7 +156,8 @@ class Losses:
             at = reaping.at_ms / 1_000
             if at >= since and service in (None, reaping.service):
                 key = dismissal_key(member.id, reaping.service, reaping.at_ms)
-                yield Loss(reaping.service, datacenter, reaping.instance_id, member.id, member.name, at, True, key)
+                name, id, tags = reaping.service, reaping.instance_id, reaping.required_tags
+                yield Loss(name, datacenter, id, member.id, member.name, at, True, key, tags)
 
     def _abandoned_by(self, member: Member, at: float, service: str | None) -> Iterator[Loss]:
         facts = self._listings.nodes.get(member.id)
@@ -151,8 +165,17 @@ class Losses:
             return
         datacenter = datacenter_of(member).lower()
         ids = facts.services if service is None else self._listings.by_name.get(service, {}).get(member.id, {})
+        by_name: defaultdict[str, list[Service]] = defaultdict(list)
         for id in ids:
-            if id != METRICS_ID:
-                name = facts.services[id].value.name.lower()
-                key = dismissal_key(member.id, name, member.incarnation)
-                yield Loss(name, datacenter, id, member.id, member.name, at, False, key)
+            if id != METRICS_ID and not _is_in_maintenance(facts, id):
+                instance = facts.services[id].value
+                by_name[instance.name.lower()].append(instance)
+        for name, instances in by_name.items():
+            key = dismissal_key(member.id, name, member.incarnation)
+            tags = required_tags_of(*instances)  # one key dismisses them all
+            for instance in instances:
+                yield Loss(name, datacenter, instance.id, member.id, member.name, at, False, key, tags)
+
+
+def _is_in_maintenance(facts: NodeFacts, service_id: str) -> bool:
+    return maintenance_id(service_id) in facts.checks or maintenance_id(None) in facts.checks

@@ -13,15 +13,27 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Final, Self
 
-from shoal.protocol.catalog.bounds import SERVICE_ID_LENGTH_MAX, SERVICE_NAME_LENGTH_MAX
+from shoal.protocol.catalog.bounds import REQUIRED_TAGS_MAX, SERVICE_ID_LENGTH_MAX, SERVICE_NAME_LENGTH_MAX
+from shoal.protocol.catalog.service import Service
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.field import FIELDS_MAX, U63_MAX, expect_any_text, expect_fields, expect_int, pack, unpack
+from shoal.protocol.wire.field import (
+    FIELDS_MAX,
+    U63_MAX,
+    expect_any_text,
+    expect_array,
+    expect_fields,
+    expect_int,
+    pack,
+    unpack,
+)
 
 REAPING_PREFIX: Final = b"\x00reaped"
 DISMISSAL_PREFIX: Final = b"\x00dismissed"
 LOSS_PREFIXES: Final = (REAPING_PREFIX, DISMISSAL_PREFIX)
 DISMISSED: Final = b"\x01"
 """The value of a dismissal."""
+REAPED_TAG_SIZE_MAX: Final = 128
+"""A reaping leaves out the required tags that have more bytes, so that it fits in one fact."""
 _DIGEST_SIZE: Final = 12
 
 
@@ -34,10 +46,13 @@ class Reaping:
     instance_id: str
     at_ms: int
     """The Unix time."""
+    required_tags: frozenset[str]
+    """In lowercase. They stay required, so that the replicas of a database do not hide the loss of its primary."""
 
     def encode(self) -> bytes:
         """Return the value of its fact."""
-        return pack((self.service, self.instance_id, self.at_ms))
+        tags = sorted(tag for tag in self.required_tags if len(tag.encode()) <= REAPED_TAG_SIZE_MAX)
+        return pack((self.service, self.instance_id, self.at_ms, tags[:REQUIRED_TAGS_MAX]))
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
@@ -46,12 +61,19 @@ class Reaping:
         Raises:
             MalformedMessage: a field has the wrong type or exceeds its limit.
         """
-        service, instance_id, at_ms = expect_fields(unpack(data, FIELDS_MAX), "reaping", 3)
+        service, instance_id, at_ms, tags = expect_fields(unpack(data, FIELDS_MAX), "reaping", 4)
+        tags = expect_array(tags, "required tags", REQUIRED_TAGS_MAX)
         return cls(
             expect_any_text(service, "service name", 2 * SERVICE_NAME_LENGTH_MAX, 1),  # lowercase can be longer
             expect_any_text(instance_id, "service id", SERVICE_ID_LENGTH_MAX),
             expect_int(at_ms, "time", U63_MAX),
+            frozenset(expect_any_text(tag, "required tag", REAPED_TAG_SIZE_MAX) for tag in tags),
         )
+
+
+def required_tags_of(*services: Service) -> frozenset[str]:
+    """Return the tags that any of the instances requires, in lowercase, because lookups ignore case."""
+    return frozenset(tag.lower() for service in services for tag in service.required_tags)
 
 
 def reaping_key(service: str) -> bytes:

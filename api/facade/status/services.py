@@ -20,6 +20,7 @@ from shoal.node.services.losses import Loss
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
+from shoal.protocol.catalog.loss import required_tags_of
 from shoal.protocol.catalog.manifest import NODE_SCOPE
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
@@ -118,7 +119,7 @@ class ServiceHealth:
                 else:
                     tallies[service.name.lower()].passing += 1
                 if service.required_tags:
-                    self._required_tags[ServiceKey(service.name.lower(), datacenter)].update(service.required_tags)
+                    self._required_tags[ServiceKey(service.name.lower(), datacenter)].update(required_tags_of(service))
 
     def _count_node_checks(self, node: CatalogNode, failures: _Failures, failing: Sequence[Check]) -> None:
         if NODE_SCOPE in failures.in_maintenance:
@@ -175,14 +176,19 @@ class ServiceHealth:
             self.affected[name].add(ServiceKey(service, datacenter))
 
     def _add_loss(self, catalog: CatalogView, loss: Loss) -> None:
-        """Count a service as lost if it has no instance. The latest of its losses describes it."""
-        tallies = self._by_datacenter[loss.datacenter]
-        counted = tallies.get(loss.service)
-        if counted is None:
-            is_in_doubt = catalog.sync.is_partial_in(loss.datacenter)
-            tallies[loss.service] = Tally(critical=1, is_in_doubt=is_in_doubt, loss=loss)
-        elif counted.loss is not None and loss.at > counted.loss.at:
-            counted.loss = loss
+        """Count a service as lost if it has no instance outside maintenance. The latest of its losses describes it."""
+        if loss.node in self.in_maintenance:
+            return
+        tally = self._by_datacenter[loss.datacenter][loss.service]
+        if not tally.total:
+            tally.critical = 1
+            tally.is_in_doubt = catalog.sync.is_partial_in(loss.datacenter)
+            tally.loss = loss
+        elif tally.loss is None:
+            if loss.required_tags:
+                self._required_tags[ServiceKey(loss.service, loss.datacenter)].update(loss.required_tags)
+        elif loss.at > tally.loss.at:
+            tally.loss = loss
 
     # --- required tags --------------------------------------------------------------------------
 
@@ -197,20 +203,25 @@ class ServiceHealth:
         missing = set(required)
         for instance in instances:
             if instance.status is not CheckStatus.CRITICAL:
-                missing.difference_update(instance.service.value.tags)
+                missing -= _tags_of(instance)
             if not instance.node_checks.maintenance(instance.service.value):
                 by_node[instance.node.name].append(instance)
             yield
         tally.missing_tags = tuple(sorted(missing))
         for name in sorted(tally.failing_on):
-            if key not in self.affected.get(name, ()) and (standby := _count_standby(by_node[name])):
+            if key not in self.affected.get(name, ()) and (standby := _count_standby(by_node[name], required)):
                 tally.standby += standby
                 tally.failing_on.remove(name)
             yield
 
 
-def _count_standby(instances: Sequence[Instance]) -> int:
-    """Count a node's critical instances of a service with roles, unless it has a warning or fails in every role."""
+def _count_standby(instances: Sequence[Instance], required: set[str]) -> int:
+    """Count a node's critical instances if it passes in another role, or if its only instance waits for a role."""
     statuses = Counter(instance.status for instance in instances)
-    fails_in_every_role = statuses[CheckStatus.CRITICAL] == len(instances) > 1
-    return 0 if fails_in_every_role or statuses[CheckStatus.WARNING] else statuses[CheckStatus.CRITICAL]
+    is_candidate = len(instances) == 1 and not required.isdisjoint(_tags_of(instances[0]))
+    is_healthy = (is_candidate or statuses[CheckStatus.PASSING]) and not statuses[CheckStatus.WARNING]
+    return statuses[CheckStatus.CRITICAL] if is_healthy else 0
+
+
+def _tags_of(instance: Instance) -> set[str]:
+    return {tag.lower() for tag in instance.service.value.tags}

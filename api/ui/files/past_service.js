@@ -1,6 +1,8 @@
 // A service in one datacenter at some moment in the past. The node judges only the present, so this repeats its rules
 // (api/facade/status/tally.py and services.py) for the timeline.
 
+const hasTag = ({ tags }, wanted) => tags?.some((tag) => tag.toLowerCase() === wanted);
+
 export class PastService {
   /** The number of instances in each state. */
   counts = { passing: 0, warning: 0, critical: 0, unreachable: 0, maintenance: 0 };
@@ -14,7 +16,7 @@ export class PastService {
     this.key = key;
     this.name = name;
     this.datacenter = datacenter;
-    this.#requiredTags = requiredTags;
+    this.#requiredTags = requiredTags.map((tag) => tag.toLowerCase());
   }
 
   /** Count an instance. It has a `status`, a `node`, `isNodeFailing`, and `tags` if they are known. */
@@ -35,24 +37,25 @@ export class PastService {
   get state() {
     const { passing, warning, critical, unreachable } = this.counts;
     if (!this.#instances.size) return this.loss && "down";
-    if (!passing && !warning && !critical && !unreachable) return "maintenance";
+    if (!passing && !warning && !critical && !unreachable) return this.loss ? "down" : "maintenance";
     const outage = unreachable ? "unknown" : "down";
     if (!passing && !warning) return outage;
     if (!this.#requiredTags.length) return warning || critical || unreachable ? "degraded" : "passing";
 
     const usable = [...this.#instances].filter(({ status }) => status === "passing" || status === "warning");
-    const lacksRole = this.#requiredTags.some((tag) => !usable.some(({ tags }) => tags?.includes(tag)));
+    const lacksRole = this.#requiredTags.some((tag) => !usable.some((instance) => hasTag(instance, tag)));
     if (lacksRole) return usable.every(({ tags }) => tags) ? outage : "unknown";
     return warning || unreachable || this.#hasFailureBesidesRoles() ? "degraded" : "passing";
   }
 
-  /** A critical instance is only on standby, unless its node is failing or fails in each of several roles. */
+  /** A critical instance is only on standby, if its node passes in another role, or has no other and waits for this one. */
   #hasFailureBesidesRoles() {
     const byNode = new Map();
     for (const instance of this.#instances) {
       if (instance.status !== "maintenance") byNode.set(instance.node, [...byNode.get(instance.node) ?? [], instance]);
     }
-    const failsInEveryRole = (all) => all.length > 1 && all.every(({ status }) => status === "critical");
+    const isCandidate = (all) => all.length === 1 && this.#requiredTags.some((tag) => hasTag(all[0], tag));
+    const failsInEveryRole = (all) => !isCandidate(all) && all.every(({ status }) => status === "critical");
     return [...byNode.values()].some((all) => all[0].isNodeFailing || failsInEveryRole(all));
   }
 }

@@ -19,7 +19,7 @@ from shoal.node.runtime.scheduler import Steps, gather
 SCAN_S: Final = 10.0
 """The shortest time between two scans of the catalog."""
 PENDING_S: Final = 60.0
-"""How long a service must be down, so that a restart raises no alert. The Prometheus rule waits as long."""
+"""How long an outage must last, so that a restart raises no alert. The Prometheus rules wait as long."""
 FLAPPING_S: Final = 300.0
 """How long a service must keep going down again within `PENDING_S` of its recovery, for that to count as one outage."""
 WHOLE_DATACENTER: Final = ""
@@ -54,7 +54,7 @@ class ServiceOutages:
         self.reported: dict[ServiceKey, Outage] = {}
         """At most `queue_size` services. The courier removes an outage once it has delivered the resolution."""
         self._down: dict[ServiceKey, Outage] = {}
-        self._dead: set[str] = set()
+        self._dead: dict[str, Outage] = {}
         """The datacenters that are down."""
         self._spec = spec
         self._facade = facade
@@ -63,7 +63,7 @@ class ServiceOutages:
     def scan(self) -> Steps[list[ServiceKey]]:
         """Return the outages to send. One in doubt is not repeated, because other agents may have resolved it."""
         now = trio.current_time()
-        yield from self._update_datacenters()  # at once, so that the alert can inhibit those of its members
+        yield from self._update_datacenters(now)
         if now >= self._scanned_at + SCAN_S:
             yield from self._update_services(now)
         return [key for key in self.reported if self._facade.catalog_metrics.can_judge(key.datacenter)]
@@ -72,14 +72,13 @@ class ServiceOutages:
         """Return whether the handler's tags match a datacenter, given in lowercase. It has no tag but `dc`."""
         return all(key == "dc" and value.lower() == datacenter for key, value in self._spec.tags)
 
-    def _update_datacenters(self) -> Steps[None]:
+    def _update_datacenters(self, now: float) -> Steps[None]:
         can_judge = self._facade.catalog_metrics.can_judge
-        self._dead = set(dead_datacenters((yield from gather(self._facade.members.all()))))
-        for name in filter(self._selects, self._dead):
-            key = ServiceKey(WHOLE_DATACENTER, name)
-            outage = self.reported.get(key)
-            if can_judge(name) and (outage is None or outage.resolved_at is not None):
-                self.reported[key] = Outage(-inf, time.time())
+        names = dead_datacenters((yield from gather(self._facade.members.all())))
+        self._dead = {name: self._dead.get(name) or Outage(now + PENDING_S, time.time()) for name in names}
+        for name, outage in self._dead.items():
+            if self._selects(name) and can_judge(name) and now >= outage.due_at:
+                self.reported[ServiceKey(WHOLE_DATACENTER, name)] = outage
         for key, outage in self.reported.items():
             if key.service == WHOLE_DATACENTER and key.datacenter not in self._dead and can_judge(key.datacenter):
                 outage.resolved_at = outage.resolved_at or time.time()

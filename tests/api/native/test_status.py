@@ -338,6 +338,17 @@ async def test_service_with_required_tags_is_judged_by_its_roles(view, hosts, ex
     assert f'shoal_service_missing_tags{{datacenter="dc1",service="pg"}} {int(is_down)}.0' in metrics
 
 
+async def test_host_that_cannot_take_a_required_role_is_not_on_standby(view):
+    offer_roles(view, "n2", "passing", "", required=("master",))
+    offer_roles(view, "n3", "", "critical", required=("master",))
+    assert await findings(view) == [("service-degraded", "warning", "n3", "pg")]
+
+
+async def test_required_tags_ignore_case_as_lookups_do(view):
+    view.add_remote("n2", Service("pg", "pg", ("Master", "a"), required_tags=("master", "A")))
+    assert await counts(view) == {"passing": 1}
+
+
 async def test_failed_primary_is_one_finding_even_if_only_its_definition_requires_tags(view):
     offer_roles(view, "n2", *PRIMARY)
     offer_roles(view, "n3", *STANDBY, required=())

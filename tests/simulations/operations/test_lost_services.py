@@ -183,3 +183,58 @@ async def test_each_datacenter_has_its_own_losses(cluster, lose):
     assert "db in dc2" in (await n1.status())["findings"][0]["summary"]
     assert await other.node.deregister("db")
     await _expect(cluster)
+
+
+@pytest.mark.parametrize("is_reaped", [True, False])
+@pytest.mark.parametrize("end", ["promotion", "deregistration"])
+@simulated(nodes=3)
+async def test_replicas_do_not_hide_the_loss_of_the_instance_that_required_a_tag(cluster, is_reaped, end):
+    n1, n2, n3 = cluster.machines
+    await n2.node.register("db", tags=["replica"])
+    await n3.node.register("db", id="db-replica", tags=["replica"])
+    await n3.node.register("db", id="db-1", tags=["master"], required_tags=["master"], checks=[REAPED] * is_reaped)
+    if is_reaped:
+        await trio.sleep(REAP_S)
+        await n3.node.register("db", id="db-replica", tags=["replica", "updated"])
+    else:
+        await n3.node.deregister("svc-n3")
+        await trio.sleep(1)
+        await n3.node.leave(on_error=True)
+    await n1.node.register("db", tags=["replica"])
+    await n1.node.deregister("db")
+    await _expect(cluster, "db")
+    if end == "promotion":
+        await n2.node.register("db", tags=["master"], required_tags=["master"])
+        await _expect(cluster)
+        await n2.node.deregister("db")
+    else:
+        assert await n1.node.deregister("db-1")
+    await _expect(cluster)
+
+
+@pytest.mark.parametrize("scope", ["db", None])
+@simulated(nodes=3)
+async def test_instance_that_is_reaped_during_maintenance_is_quiet(cluster, scope):
+    n3 = cluster["n3"]
+    await n3.node.register("db", checks=[REAPED])
+    await n3.node.services.set_maintenance(scope, enabled=True, reason="upgrade")
+    await trio.sleep(REAP_S)
+    assert not n3.node.services.service("db")
+    await _expect(cluster)
+    if scope is None:  # the work is over, and the service is not back
+        await n3.node.services.set_maintenance(None, enabled=False, reason="")
+        await _expect(cluster, "db")
+
+
+@both_losses
+@simulated(nodes=3)
+async def test_instance_in_maintenance_does_not_hide_a_loss(cluster, lose):
+    _, n2, n3 = cluster.machines
+    await n2.node.register("db")
+    await n2.node.services.set_maintenance("db", enabled=True, reason="upgrade")
+    await lose(n3)
+    await _expect(cluster, "db")
+    await n2.node.services.set_maintenance("db", enabled=False, reason="")
+    await _expect(cluster)
+    await n2.node.deregister("db")
+    await _expect(cluster)

@@ -497,6 +497,20 @@ async def test_a_dead_datacenter_is_one_alert_in_place_of_its_services(receiver,
     assert (member["labels"]["datacenter"], is_firing(site), is_firing(resolved)) == ("dc2", True, False)
 
 
+@pytest.mark.parametrize(("letters", "expected"), [("ddd", "001"), ("ddpdd", "00000")])
+async def test_a_datacenter_is_reported_only_after_a_minute(receiver, mock_clock, letters, expected):
+    node = MemoryNode()
+    node.change_member(3, datacenter="dc2")
+    outages = service_alerts.ServiceOutages(receiver.spec, node)
+    firing = ""
+    for letter in letters:
+        node.set_status(3, Status.FAILED if letter == "d" else Status.ALIVE)
+        list(outages.scan())
+        firing += str(sum(outage.resolved_at is None for outage in outages.reported.values()))
+        mock_clock.jump(30)
+    assert firing == expected
+
+
 async def test_a_service_that_keeps_going_down_is_one_lasting_outage(receiver, mock_clock):
     node = MemoryNode()
     outages = service_alerts.ServiceOutages(receiver.spec, node)
