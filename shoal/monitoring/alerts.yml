@@ -43,6 +43,11 @@ groups:
         expr: (shoal:scrapes_failed_since > 0 and shoal:scrapes_failed_at > 0) or shoal:scrapes_failed_at
       - record: shoal:left_members
         expr: max by (job, cluster) (shoal_members{status="left"})
+      # Clusters in which as many targets respond as there are live members.
+      - record: shoal:all_live_members_scraped
+        expr: >
+          sum by (job, cluster) (shoal:up)
+          >= sum by (job, cluster) (max by (job, cluster, status) (shoal_members{status=~"alive|suspect"}))
       # Targets that are down although no member reports them as failed. If the target or the failed member has no name,
       # assume that they are the same. If every live member is scraped and some have left, assume that those are the
       # targets: a source of discovery that leaves stays in its own last list.
@@ -52,11 +57,7 @@ groups:
           unless on (job, cluster, node) label_replace(shoal_member_failed, "node", "$1", "member", "(.+)")
           unless (shoal:up{node=""} and on (job, cluster) shoal_member_failed)
           unless on (job, cluster) (shoal_members{status="failed"} > 0 unless on (job, cluster) shoal_member_failed)
-          unless on (job, cluster) (
-            sum by (job, cluster) (shoal:up)
-            >= sum by (job, cluster) (max by (job, cluster, status) (shoal_members{status=~"alive|suspect"}))
-            and shoal:left_members > 0
-          )
+          unless on (job, cluster) (shoal:all_live_members_scraped and shoal:left_members > 0)
 
       # --- Datacenters and members -----------------------------------------------------------------------------------
 
@@ -79,11 +80,11 @@ groups:
         expr: >
           count by (job, cluster, datacenter) (shoal:member_failed)
           and on (job, cluster, datacenter) shoal:trusted_exporters == 0
-      # Clusters in which an exporter may be missing: a target is down, a view is incomplete, or nothing is exported.
+      # Clusters that may lack an exporter: a member is not scraped, a view is incomplete, or nothing is exported.
       - record: shoal:exporters_in_doubt
         expr: >
           group by (job, cluster) (
-            shoal:unscraped_members
+            (shoal:unscraped_members unless on (job, cluster) shoal:all_live_members_scraped)
             or shoal_view_partial == 1
             or shoal:cluster_scraped unless on (job, cluster) shoal_datacenter_live_members
           )

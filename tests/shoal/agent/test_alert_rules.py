@@ -140,6 +140,14 @@ SCENARIOS = {
         exporter("a", "kkk.", live=0) + failed("b", "111.", datacenter="dc1") + exporter("a", "p", datacenter="dc2"),
         {"DatacenterDown": "0" + "1" * 11 + "0"},
     ),
+    "dead datacenter is removed, and its source of discovery keeps its target": (
+        exporter("a", "kkk.", live=0)
+        + failed("b", "111.", datacenter="dc1")
+        + exporter("a", "p", datacenter="dc2")
+        + members("a", alive="1", failed="1110")
+        + B_UNSCRAPED,
+        {"DatacenterDown": "0" + "1" * 11 + "0", "MemberNotScraped": "0" * 8 + "1"},
+    ),
     "token loses service:read": (exporter("a", "dd."), DOWN),
     "only exporter is not scraped": (
         exporter("b", "dd.") + series("up", "110", "b") + exporter("a", "p", datacenter="dc2"),
