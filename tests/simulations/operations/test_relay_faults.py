@@ -151,5 +151,6 @@ async def test_a_fact_that_no_path_carries_is_not_sent_in_circles(cluster):
     for _ in range(20):
         await trio.sleep(1)
         assert sum(link.queued_count for link in links.values()) <= 3 * len(links), "one copy of each piece"
-    await trio.sleep(20)
-    assert owner.node.engine.fact_tree.is_idle
+    with trio.fail_after(20):  # it gives up, until a member that still lacks the fact asks for it
+        while not owner.node.engine.fact_tree.is_idle:
+            await trio.sleep(0.5)
