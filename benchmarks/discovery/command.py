@@ -33,7 +33,7 @@ RELEASE = "0.3.0"
 PARTS = ("changes", "load", "limit", "scrape", "propagation")
 PREVIOUS_RELEASE = "0.5.0"
 RECENT_RELEASES = (PREVIOUS_RELEASE, "0.4.0")
-"""0.4.0 shows the effect of the relay tree and the cost of the instance counts, because it has neither."""
+"""0.4.0 shows the effect of the relay tree, because it has none."""
 PRODUCTS = {"shoal": "Shoal", **{version: f"Shoal {version}" for version in RECENT_RELEASES}, "consul": "Consul"}
 
 SIZES = Sizes(agent_count=20, instance_count=200, rest_s=10, change_count=200, watch_count=20, read_s=2)
@@ -129,7 +129,7 @@ def command(
     """Measure changes to the catalog beside Consul, and loading it beside release 0.3.0.
 
     Each part takes three to five minutes, and `changes` needs Consul (`make clients`). `limit` restarts an agent
-    beside the largest catalog that is supported. `scrape` reads /metrics with a large catalog, beside 0.4.0 and 0.5.0.
+    beside the largest catalog that is supported. `scrape` reads /metrics with a large catalog, beside 0.5.0.
 
     `propagation` times changes until watchers on other hosts have them, beside Consul, 0.4.0 and 0.5.0. It needs root.
     --agents, --product, --row and --loss apply to that part, and select it. `report --from` publishes its JSON.
@@ -183,7 +183,7 @@ def _measure_catalogs(directory: Path, parts: set[str], *, is_alone: bool, is_ti
         samples = _measure_limit(directory, TINY_CATALOG if is_tiny else FULL_CATALOG)
         yield from _summarize(samples, LIMIT_ROWS, RELEASE)
     if "scrape" in parts:
-        trees = _unpack_trees(() if is_alone else RECENT_RELEASES, directory)
+        trees = _unpack_trees(() if is_alone else (PREVIOUS_RELEASE,), directory)
         samples = _measure_scrapes(directory, trees, TINY_CATALOG if is_tiny else LARGE_CATALOG)
         yield from _summarize(samples, SCRAPE_ROWS, PREVIOUS_RELEASE)
 
