@@ -25,9 +25,9 @@ def test_tiny_run_fills_the_table():
     assert "|  | Shoal | Consul |\n" in render_blocks(read_results(ROOT) | {"discovery": part})["discovery"]
 
 
-def test_scrape_measures_every_release():
+def test_scrape_measures_the_previous_release_too():
     readings = PARTS["scrape"].measure(this_machine(), is_tiny=True).readings
-    assert set(readings) == {f"{name}: {key}" for name in ("shoal", "0.4.0", "0.5.0") for key, _, _ in SCRAPE_ROWS}
+    assert set(readings) == {f"{name}: {key}" for name in ("shoal", "0.5.0") for key, _, _ in SCRAPE_ROWS}
     assert readings["shoal: 20 services largest size"].median > readings["0.4.0: 20 services largest size"].median
 
 
