@@ -46,6 +46,7 @@ from shoal.node.services.raw_values import RawValues
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.services.restore import restore_services
 from shoal.node.services.split_facts import SplitFacts
+from shoal.node.services.topic_index import LINKS
 from shoal.node.storage.external import ExternalStore
 from shoal.node.storage.new_files import JOURNAL_NAME
 from shoal.node.storage.services import Edit, ServiceStore
@@ -53,6 +54,7 @@ from shoal.node.storage.state import PersistEffect, State
 from shoal.node.tls.authority import Authority
 from shoal.node.transport import idle_loop
 from shoal.node.transport.address_watch import AddressWatch
+from shoal.node.transport.datacenter_links import DatacenterLinks
 from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.transport.resolver import Resolver
 from shoal.node.transport.tcp import StreamServer
@@ -155,6 +157,8 @@ class Components:
 
         self.messaging = Messaging(driver, state, events, services, self.lifetime)
         self._create_cluster_operations(config, state, driver, events)
+        touch_links = partial(self.catalog.topics.touch, (LINKS,))
+        self.datacenter_links = DatacenterLinks(driver, self.streams, config.datacenter, touch_links)
         self._signer = self._create_signer()
 
     def _create_signer(self) -> "Signer | None":
@@ -268,6 +272,7 @@ class Components:
         nursery.start_soon(self.join_tokens.run)
         nursery.start_soon(self.cluster_tokens.run)
         nursery.start_soon(self.address_watch.run)
+        nursery.start_soon(self.datacenter_links.run)
         nursery.start_soon(self._former_address.run)
         nursery.start_soon(self.licensing.run, lambda: self.driver.engine.membership.seats_taken)
         if self._signer is not None:

@@ -109,6 +109,7 @@ class Node:
         self.streams = components.streams
         self.inviter = components.inviter
         self.address_watch = components.address_watch
+        self.datacenter_links = components.datacenter_links
         self.peer_names = components.peer_names
         self.keyring = components.keyring
         self.join_tokens = components.join_tokens

@@ -261,7 +261,7 @@ class Zone:
             selection = yield from self._facade.failover.select(instances, name.datacenter)
             instances = selection.instances
             cut_off_reason = selection.cut_off_reason
-            if selection.failovers:
+            if not selection.is_local:
                 self._watch(lookup.sources, *FAILOVER_WATCHES)
         if not instances:
             return _Found() if is_branch else None

@@ -71,7 +71,7 @@ Offer = tuple[CatalogNode, Sequence[Indexed[Service]]]
 class TopicWatch:
     """A topic: the part of the catalog that a response depends on."""
 
-    kind: Literal["nodes", "services", "service", "node", "checks", "coordinates", "availability"]
+    kind: Literal["nodes", "services", "service", "node", "checks", "coordinates", "availability", "links"]
     """`availability` changes when a node fails or recovers, and when maintenance begins or ends."""
     name: str = ""
     """A service for `service` and `checks` (empty for all checks), or a node for `node`; case-insensitive."""
@@ -137,6 +137,7 @@ class CatalogView:
         """Return up to `count` published coordinates for each datacenter, by lowercase name.
 
         They are those of the oldest members, which have had time to settle. Failed ones count only if none is alive.
+        The list is empty if those members have published none.
         """
         alive: dict[str, list[MemberId]] = {}
         failed: dict[str, list[MemberId]] = {}
@@ -144,7 +145,7 @@ class CatalogView:
             group = failed if member.is_failed else alive
             group.setdefault(member.datacenter.lower(), []).append(id)
         return {
-            name: [self._catalog.of(id).coordinate or ORIGIN for id in nsmallest(count, ids)]
+            name: list(filter(None, (self._catalog.of(id).coordinate for id in nsmallest(count, ids))))
             for name, ids in (failed | alive).items()
         }
 

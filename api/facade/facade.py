@@ -72,7 +72,7 @@ class Facade:
         self.services = node.services
         """The services and checks that are registered on this node."""
         self.catalog = CatalogView(node)
-        self.failover = Failover(self.catalog, node.config.failover_datacenters)
+        self.failover = Failover(node, self.catalog)
         self.external = ExternalNodes(node)
         self.tokens = Tokens(node.tokens, node.history, node.cluster_tokens)
         self.join_tokens = node.join_tokens

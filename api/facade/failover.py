@@ -2,6 +2,10 @@
 
 The result is that of a catch-all prepared query in Consul: the healthy instances of the first datacenter that has any.
 The lookup's origin comes first. The others follow by distance, or as `failover_datacenters` lists them.
+
+There are two exceptions. A datacenter that is dark, or that this node cannot reach, is chosen only if no other has an
+instance. And no other datacenter is chosen while this node cannot tell whether the origin has one: clients that write
+to a standby while its primary is up do more harm than an error.
 """
 
 from collections.abc import Iterable, Sequence
@@ -11,11 +15,14 @@ from typing import Final
 from shoal.api.facade.catalog import CatalogView, TopicWatch
 from shoal.api.facade.datacenter_ranking import RANKING_WATCHES, DatacenterRanking
 from shoal.api.facade.service_health import Instance
+from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps
+from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.status import Status
 
 FAILOVER_WATCHES: Final = RANKING_WATCHES
-"""What a selection depends on besides the service, unless the origin has healthy instances."""
+"""What a selection depends on besides the service, unless it `is_local`."""
 
 
 def instance_watches(service: str, fails_over: bool) -> tuple[TopicWatch, ...]:
@@ -34,15 +41,19 @@ class Selection:
     """How many datacenters were tried after the origin."""
     cut_off_reason: str
     """Why a complete view might give another result. If it is set, an empty result must be reported as an error."""
+    is_local: bool = False
+    """Whether the lookup began and ended in this node's datacenter."""
 
 
 class Failover:
     """Applies this node's failover policy. Case is ignored, and the default origin is this node's datacenter."""
 
-    def __init__(self, catalog: CatalogView, configured: Sequence[str]) -> None:
+    def __init__(self, node: Node, catalog: CatalogView) -> None:
+        self._node = node
         self._catalog = catalog
-        self._configured = tuple(dict.fromkeys(map(str.lower, configured)))
-        self._ranking = DatacenterRanking(catalog)
+        self.configured = tuple(dict.fromkeys(map(str.lower, node.config.failover_datacenters)))
+        """The only datacenters to try after the origin, or empty for all."""
+        self.ranking = DatacenterRanking(catalog, node.datacenter_links)
 
     def select(self, candidates: Iterable[Instance], origin: str = "") -> Steps[Selection]:
         """Choose among the instances of all datacenters, keeping their order. Critical ones never count."""
@@ -52,22 +63,52 @@ class Failover:
             if instance.status is not CheckStatus.CRITICAL:
                 healthy.setdefault(instance.node.datacenter.lower(), []).append(instance)
             yield
-        order = [origin] if origin in healthy else [origin, *self._alternatives(origin)]
-        for failovers, datacenter in enumerate(order):
-            if instances := healthy.get(datacenter):
-                reason = self._first_reason(order[: failovers + 1])
-                return Selection(instances, instances[0].node.datacenter, failovers, reason)
-        return Selection([], order[-1], len(order) - 1, self.cut_off_reason(origin))
+        is_usable = self._node.datacenter_links.is_usable
+        if origin in healthy and is_usable(origin):
+            return self._selection(healthy, [origin])
+
+        order = [origin, *self._alternatives(origin)]
+        offering = [name for name in order if name in healthy]
+        if not offering:
+            return Selection([], order[-1], len(order) - 1, self.cut_off_reason(origin))
+        chosen = next(filter(is_usable, offering), offering[0])
+
+        # A node that reaches no standby either may be the one that is cut off, so its verdicts prove nothing.
+        reason = "" if origin in healthy else self._catalog.sync.cut_off_reason_in(origin)
+        if reason and not (is_usable(chosen) and self._has_verdicts(origin)):
+            return Selection([], origin, 0, reason)
+        return self._selection(healthy, order[: order.index(chosen) + 1])
+
+    def _selection(self, healthy: dict[str, list[Instance]], tried: list[str]) -> Selection:
+        instances = healthy[tried[-1]]
+        is_local = tried == [self._catalog.datacenter.lower()]
+        return Selection(instances, instances[0].node.datacenter, len(tried) - 1, self._first_reason(tried), is_local)
+
+    def _has_verdicts(self, datacenter: str) -> bool:
+        """Return whether a datacenter is in doubt only because many of its members have been declared failed."""
+        membership = self._node.membership
+        if membership.facts.is_full:
+            return False
+        has_failed = False
+        for id in self._catalog.sync.missing():
+            known = self._node.member_list.known(id)
+            if known is not None and datacenter_of(known).lower() != datacenter:
+                continue
+            listed = membership.get(id)
+            if listed is None or listed.serf_status is not Status.FAILED:
+                return False
+            has_failed = True
+        return has_failed
 
     def cut_off_reason(self, origin: str = "") -> str:
         """Return why an empty result cannot be trusted. A datacenter counts even if all its members are missing."""
-        if not self._configured:
+        if not self.configured:
             return self._catalog.sync.cut_off_reason
-        return self._first_reason((origin or self._catalog.datacenter, *self._configured))
+        return self._first_reason((origin or self._catalog.datacenter, *self.configured))
 
     def _alternatives(self, origin: str) -> Sequence[str]:
-        known = self._ranking.nearest_to(origin)
-        return [name for name in self._configured if name in known] if self._configured else known
+        known = self.ranking.nearest_to(origin)
+        return [name for name in self.configured if name in known] if self.configured else known
 
     def _first_reason(self, datacenters: Iterable[str]) -> str:
         reasons = map(self._catalog.sync.cut_off_reason_in, datacenters)

@@ -31,6 +31,8 @@ ALL_CHECKS: Topic = ("checks", "")
 COORDINATES: Topic = ("coordinates", "")
 AVAILABILITY: Topic = ("availability", "")
 """Changes when a node fails or recovers, and when maintenance begins or ends."""
+LINKS: Topic = ("links", "")
+"""Changes when another datacenter becomes usable or unusable from this node, or its distance changes."""
 
 
 @dataclass(slots=True)

@@ -41,9 +41,9 @@ class CatalogRoutes(Handlers):
 
     @operation(None, PRETTY, answer=Texts)
     def datacenters(self, request: Request) -> Response:
-        """List the datacenters, starting with this node's."""
+        """List the datacenters, starting with this node's and then by round-trip time."""
         require_sync(request, self._facade.catalog)
-        return json_response(request, self._facade.catalog.datacenters())
+        return json_response(request, self._facade.failover.ranking.datacenters())
 
     @operation(Scope.NODE_READ, *LISTING, answer=Nodes, is_discovery=True)
     def nodes(self, request: Request) -> Plan:

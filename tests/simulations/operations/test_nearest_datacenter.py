@@ -1,4 +1,4 @@
-"""Failover finds the nearest datacenter from the coordinates that real nodes measure and publish."""
+"""Failover finds the nearest datacenter from the round trips that real nodes measure."""
 
 from functools import partial
 from random import Random
