@@ -202,6 +202,59 @@ class ConsulHealthEntry(TypedDict):
     Checks: list[ConsulCheck]
 
 
+class ConsulQueryFailover(TypedDict):
+    """Where a query looks after its own datacenter: in the `NearestN` nearest, or in `Datacenters`."""
+
+    NearestN: int
+    Datacenters: list[str] | None
+
+
+class ConsulQueryService(TypedDict):
+    """Which instances a query selects."""
+
+    Service: str
+    Failover: ConsulQueryFailover
+    OnlyPassing: bool
+    IgnoreCheckIDs: None
+    Near: str
+    Tags: None
+    NodeMeta: None
+    ServiceMeta: None
+    Connect: bool
+
+
+class ConsulQueryTemplate(TypedDict):
+    """Which names a query matches."""
+
+    Type: str
+    Regexp: str
+    RemoveEmptyTags: bool
+
+
+class ConsulQuery(TypedDict):
+    """A prepared query."""
+
+    ID: str
+    Name: str
+    Session: str
+    Token: str
+    Template: ConsulQueryTemplate
+    Service: ConsulQueryService
+    DNS: dict[str, str]
+    CreateIndex: int
+    ModifyIndex: int
+
+
+class ConsulQueryExplanation(TypedDict):
+    """The query that a name executes."""
+
+    Query: ConsulQuery
+    Index: int
+    LastContact: int
+    KnownLeader: bool
+    ConsistencyLevel: str
+
+
 class ConsulQueryResult(TypedDict):
     """The healthy instances of a service in the first datacenter that has any."""
 

@@ -60,7 +60,7 @@ class RestOfIntentions(Rest):
 class RestOfQuery(Rest):
     """A prepared query's ID, unless the path is another route's."""
 
-    regex = r"(?s:(?!.*/execute\Z).*)"
+    regex = r"(?s:(?!.*/(?:execute|explain)\Z).*)"
 
 
 CONVERTERS: Final = {
@@ -125,6 +125,7 @@ def consul_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         ("/v1/health/service/<rest:name>", GET, blocking(health.service)),
         ("/v1/health/state/<rest:state>", GET, blocking(health.state)),
         ("/v1/query/<rest:name>/execute", GET, QueryRoutes(facade, access).execute),
+        ("/v1/query/<rest:name>/explain", GET, QueryRoutes(facade, access).explain),
         ("/v1/coordinate/datacenters", GET, coordinates.datacenters),
         ("/v1/coordinate/nodes", GET, blocking(coordinates.nodes)),
         ("/v1/coordinate/node/<rest:name>", GET, blocking(coordinates.node)),

@@ -172,9 +172,7 @@ class Stubs(Handlers):
     def prepared_query(self, request: Request, id: str) -> NoReturn:
         """Return 404 immediately, as Consul does for an unknown prepared query."""
         read_block_options(self._facade.catalog, request.query())
-        name, _, verb = path_parameter(id, request).rpartition("/")
-        if not (name and verb == "explain"):
-            _check_uuid(id, "failed prepared query lookup")
+        _check_uuid(path_parameter(id, request), "failed prepared query lookup")
         raise Problem(404, "NOT_FOUND", "Query not found", INDEX)
 
     @operation(None, *BLOCKING, status=404)

@@ -138,6 +138,7 @@ CONSUL_ROUTES: dict[str, dict[str, Scope | None]] = {
     "/v1/health/node/<rest:name>": {"GET": Scope.SERVICE_READ},
     "/v1/health/checks/<rest:name>": {"GET": Scope.SERVICE_READ},
     "/v1/query/<rest:name>/execute": {"GET": Scope.SERVICE_READ},
+    "/v1/query/<rest:name>/explain": {"GET": OPEN},
     "/v1/health/service/<rest:name>": {"GET": Scope.SERVICE_READ},
     "/v1/health/state/<rest:state>": {"GET": Scope.SERVICE_READ},
     "/v1/health/connect/<rest:name>": {"GET": Scope.SERVICE_READ},

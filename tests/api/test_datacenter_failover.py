@@ -10,12 +10,13 @@ from shoal.api.facade.datacenter_ranking import rerank
 from shoal.client import ClientError
 from shoal.client.service_watch import check_failover
 from shoal.embedding.instance import InstanceWatch, list_instances
+from shoal.node.transport.datacenter_links import SAMPLES
 from shoal.node.view.completeness import CatalogUnavailable
 from shoal.protocol.status import Status
-from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY
+from shoal.protocol.swim.effects import FactsMissing
 from tests.api.dns.client import Client
 from tests.api.http_client import fetch_consul
-from tests.api.memory_node import WEAK_TOKEN, place
+from tests.api.memory_node import WEAK_TOKEN, identity, place
 from tests.node.cut_off import lose, regain
 
 pytestmark = pytest.mark.slow
@@ -54,6 +55,21 @@ class Sites(Client):
     async def ttl(self, name):
         return (await self.ask(name)).answer[0].ttl
 
+    def measure(self, datacenter, rtt_s):
+        """Let the link's checks have this result for a while. None means no response."""
+        for _ in range(SAMPLES):
+            self.node.node.datacenter_links.record(datacenter, rtt_s)
+
+    async def expect_error(self):
+        assert await self.lookup("db.query.consul") == "SERVFAIL"
+        assert await self.execute() == 500
+        assert (await self.native()).status == 503
+        with pytest.raises(CatalogUnavailable):
+            await list_instances(self.node, "db", failover=True)
+
+    async def datacenters(self):
+        return (await fetch_consul(self.node, "GET", "/v1/catalog/datacenters")).json
+
     def lose_uplink(self):
         """Leave this node alone in dc1, and cut it off."""
         self.node.set_status(HOME, Status.LEFT)
@@ -79,22 +95,72 @@ async def test_fails_over_and_returns_home():
 async def test_follows_the_nearest_datacenter_but_not_noise():
     sites = Sites()
     sites.set(HOME, "critical")
-    sites.node.set_coordinate(2, place(0.100))
+    sites.measure("dc2", 0.1)
     for distance_s, nearest in [(0.05, 3), (0.11, 3), (0.09, 3), (0.15, 2), (0.09, 2), (0.11, 2), (0.07, 3)]:
-        sites.node.set_coordinate(3, place(-distance_s))
+        sites.measure("dc3", distance_s)
         await sites.expect(nearest, f"dc{nearest}", 1)
 
 
-async def test_follows_this_nodes_own_published_coordinate():
+async def test_an_unknown_distance_comes_last():
     sites = Sites()
-    sites.node.set_status(HOME, Status.LEFT)
-    sites.node.set_coordinate(2, place(0.05))
-    sites.node.set_coordinate(3, place(-0.1))
-    await sites.expect(2, "dc2", 1)
-    node = sites.node.node
-    node.engine.facts.put(node.driver.now, 0, COORDINATE_KEY, place(-0.09).encode())
-    node.driver.perform(node.engine.context.drain())
+    sites.set(HOME, "critical")
+    assert await sites.datacenters() == ["dc1", "dc2", "dc3"]
+    sites.node.set_coordinate(3, place(0.2))
+    sites.measure("dc3", 0.2)
     await sites.expect(3, "dc3", 1)
+    assert await sites.datacenters() == ["dc1", "dc3", "dc2"]
+
+
+async def test_the_first_response_does_not_break_a_tie():
+    sites = Sites()
+    sites.measure("dc3", 0.050)
+    assert await sites.datacenters() == ["dc1", "dc3", "dc2"]
+    sites.measure("dc2", 0.052)
+    assert await sites.datacenters() == ["dc1", "dc2", "dc3"]
+
+
+async def test_another_origin_uses_only_published_coordinates():
+    sites = Sites()
+    sites.set(2, "critical")
+    sites.measure("dc2", 0.1)
+    sites.node.set_coordinate(2, place(0.02))
+    assert await sites.lookup("db.query.dc2.consul") == ["127.0.1.4"]
+    sites.node.set_coordinate(3, place(0.03))
+    assert await sites.lookup("db.query.dc2.consul") == ["127.0.1.3"]
+
+
+async def test_a_blocked_datacenter_is_the_last_resort():
+    sites = Sites()
+    sites.set(HOME, "critical")
+    await sites.expect(2, "dc2", 1)
+    assert await sites.lookup("db.query.dc2.consul") == ["127.0.1.2"]
+    sites.measure("dc2", None)
+    await sites.expect(3, "dc3", 2)
+    assert await sites.lookup("db.query.dc2.consul") == ["127.0.1.3"]
+    sites.measure("dc3", None)
+    await sites.expect(2, "dc2", 1)
+
+
+async def test_an_unknown_home_is_an_error():
+    sites = Sites()
+    sites.set(HOME, "critical")
+    await sites.expect(2, "dc2", 1)
+    sites.node.node.driver.perform([FactsMissing(identity(HOME).id)])
+    await sites.expect_error()
+    lose(sites.node, HOME, has_exited=True)
+    await sites.expect(2, "dc2", 1)
+
+
+async def test_a_large_loss_at_home_fails_over_if_the_standby_responds():
+    sites = Sites()
+    for number in (5, 6):
+        sites.node.add_member(number)
+    lose(sites.node, HOME, 5, 6)
+    assert sites.node.catalog.sync.cut_off_reason_in("dc1")
+    await sites.expect(2, "dc2", 1)
+    sites.measure("dc2", None)
+    sites.measure("dc3", None)
+    await sites.expect_error()
 
 
 def test_ranking_is_stable_and_small_steps_do_not_hide_a_large_one():
@@ -206,11 +272,7 @@ async def test_cached_answers_follow_the_doubt_of_each_datacenter():
 async def test_an_empty_result_is_an_error_if_a_candidate_is_in_doubt(setting):
     sites = Sites(failover_datacenters=setting)
     sites.lose_uplink()
-    assert await sites.lookup("db.query.consul") == "SERVFAIL"
-    assert await sites.execute() == 500
-    assert (await sites.native()).status == 503
-    with pytest.raises(CatalogUnavailable):
-        await list_instances(sites.node, "db", failover=True)
+    await sites.expect_error()
 
 
 async def test_doubt_about_an_excluded_datacenter_is_no_error():
@@ -247,10 +309,24 @@ async def test_watchers_wake_when_another_datacenter_becomes_the_nearest():
             nursery.start_soon(watch_embedded)
             nursery.start_soon(watch_http)
             await trio.testing.wait_all_tasks_blocked()
-            sites.node.set_coordinate(2, place(0.1))
+            sites.measure("dc3", 0.1)
     assert seen == ["n2", "n3", "n3"]
 
 
 def test_client_rejects_the_response_of_an_agent_without_failover():
     with pytest.raises(ClientError, match="upgrade"):
         check_failover([("failover", "true")], {"index": 1, "service": "db", "instances": []})
+
+
+@pytest.mark.parametrize(
+    ("setting", "nearest_count", "datacenters"),
+    [([], 2, None), (["dc3", "dc1", "dc2"], 0, ["dc3", "dc2"]), (["dc1"], 0, None)],
+)
+async def test_explain_shows_the_equivalent_template(setting, nearest_count, datacenters):
+    sites = Sites(failover_datacenters=setting)
+    response = await fetch_consul(sites.node, "GET", "/v1/query/Any/explain?index=1&wait=1h")
+    assert (response.status, response.headers["x-consul-index"]) == (200, "1")
+    query = response.json["Query"]
+    assert (query["Template"]["Type"], query["Service"]["Service"]) == ("name_prefix_match", "Any")
+    assert query["Service"]["Failover"] == {"NearestN": nearest_count, "Datacenters": datacenters}
+    assert (await fetch_consul(sites.node, "GET", "/v1/query/db/explain?dc=nowhere")).status == 500

@@ -7,7 +7,7 @@ from functools import partial
 from random import shuffle
 from typing import Final
 
-from shoal.api.consul.answers import ConsulQueryResult
+from shoal.api.consul.answers import ConsulQuery, ConsulQueryExplanation, ConsulQueryResult
 from shoal.api.consul.catalog.listing import CACHE_HEADERS
 from shoal.api.consul.handlers import failed
 from shoal.api.consul.query_options import NEAR_SELF, Options, read_block_options
@@ -17,7 +17,7 @@ from shoal.api.facade.failover import Selection
 from shoal.api.facade.service_health import Instance, limit_repeats, read_instances
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_certainty, require_sync
-from shoal.api.http.encoding import JsonList, JsonObject, write_json
+from shoal.api.http.encoding import JsonList, JsonObject, encode_json, write_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
 from shoal.api.http.request import QueryParameters, Request, parse_bool
@@ -37,7 +37,7 @@ PARAMETERS: Final = (DC, NEAR, LIMIT, CONNECT, INDEX, WAIT, STALE, CONSISTENT, C
 
 
 class QueryRoutes(Handlers):
-    """/v1/query/<name>/execute."""
+    """/v1/query/<name>/execute and /v1/query/<name>/explain."""
 
     @operation(Scope.SERVICE_READ, *PARAMETERS, answer=ConsulQueryResult, is_discovery=True, is_filtered=True)
     def execute(self, request: Request, name: str) -> Steps[Response]:
@@ -47,6 +47,27 @@ class QueryRoutes(Handlers):
         options = read_block_options(self._facade.catalog, request.query())
         path_parameter(name, request, SERVICE_NAME_MISSING)
         return self._respond(request, name, options, is_shown)
+
+    @operation(None, DC, INDEX, WAIT, STALE, CONSISTENT, PRETTY, answer=ConsulQueryExplanation)
+    def explain(self, request: Request, name: str) -> Response:
+        """Show the catch-all query template that is equivalent to this agent's failover, filled in for a service."""
+        catalog = self._facade.catalog
+        require_sync(request, catalog)
+        options = read_block_options(catalog, request.query())
+        path_parameter(name, request, SERVICE_NAME_MISSING)
+        failover = self._facade.failover
+        origin = (options.datacenter or catalog.datacenter).lower()
+        listed = [one for one in failover.configured if one != origin]
+        nearest_count = 0 if failover.configured else len(failover.ranking.nearest_to(origin))
+        is_certain = not failover.cut_off_reason(origin)
+        explanation: ConsulQueryExplanation = {
+            "Query": _template(name, nearest_count, listed),
+            "Index": 0,
+            "LastContact": 0,
+            "KnownLeader": is_certain,
+            "ConsistencyLevel": "stale",
+        }
+        return Response(encode_json(explanation, options.is_pretty), 200, JSON_TYPE, _headers(is_certain=is_certain))
 
     def _respond(self, request: Request, name: str, options: Options, is_shown: bool) -> Steps[Response]:
         limit = _read_limit(options.query)
@@ -98,14 +119,42 @@ class QueryRoutes(Handlers):
             "ConsistencyLevel": "stale",
         }
         body = yield from write_json(JsonObject(fields.items()), options.is_pretty)
-        headers = (
-            ("X-Consul-Index", "1"),
-            ("X-Consul-KnownLeader", "true" if is_certain else "false"),
-            ("X-Consul-LastContact", "0"),
-            ("X-Consul-Effective-Consistency", "stale"),
-            *(CACHE_HEADERS if options.query.first("cached") is not None else ()),
-        )
-        return Response(body, 200, JSON_TYPE, headers)
+        cache_headers = CACHE_HEADERS if options.query.first("cached") is not None else ()
+        return Response(body, 200, JSON_TYPE, (*_headers(is_certain=is_certain), *cache_headers))
+
+
+def _headers(*, is_certain: bool) -> tuple[tuple[str, str], ...]:
+    return (
+        ("X-Consul-Index", "1"),
+        ("X-Consul-KnownLeader", "true" if is_certain else "false"),
+        ("X-Consul-LastContact", "0"),
+        ("X-Consul-Effective-Consistency", "stale"),
+    )
+
+
+def _template(service: str, nearest_count: int, datacenters: list[str]) -> ConsulQuery:
+    """The ID is empty because no query is stored, so no other route would accept one."""
+    return {
+        "ID": "",
+        "Name": "",
+        "Session": "",
+        "Token": "",
+        "Template": {"Type": "name_prefix_match", "Regexp": "", "RemoveEmptyTags": False},
+        "Service": {
+            "Service": service,
+            "Failover": {"NearestN": nearest_count, "Datacenters": datacenters or None},
+            "OnlyPassing": False,
+            "IgnoreCheckIDs": None,
+            "Near": "",
+            "Tags": None,
+            "NodeMeta": None,
+            "ServiceMeta": None,
+            "Connect": False,
+        },
+        "DNS": {"TTL": ""},
+        "CreateIndex": 1,
+        "ModifyIndex": 1,
+    }
 
 
 def _read_limit(query: QueryParameters) -> int | None:

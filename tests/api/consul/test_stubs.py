@@ -71,7 +71,6 @@ async def test_malformed_options_are_rejected(path: str, query: str, status: int
         (f"session/info/z{UUID[1:]}", 500, "failed session lookup: index error: Invalid UUID"),
         ("query/x", 500, "failed prepared query lookup: index error: UUID must be 36 characters"),
         (f"query/{UUID}", 404, "Query not found"),
-        ("query/x/explain?index=1&wait=1h", 404, "Query not found"),
         ("config/nothing", 500, "invalid config entry kind: nothing"),
         ("config/nothing/x", 500, "invalid config entry kind: nothing"),
         ("acl/tokens", 401, "ACL support disabled"),
