@@ -284,7 +284,7 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         "Datacenter that this node belongs to.")] = "dc1"
     failover_datacenters: Annotated[tuple[str, ...], Setting(Kind.PLACES,
         "Datacenters that SERVICE.query.consul and other failover lookups try after this node's, in order. "
-        "Separate them with commas.",
+        "Separate them with commas. To turn failover off, list only this node's.",
         default="all, nearest first")] = ()
     display_name: Annotated[str, Setting(Kind.TEXT,
         "Human-readable name, up to 128 characters.")] = ""

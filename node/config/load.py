@@ -111,7 +111,8 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
     if files is not None:
         definitions = files.definitions.finish(scripts_enabled=config.enable_script_checks)
         config = replace(config, definitions=definitions, handlers=files.handlers, files=files.files)
-    if doubts := _doubt_tags(config.tags, sources["tags"]):
+    doubts = _doubt_tags(config.tags, sources["tags"]) + _doubt_failover(config, sources["failover_datacenters"])
+    if doubts:
         definitions = replace(config.definitions, warnings=(*doubts, *config.definitions.warnings))
         config = replace(config, definitions=definitions)
     return Loaded(config, sources, files.definitions.files if files else {})
@@ -157,6 +158,18 @@ def _doubt_tags(tags: Mapping[str, str], source: Source) -> list[str]:
     advice = "repeat the flag" if source.kind == "flag" else "separate them with commas"
     doubts = filter(None, (doubt_tag(key, value) for key, value in tags.items()))
     return [f"{source.name}: {doubt}; for several tags, {advice}" for doubt in doubts]
+
+
+def _doubt_failover(config: Config, source: Source) -> list[str]:
+    """Return a warning for an empty list of failover datacenters, which was probably meant as none."""
+    if config.failover_datacenters or source.kind == "default":
+        return []
+    own = config.datacenter
+    remedy = f'failover_datacenters = ["{own}"]' if source.kind == "file" else f"{source.name}={own}"
+    return [
+        f"{source.name}: an empty failover_datacenters means all datacenters, nearest first; "
+        f"to turn failover off, list only this node's datacenter: {remedy}"
+    ]
 
 
 def _locate_files(flags: Mapping[str, Any], environ: Mapping[str, str]) -> tuple[str | None, list[str]]:
