@@ -54,11 +54,11 @@ from shoal.node.storage.state import PersistEffect, State
 from shoal.node.tls.authority import Authority
 from shoal.node.transport import idle_loop
 from shoal.node.transport.address_watch import AddressWatch
-from shoal.node.transport.datacenter_links import DatacenterLinks
 from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.transport.resolver import Resolver
 from shoal.node.transport.tcp import StreamServer
 from shoal.node.view.completeness import Completeness
+from shoal.node.view.datacenter_links import DatacenterLinks
 from shoal.node.view.member_list import MemberList
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest

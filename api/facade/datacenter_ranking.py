@@ -12,7 +12,7 @@ from statistics import median
 from typing import Final, NamedTuple
 
 from shoal.api.facade.catalog import CatalogView, TopicWatch
-from shoal.node.transport.datacenter_links import DatacenterLinks
+from shoal.node.view.datacenter_links import DatacenterLinks
 from shoal.protocol.bounded import put_bounded
 from shoal.protocol.swim.facts.vivaldi import NEAR_S, Coordinate
 

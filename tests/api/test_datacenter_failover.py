@@ -10,8 +10,8 @@ from shoal.api.facade.datacenter_ranking import rerank
 from shoal.client import ClientError
 from shoal.client.service_watch import check_failover
 from shoal.embedding.instance import InstanceWatch, list_instances
-from shoal.node.transport.datacenter_links import SAMPLES
 from shoal.node.view.completeness import CatalogUnavailable
+from shoal.node.view.datacenter_links import SAMPLES
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import FactsMissing
 from tests.api.dns.client import Client
