@@ -2,5 +2,6 @@
 
 Read `protocol.swim.peer_table` first: it is the model. `completeness` feeds it and reports its result, and `fact_count`
 publishes what peers need for theirs. `member_list` stores the members with their states, and `entry` combines a stored
-member with the engine's. `datacenters` narrows a partial view to the datacenters that it concerns.
+member with the engine's. `datacenters` narrows a partial view to the datacenters that it concerns, and
+`datacenter_links` measures whether this node can reach each of the others.
 """
