@@ -178,6 +178,7 @@ class Given(TypedDict, total=False):
     watch_connections: bool
     restart_grace: str | float | None
     host_timeout: str | float | None
+    link_timeout: str | float | None
     stop_grace: str | float
 
 
@@ -388,6 +389,12 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         "to tolerate longer network outages. Use the same value on all members.",
         "4s; 3s with --profile local, 30s with wan")] = None
     """Seconds. None selects the profile's default."""
+    link_timeout: Annotated[float | None, Setting(Kind.GRACE,
+        "How long the link to another datacenter may be down before its members are declared failed, up to 10m. A "
+        "host that its own datacenter cannot reach either still gets --host-timeout. Use the same value on all "
+        "members.",
+        "the host timeout")] = None
+    """Seconds. None treats a broken link like a dead host."""
     stop_grace: Annotated[float, Setting(Kind.GRACE,
         "On SIGTERM, announce that this node will be back within this time, up to 10m. Until then, members keep it "
         "alive and list its services. It is at least --restart-grace; 0 announces nothing.")] = 10.0
@@ -519,6 +526,7 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
             "reap_after_s": self.reap_after,
             "restart_grace_s": self.restart_grace,
             "host_timeout_s": self.host_timeout,
+            "link_timeout_s": self.link_timeout,
         }
         return profiles[self.profile](**(durations | switches | _rename_arguments(changes)))
 

@@ -17,8 +17,8 @@ from shoal.protocol.address import Address, each_address
 
 SHARED = (
     "acl", "cluster_tokens", "join_requires_token", "revocation_operator_key", "license_issuers",
-    "profile", "restart_grace", "host_timeout", "reap_after", "region", "datacenter", "offer_metrics", "http",
-    "consul_http", "dns", "loopback_plaintext", "loopback_reads",
+    "profile", "restart_grace", "host_timeout", "link_timeout", "reap_after", "region", "datacenter", "offer_metrics",
+    "http", "consul_http", "dns", "loopback_plaintext", "loopback_reads",
 )  # fmt: skip
 """`protocol` is left out, because it would silently hold back the host's later upgrades."""
 

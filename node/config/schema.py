@@ -76,7 +76,7 @@ GROUPS = {
     "Stop and restart": ("leave", "rejoin", "stay_out", "reap", "stop_grace"),
     "Tune failure detection": (
         "profile", "lha", "buddy", "stream_fallback", "coordinates", "final_probe", "corroborate", "piggyback_probe",
-        "watch_connections", "restart_grace", "host_timeout",
+        "watch_connections", "restart_grace", "host_timeout", "link_timeout",
     ),
 }  # fmt: skip
 """The sections of --help, with the key prefixes of their settings."""

@@ -71,6 +71,9 @@ class Settings:
     host_timeout_s: float | None = None
     """How long a suspect's host may stay silent before the member is declared failed, at any cluster size. None selects
     alpha probe intervals: 4 s in the lan profile, 3 s in local, and 30 s in wan. It needs `corroborate`."""
+    link_timeout_s: float | None = None
+    """How long a suspect in another datacenter gets, unless a member there cannot reach it either. With None, the
+    detector ignores datacenters. This is Shoal's extension; see `swim.detector.neighbor_check`."""
 
     piggyback_probe: bool = True
     """Start this interval's probe when answering a ping, so that an idle process wakes up once for both. This is

@@ -197,8 +197,9 @@ class _BaseNodes(Generic[N]):
             raise InvalidRequest("partition takes the nodes of one side: at least one, and not all")
         yield from self._poll_known(ports)
         self._switch.sides.append(names)
-        host_timeout_s = max(port.node.config.host_timeout or 0 for port in ports.values())
-        yield from _poll(lambda: self._still_listed(self._switch.separates), PARTITION_TIMEOUT_S + host_timeout_s)
+        configs = [port.node.config for port in ports.values()]
+        configured_s = max(max(one.host_timeout or 0, one.link_timeout or 0) for one in configs)
+        yield from _poll(lambda: self._still_listed(self._switch.separates), PARTITION_TIMEOUT_S + configured_s)
 
     def _heal(self) -> Iterator[float]:
         self._switch.sides = []
@@ -281,7 +282,7 @@ class Nodes(_BaseNodes[blocking.Cluster]):
 
         Raises:
             InvalidRequest: if a node is not live, a side would be empty, or a member runs in another process.
-            TimeoutError: if the verdicts take more than two minutes after `host_timeout`.
+            TimeoutError: if the verdicts take more than two minutes after `host_timeout` or `link_timeout`.
         """
         for delay_s in self._partition(side):
             time.sleep(delay_s)

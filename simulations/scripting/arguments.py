@@ -27,7 +27,7 @@ DEFAULT_JITTER_SHARE = 0.1
 LATENCY_MAX_S = 10.0
 
 SIMULATED_SETTINGS = frozenset({
-    "profile", "protocol", "tags", "region", "datacenter", "failover_datacenters", "cluster_tokens",
+    "profile", "protocol", "tags", "region", "datacenter", "failover_datacenters", "cluster_tokens", "link_timeout",
     "host_timeout", "restart_grace", "stop_grace", "reap_after", "leave_on_terminate", "rejoin_after_leave", "stay_out",
     "dns_domains", "dns_node_ttl", "dns_service_ttls", "dns_negative_ttl", "dns_only_passing", "dns_a_record_limit",
     "dns_truncate", "journal_max_age", "journal_max_size", "enable_script_checks", "lha_probe", "lha_suspicion",
