@@ -31,6 +31,8 @@ _TEXTS = {
     "probe-failed": "did not respond to a probe from this node",
     "hearsay": "was reported alive only by a relay: it neither responded to this node nor signed a new record",
     "corroborated": "did not respond when this node probed it to verify the suspicion",
+    "neighbor-confirmed": "did not respond to a member of its own datacenter either, so the link is not at fault",
+    "link-timed-out": "got the link timeout: no member of its own datacenter confirmed that it is down",
     "confirmed": "was independently suspected by another member",
     "evicted": "was evicted: it will be marked as left instead of failed",
     "superseded": "was replaced by a new member with the same name",

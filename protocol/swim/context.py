@@ -22,6 +22,7 @@ from shoal.protocol.swim.effects import (
 from shoal.protocol.swim.member_events import Publish
 from shoal.protocol.swim.members.address_book import AddressBook
 from shoal.protocol.swim.members.awareness import Awareness
+from shoal.protocol.swim.members.datacenters import Datacenters
 from shoal.protocol.swim.members.long_lived_peers import LongLivedPeers
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
@@ -100,6 +101,7 @@ class Context:
         """Runs the handlers of a member event synchronously."""
         self.shared_view = shared_view
         self.membership = Membership(own_id, settings, shared_view)
+        self.datacenters = Datacenters(self.membership)
         self.book = AddressBook(shared_view.overlay(shared_view.contacts), self.membership.is_live)
         self.membership.admission.was_met = lambda id: self.book.get(id) is not None
         self.long_lived_peers = LongLivedPeers(self.membership, self.book, rng, self.member_s)

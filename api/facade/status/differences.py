@@ -54,14 +54,18 @@ def compare_settings(reports: Mapping[str, Report]) -> Iterator[Finding]:
     profiles = list(compare(Kind.PROFILES_DIFFER, "Profiles", {name: one.profile for name, one in reports.items()}))
     yield from profiles
     odd = {name for finding in profiles for name in finding.members}  # the profile sets the default grace periods
-    periods = {
-        name: f"restart grace {one.restart_grace_s:g} s and host timeout {one.host_timeout_s:g} s"
-        for name, one in reports.items()
-        if name not in odd
-    }
+    periods = {name: _describe_periods(one) for name, one in reports.items() if name not in odd}
     yield from compare(Kind.GRACE_PERIODS_DIFFER, "Grace periods", periods)
     keys = {name: one.operator_key or "none" for name, one in reports.items()}
     yield from compare(Kind.OPERATOR_KEYS_DIFFER, "Operator keys", keys)
+
+
+def _describe_periods(report: Report) -> str:
+    grace = f"restart grace {report.restart_grace_s:g} s"
+    host = f"host timeout {report.host_timeout_s:g} s"
+    if report.link_timeout_s:
+        return f"{grace}, {host} and link timeout {report.link_timeout_s:g} s"
+    return f"{grace} and {host}"
 
 
 def compare_clocks(offsets: Mapping[str, tuple[float, float]]) -> Iterator[Finding]:

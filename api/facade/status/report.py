@@ -42,6 +42,8 @@ class Report(msgspec.Struct, frozen=True):
     """The `Reach` of each peer that the member has just tested, by ID."""
     output_delay_s: Seconds = 0.0
     """How long the oldest change of a check's output has waited to be published."""
+    link_timeout_s: Seconds = 0.0
+    """0 if it is not set."""
 
     def has(self, kind: str) -> bool:
         """Return whether the member has a problem of this kind."""

@@ -83,6 +83,7 @@ def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
         profile=settings.profile,
         restart_grace_s=restart_grace_s(settings),
         host_timeout_s=host_timeout_s(settings),
+        link_timeout_s=settings.link_timeout_s or 0.0,
         stop_grace_s=node.config.stop_grace,
         operator_key="" if key is None else format_public_key(key),
         paths={format_ulid(id): path.value for id, path in islice(node.engine.faulty_paths.items(), PATHS_MAX)},

@@ -8,6 +8,7 @@ Read in this order:
     stall             detecting pauses of this process
     ping              the tables of awaited acks and dials, and the pings relayed for other members
     corroboration     checking another member's accusation directly
+    neighbor_check    telling a dead host in another datacenter from a broken link
     watch             idle connections that close when a process exits
     ring_check        finding the other victims when several hosts fail together
     planned_restart   waiting for members that announced a restart

@@ -234,7 +234,7 @@ class Corroborator:
             count, preferred = 1 if attempt.reason is Reason.ACCUSED else count, context.answered_by
         attempt.round_count += 1
         attempt.ask_relays(now, self._scale(attempt, wait_s), count, preferred)
-        self._ping(now, attempt, wait_s, self._end_round)
+        self._ping(now, attempt, wait_s + attempt.link_delay_s, self._end_round)
 
     def _end_round(self, now: float, attempt: Corroboration) -> None:
         if attempt.lacks_nack and attempt.round_count < ROUNDS_MAX:

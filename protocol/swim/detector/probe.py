@@ -33,7 +33,8 @@ from shoal.protocol.wire.message import Message, Ping
 ANSWERED_INTERVALS = 3
 """A member counts as unresponsive only if some other member responded within this many probe intervals."""
 TARGETS_MAX = 8
-"""Members considered per probe. The suspects of a mass failure are skipped, since they need no confirmations."""
+"""Members considered per probe. The suspects of a mass failure or of a broken link are skipped, since they need no
+confirmations."""
 
 Measure = Callable[[float, MemberId, float], None]
 SettleProbe = Callable[[float, MemberId], float | None]
@@ -151,7 +152,9 @@ class Prober:
         context = self._context
         for _ in range(TARGETS_MAX):
             target = context.long_lived_peers.next_probe_target() or self._ring.next(context.membership.is_available)
-            if target is None or not self._suspicions.shares_evidence(target):
+            if target is None or not (
+                self._suspicions.shares_evidence(target) or context.datacenters.is_cut_off(target)
+            ):
                 break
         if target is not None:
             self._begin(now, target, self._context.number(), early_s)
@@ -277,7 +280,7 @@ class Prober:
         ):
             return 0
         silent = (id for id, result in probe.relays.items() if result is not PathResult.NACK)
-        self._missed_relays = {id for id in silent if self._is_proven(now, id)}
+        self._missed_relays = {id for id in silent if self._is_proven(now, id) and not probe.is_inconclusive(id)}
         return len(self._missed_relays)
 
     def _is_proven(self, now: float, relay: MemberId) -> bool:
@@ -305,7 +308,8 @@ class Prober:
             return
         context.counters.probe_failures += 1
         context.trace("probe", probe.subject, result="no answer", relays=len(probe.relays), stream=probe.stream_detail)
-        context.awareness.apply_delta(self._count_missed(now, probe) if probe.relays else 1)
+        if not context.datacenters.is_remote(probe.subject):  # a broken link must not slow down detection at home
+            context.awareness.apply_delta(self._count_missed(now, probe) if probe.relays else 1)
         context.times.of(probe.subject).is_silent = True
         if member.is_live and member.record.incarnation == probe.incarnation:
             self._suspicions.accuse(now, member, probe.paths())

@@ -4,7 +4,7 @@ Every probe uses it, whatever its reason. Its owner chooses the steps and is tol
 each path becomes the evidence for an accusation.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Self
 
@@ -47,7 +47,8 @@ class ProbeAttempt:
     def ask_relays(self, now: float, wait_s: float, count: int, preferred: MemberId | None = None) -> None:
         """Send SWIM's ping-req to `count` random members, allowing them `wait_s` seconds. Suspects are a last resort.
 
-        In a large cluster one relay is by default a long-lived peer, in case the others are fake identities.
+        In a large cluster one relay is by default a long-lived peer, in case the others are fake identities. If all are
+        in other datacenters, a local one is added.
         """
 
         def is_suspect(id: MemberId) -> bool:
@@ -56,8 +57,7 @@ class ProbeAttempt:
 
         context = self.context
         without = frozenset((self.context.own_id, self.subject))
-        if self.relay_number is None:
-            self.relay_number = self.pinger.expect(self.subject, self._handle_relayed)
+        self._expect_relays()
         relays = context.membership.sample_live(context.rng, count, without)
         if any(map(is_suspect, relays)):
             candidates = context.membership.sample_live(context.rng, RELAY_CANDIDATES, without)
@@ -65,10 +65,44 @@ class ProbeAttempt:
         preferred = preferred or context.long_lived_peers.sample()
         if relays and preferred is not None and preferred not in (*without, *relays) and not is_suspect(preferred):
             relays[0] = preferred
+        if relays and all(map(context.datacenters.is_remote, relays)):
+            relays += self._sample_local_relay()
+        self.ask(now, relays, wait_s)
+
+    def _sample_local_relay(self) -> list[MemberId]:
+        context = self.context
+        for status in (Status.ALIVE, Status.SUSPECT):
+            sampled = context.datacenters.sample_neighbors(context.rng, context.own_id, 2, status)
+            if others := [id for id in sampled if id != self.subject]:
+                return others[:1]
+        return []
+
+    def ask(self, now: float, relays: Sequence[MemberId], wait_s: float) -> None:
+        """Send the ping-req to these members."""
+        request = PingReq(self._expect_relays(), self.subject, max(1, int(wait_s * 1000)))
+        tried_s = TRIED_SHARE * min(wait_s, self.context.settings.probe_timeout_s)
         for relay in relays:
             self.relays[relay] = PathResult.SILENCE
-            self.busy_until[relay] = now + TRIED_SHARE * min(wait_s, context.settings.probe_timeout_s)
-            self.gossip.send(now, relay, (PingReq(self.relay_number, self.subject, max(1, int(wait_s * 1000))),))
+            self.busy_until[relay] = now + tried_s + self._link_delay_s(relay)
+            self.gossip.send(now, relay, (request,))
+
+    def _expect_relays(self) -> int:
+        if self.relay_number is None:
+            self.relay_number = self.pinger.expect(self.subject, self._handle_relayed)
+        return self.relay_number
+
+    @property
+    def link_delay_s(self) -> float:
+        """The longest known round trip to a relay in another datacenter."""
+        return max(map(self._link_delay_s, self.relays), default=0.0)
+
+    def _link_delay_s(self, relay: MemberId) -> float:
+        rtt_s = self.context.times.rtt_s(relay) if self.context.datacenters.is_remote(relay) else None
+        return min(rtt_s or 0.0, self.context.settings.probe_timeout_s)
+
+    def is_inconclusive(self, relay: MemberId) -> bool:
+        """Return whether a relay is silent, but may only be behind a broken link."""
+        return self.relays[relay] is PathResult.SILENCE and self.context.datacenters.is_remote(relay)
 
     def _handle_relayed(self, now: float, sender: MemberId, result: PathResult) -> bool:
         if self.relays.get(sender, result) is result:  # not asked, or a duplicate
@@ -103,6 +137,8 @@ class ProbeAttempt:
         """Return the paths tried, as evidence."""
         tried = [PathTried(PathKind.DIRECT, PathResult.SILENCE)]
         for relay, result in self.relays.items():
+            if self.is_inconclusive(relay):
+                continue
             is_busy = result is PathResult.NACK and relay in self.busy_until
             detail = "the relay was too busy to try" if is_busy else ""
             tried.append(PathTried(PathKind.RELAY, result, relay, detail=detail, is_busy=is_busy))

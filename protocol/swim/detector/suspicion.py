@@ -6,7 +6,10 @@ timeout  = max(shortest, longest - (longest - shortest) * ln(C + 1) / ln(expecte
 
 C is the number of confirmations. They never push the timeout below `shortest`, because an insider can create any number
 of identities. Only this node's own probe of the suspect can. It has asked the suspect itself, so no refutation has to
-spread. What it found (`Finding`) selects the timeout from the table in `Suspicion.timeout_s`.
+spread. What it found (`Finding`) selects the timeout from the table in `Suspicion.member_s`.
+
+A suspect in another datacenter gets at least the link timeout, until a member there confirms that it does not respond
+(`neighbor_check`).
 
 An exited process gets the restart grace period plus a margin, min(grace / 10, probe timeout). The margin is the wait
 for the final probe's last ping, which is sent once the grace period is over.
@@ -115,6 +118,8 @@ class Suspicion:
     """The timeout for an exited process."""
     host_s: float = 0.0
     """The timeout for a silent host."""
+    link_s: float = 0.0
+    """The timeout while a broken link could explain the silence, or 0 if it cannot."""
     accusers: set[MemberId] = field(default_factory=set)
     finding: Finding = Finding.UNKNOWN
     paths: tuple[PathTried, ...] = ()
@@ -157,6 +162,18 @@ class Suspicion:
     @property
     def timeout_s(self) -> float:
         """The current timeout."""
+        return self.link_s if self.may_be_link else self.member_s
+
+    @property
+    def may_be_link(self) -> bool:
+        """Whether the link timeout applies. A refused connection has crossed the link."""
+        return (
+            bool(self.link_s) and self.finding < Finding.REFUSED and not self.is_evicted and self.link_s > self.member_s
+        )
+
+    @property
+    def member_s(self) -> float:
+        """The timeout if the fault is the member's own."""
         usual_s = suspicion_timeout_s(self.shortest_s, self.longest_s, self.expected, self.confirmations)
         loaded_s = min(self.longest_s, usual_s * (self.load + 1))  # the suspect may be waiting for the same cores
         hidden_s = 0.0 if self.is_evicted else max(self.host_s, self.gone_s)  # a successor may have its address

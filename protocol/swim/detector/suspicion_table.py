@@ -11,6 +11,7 @@ from math import inf
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context, Sign
 from shoal.protocol.swim.detector.late_accusations import LATE_INTERVALS, LateAccusations
+from shoal.protocol.swim.detector.neighbor_check import NeighborCheck
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.detector.suspicion import (
     Finding,
@@ -66,6 +67,7 @@ class SuspicionTable:
         self._pinger = pinger
         self._late = late
         self._sign = sign
+        self._neighbors = NeighborCheck(context, gossip, pinger)
         self._suspicions: dict[MemberId, Suspicion] = {}
         self._witnessed_at = -inf
         """When a full probe by this node last found a host silent."""
@@ -168,8 +170,9 @@ class SuspicionTable:
         suspicion.was_accepted |= finding is Finding.ACCEPTED
         if finding > suspicion.finding or not suspicion.paths:
             suspicion.paths = paths or suspicion.paths
-        timeout_s, suspicion.finding = suspicion.timeout_s, max(finding, suspicion.finding)
-        if suspicion.timeout_s != timeout_s:
+        timeouts = (suspicion.timeout_s, suspicion.member_s)
+        suspicion.finding = max(finding, suspicion.finding)
+        if (suspicion.timeout_s, suspicion.member_s) != timeouts:
             self._arm(now, id, suspicion)
         if finding >= Finding.REFUSED:
             self._limit_confirmations(now)
@@ -241,6 +244,9 @@ class SuspicionTable:
                 began, accusation.incarnation, live_count, context.settings, is_overdue=is_overdue
             )
             suspicion.is_evicted = member.entry.eviction is not None
+            if context.datacenters.is_remote(member.id):
+                waited_s = claim.age_s if member.listed_accused else 0  # before this node learned of the member
+                suspicion.link_s = max(0.0, (context.settings.link_timeout_s or 0.0) - waited_s)
             self._suspicions[member.id] = suspicion
 
         # One sign of life from the host rules out the short host timeout.
@@ -321,7 +327,7 @@ class SuspicionTable:
             suspicion.started_at += stall_s
 
     def handle_timer(self, now: float, id: MemberId) -> None:
-        """Start a suspect's final probe, or declare it failed if final probes are disabled."""
+        """Ask a suspect's neighbors, start its final probe, or declare it failed if final probes are disabled."""
         context = self._context
         suspicion = self._suspicions.get(id)
         if suspicion is None:
@@ -329,10 +335,21 @@ class SuspicionTable:
         suspicion.awareness = context.awareness.lifeguard_score
         if now < (at := self._timer_at(id, suspicion)):  # it depends on local health, which may change again
             context.timers.arm(min(at, now + context.settings.probe_timeout_s), Timer.SUSPICION, id)
+        elif now < (at := self._final_probe_at(id, suspicion)):
+            context.timers.arm(min(at, now + context.settings.probe_interval_s), Timer.SUSPICION, id)
+            self._neighbors.begin(now, id, suspicion.incarnation, partial(self._rule_out_link, id, suspicion))
         elif not context.settings.final_probe:
             self.declare_failed(now, id)
         else:
             self._probe_finally(now, id, suspicion)
+
+    def _rule_out_link(self, id: MemberId, suspicion: Suspicion, now: float, paths: tuple[PathTried, ...]) -> None:
+        context = self._context
+        if self._suspicions.get(id) is suspicion and suspicion.link_s:
+            suspicion.link_s = 0.0
+            member = context.membership.writable(id)
+            context.record_evidence(now, member, "neighbor-confirmed", by=context.own_id, paths=paths)
+            self._arm(now, id, suspicion)
 
     def _arm(self, now: float, id: MemberId, suspicion: Suspicion) -> None:
         suspicion.load = max(suspicion.load, self._context.awareness.floor)
@@ -340,6 +357,13 @@ class SuspicionTable:
         self._context.timers.arm(at, Timer.SUSPICION, id)
 
     def _timer_at(self, id: MemberId, suspicion: Suspicion) -> float:
+        """Return when to act first: early enough that asking the neighbors does not delay the verdict."""
+        at = self._final_probe_at(id, suspicion)
+        if suspicion.may_be_link:
+            at -= suspicion.link_s - suspicion.member_s + self._neighbors.length_s
+        return at
+
+    def _final_probe_at(self, id: MemberId, suspicion: Suspicion) -> float:
         """Return when to start the final probe so that it ends by the deadline.
 
         For an exited process the last ping must follow the grace period, even if that delays the verdict.
@@ -416,6 +440,8 @@ class SuspicionTable:
         context.counters.failures += 1
         if suspicion.finding is Finding.GONE:
             cause = Cause.EXITED
+        elif suspicion.may_be_link:
+            context.record_evidence(now, member, "link-timed-out")
         elif suspicion.finding is Finding.SILENT:
             cause = cause or Cause.HOST_SILENT
         kind = ChangeKind.LEAVE if member.entry.eviction else ChangeKind.FAILED

@@ -5,6 +5,7 @@ Read in this order:
     merge             how signed statements about one member combine
     member            one row of the list, and its derived status
     membership        the list itself; live_set and name_index are its indexes
+    datacenters       the live members of each datacenter
     fact_store        the merge rules and size limits of facts; fact_overflow adds capacity for long-lived peers
     tags              the fact for tags that do not fit in a record
     view_hash         the digest that nodes compare to detect differences

@@ -111,6 +111,7 @@ class Evidence:
 
     The steps are `watch-closed`, `probe-failed`, `accused`, `confirmed`, `hearsay`, `corroborated` and `evicted`.
     `restarting` and `overdue` mark the start and the expiry of a stop grace period.
+    `neighbor-confirmed` and `link-timed-out` end the wait for a link to another datacenter.
     `hearsay` means that the member responded only through a relay, and did not provide a fresh record.
     """
     incarnation: int

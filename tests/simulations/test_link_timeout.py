@@ -1,0 +1,138 @@
+"""With `link_timeout`, a dead host is known as soon as on one LAN, and a short outage of a link fails nobody."""
+
+import pytest
+import trio
+
+from shoal.testing import simulate
+from tests.support.effort import long_cases
+
+pytestmark = pytest.mark.slow
+
+LINK_TIMEOUT_S = 30
+LAN_S = 10
+"""The host timeout of 4 s, and the time until a probe happens to reach the host."""
+
+
+def run(script, sizes, *, seed=1, loss=0.02, link_timeout=LINK_TIMEOUT_S):
+    """Run a script on datacenters that are 150 ms apart, once they have measured each other."""
+
+    async def settled(sim):
+        await trio.sleep(15)
+        await script(sim)
+
+    zones = {zone: {"datacenter": zone} for zone in sizes}
+    return simulate(
+        settled, sizes, seed=seed, latency="75ms", loss=loss, zone_settings=zones, link_timeout=link_timeout
+    )
+
+
+def statuses(observer):
+    return {member.name: member.status.value for member in observer.node.engine.membership}
+
+
+def outage(seconds):
+    async def script(sim):
+        await sim.split("b")
+        await trio.sleep(seconds)
+        await sim.heal()
+        await trio.sleep(LINK_TIMEOUT_S)
+
+    return script
+
+
+SIZES = [{"a": 3, "b": 3}, {"a": 3, "b": 1}, {"a": 8, "b": 2, "c": 3}, *long_cases({"a": 30, "b": 30})]
+
+
+@pytest.mark.parametrize("sizes", SIZES, ids=str)
+def test_outage_of_25_s_fails_nobody(sizes):
+    split, _ = run(outage(25), sizes).faults
+    assert not split.declared_failed
+
+
+def test_without_the_setting_an_outage_is_taken_for_dead_hosts():
+    split, _ = run(outage(25), {"a": 3, "b": 3}, link_timeout=None).faults
+    assert split.declared_failed == 6
+
+
+@pytest.mark.parametrize("sizes", SIZES, ids=str)
+def test_longer_outage_fails_the_other_side_after_the_link_timeout(sizes):
+    result = run(outage(50), sizes)
+    split, heal = result.faults
+    assert LINK_TIMEOUT_S <= split.first_noticed <= split.last_noticed <= LINK_TIMEOUT_S + LAN_S
+    assert heal.last_noticed is not None
+    assert not result.false_verdicts
+
+
+@pytest.mark.parametrize(
+    ("sizes", "dead"),
+    [
+        ({"a": 3, "b": 3}, 1),
+        ({"a": 1, "b": 2}, 1),
+        ({"a": 6, "b": 8, "c": 2}, 5),
+        *long_cases(({"a": 40, "b": 40}, 20)),
+    ],
+    ids=str,
+)
+def test_dead_hosts_are_known_everywhere_as_soon_as_on_one_lan(sizes, dead):
+    async def script(sim):
+        await sim.power_off(*sim.machines("b")[:dead])
+        await trio.sleep(LAN_S + 1)
+
+    (fault,) = run(script, sizes).faults
+    assert fault.last_noticed <= LAN_S
+    assert fault.declared_failed == dead
+
+
+@pytest.mark.parametrize(("step", "least_s", "most_s"), [("power_off", 30, 30 + LAN_S), ("crash", 3, 5)])
+def test_lone_host_gets_the_link_timeout_unless_it_refuses_connections(step, least_s, most_s):
+    async def script(sim):
+        await getattr(sim, step)("b")
+        await trio.sleep(most_s + 1)
+
+    (fault,) = run(script, {"a": 3, "b": 1}).faults
+    assert least_s <= fault.first_noticed <= fault.last_noticed <= most_s
+
+
+@pytest.mark.parametrize("sizes", [{"a": 3, "b": 3}, {"a": 12, "b": 3}, {"a": 6, "b": 2}], ids=str)
+def test_outage_does_not_delay_detection_at_home(sizes):
+    async def script(sim):
+        await sim.split("b")
+        await trio.sleep(8)
+        await sim.power_off("b1")
+        assert await sim.wait_until(lambda: statuses(sim["b2"])["b1"] == "failed") <= LAN_S
+        assert statuses(sim["a1"])["b1"] == "suspect"
+        await sim.heal()
+        assert await sim.wait_until(lambda: statuses(sim["a1"])["b1"] == "failed") <= LAN_S
+
+    assert not run(script, sizes).false_verdicts
+
+
+def test_suspicions_end_soon_after_the_link_is_back():
+    async def script(sim):
+        await sim.split("b")
+        await trio.sleep(10)
+        await sim.heal()
+        await sim.wait_until(lambda: all({*statuses(one).values()} == {"alive"} for one in sim.machines()), timeout=6)
+
+    split, _ = run(script, {"a": 8, "b": 8}).faults
+    assert not split.declared_failed
+
+
+def test_accusation_by_a_neighbor_just_before_an_outage_fails_nobody():
+    async def script(sim):
+        await sim.split("b1")
+        await sim.wait_until(lambda: statuses(sim["a1"])["b1"] == "suspect")
+        await sim.heal()
+        await outage(20)(sim)
+
+    assert not any(fault.declared_failed for fault in run(script, {"a": 2, "b": 5}).faults)
+
+
+def test_link_that_loses_most_packets_fails_nobody_before_the_link_timeout():
+    async def script(sim):
+        await sim.link("a", "b", loss=0.8)
+        await trio.sleep(25)
+        await sim.link("a", "b", loss=0)
+        await trio.sleep(15)
+
+    assert not any(fault.declared_failed for fault in run(script, {"a": 4, "b": 4}).faults)
