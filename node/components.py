@@ -4,6 +4,7 @@ Each component gets what it needs through its constructor, and subscribes to eng
 member events (`EventBus.subscribe`). Storage and the catalog know neither, so `Components._connect` subscribes them.
 """
 
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, get_args
 
@@ -332,10 +333,10 @@ class Components:
         self.catalog.rebuild()
         self.event_log.cut(wall_time())
 
-    def _on_sync_state(self) -> None:
+    def _on_sync_state(self, is_unaffected: Callable[[str], bool]) -> None:
         """Invalidate cached responses and wake blocking queries: the known-leader header may have changed."""
         self.change_count += 1
-        self.catalog.topics.touch_all()
+        self.catalog.topics.touch_all(skip=is_unaffected)
         self.presence.update_readiness()
 
     def _live_ids(self) -> tuple[MemberId, ...]:

@@ -75,6 +75,12 @@ class TopicWatch:
     """`availability` changes when a node fails or recovers, and when maintenance begins or ends."""
     name: str = ""
     """A service for `service` and `checks` (empty for all checks), or a node for `node`; case-insensitive."""
+    datacenter: str = ""
+    """If set, changes in other datacenters do not count; case-insensitive."""
+
+    def within(self, datacenter: str) -> "TopicWatch":
+        """Return the same topic, limited to one datacenter."""
+        return TopicWatch(self.kind, self.name, datacenter)
 
 
 class CatalogView:
@@ -86,7 +92,7 @@ class CatalogView:
         self._own_id = format_ulid(node.membership.own_id)
         self.datacenter = node.config.datacenter
         self.sync = node.completeness
-        """The state of the first sync. The facade's generation and every index increase when it changes."""
+        """The state of the first sync. A change increases the facade's generation, and the indexes that it affects."""
 
     # --- nodes ----------------------------------------------------------------------------------
 
@@ -294,11 +300,11 @@ class CatalogView:
 
     def index(self, watch: TopicWatch) -> int:
         """Return the index of a topic, even that of a service that does not exist."""
-        return self._catalog.topics.index(_topic(watch))
+        return self._catalog.listings.topics_in(watch.datacenter).index(_topic(watch))
 
     async def wait(self, watch: TopicWatch, index: int) -> None:
         """Wait until a topic's index exceeds `index`."""
-        await self._catalog.topics.wait(_topic(watch), index)
+        await self._catalog.listings.topics_in(watch.datacenter).wait(_topic(watch), index)
 
     async def wait_any(self, watches: Sequence[TopicWatch], index: int) -> None:
         """Return once the index of any of the watches is above `index`."""

@@ -16,7 +16,7 @@ import trio
 
 from shoal.node.events.event import EventKind
 from shoal.node.services.address_index import AddressIndex
-from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, SERVICES, Topic, TopicIndex
+from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, NODES, SERVICES, Topic, TopicIndex
 from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.check import SERF_HEALTH_ID, Check, CheckStatus, is_pending_id, serf_health
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
@@ -41,6 +41,8 @@ class NodeFacts:
     completeness: Completeness | None = None
     """Created with the first service, check or manifest."""
     coordinate: Coordinate | None = None
+    datacenter: str = ""
+    """The lowercase name of the one in which it is listed, or was last."""
     is_external: bool = False
     is_failed: bool = False
     create_index: int = 0
@@ -119,7 +121,33 @@ class Listings:
             return ()
         return [(kind, owner) for owner in self.by_name.get(name, ())]
 
+    def topics_in(self, datacenter: str) -> TopicIndex:
+        """Return the index of one datacenter's changes, ignoring case. An empty name selects all changes."""
+        return self.topics.part(datacenter.lower(), self._has_source) if datacenter else self.topics
+
+    def _has_source(self, datacenter: str, source: Topic) -> bool:
+        _, owner = source
+        return isinstance(owner, bytes) and self.nodes[MemberId(owner)].datacenter == datacenter
+
+    def touch(self, id: MemberId, topics: Collection[Topic], sources: Collection[Topic] = ()) -> int:
+        """Touch the topics that show a change of a stored node, and return the index of that change."""
+        return self.topics.touch(topics, sources, self.nodes[id].datacenter)
+
     # --- nodes ----------------------------------------------------------------------------------
+
+    def set_datacenter(self, id: MemberId, datacenter: str) -> None:
+        """Set the datacenter of a node. The services that it offers gain a source there, and lose one in the last."""
+        facts = self.node(id)
+        previous = facts.datacenter
+        facts.datacenter = datacenter.lower()
+        if facts.datacenter == previous:
+            return
+        offered = [topic for one in facts.services.values() for topic in _service_topics(one.value.name)]
+        if previous:
+            shared = (NODES, SERVICES, ALL_CHECKS, COORDINATES, AVAILABILITY)
+            self.topics.touch((*offered, *shared, self.node_topic(id)), datacenter=previous)
+        if offered:
+            self.touch(id, offered)
 
     def set_name(self, id: MemberId, name: str | None) -> None:
         """List a node under a name, or hide it with None. The caller touches the topics."""
@@ -146,7 +174,7 @@ class Listings:
     def put_coordinate(self, owner: MemberId, coordinate: Coordinate | None) -> None:
         """Set or remove the network coordinate of a node."""
         self.node(owner).coordinate = coordinate
-        self.topics.touch((COORDINATES,))
+        self.touch(owner, (COORDINATES,))
 
     def forget_if_empty(self, id: MemberId) -> None:
         """Drop a node that no longer exists, once its last fact is removed."""
@@ -198,7 +226,7 @@ class Listings:
             topics += _service_topics(one.name)
         if facts.checks and _labels(service) != _labels(before):
             topics.append(ALL_CHECKS)  # a check is listed with its service's name and tags
-        index = self.topics.touch(topics)
+        index = self.touch(owner, topics)
         if before is not None:
             owners = self.by_name[before.name.lower()]
             discard_from(owners, owner, id)
@@ -226,7 +254,7 @@ class Listings:
                 sources = (("service", owner), ("checks", owner))
             elif one.service_id in facts.services:
                 topics += _service_topics(facts.services[one.service_id].value.name)
-        index = self.topics.touch(topics, sources)
+        index = self.touch(owner, topics, sources)
         if stored is not None:
             discard_from(facts.check_ids, stored.value.service_id, id)
         if check is None:

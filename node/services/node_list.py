@@ -144,7 +144,7 @@ class NodeList:
             topics += [ALL_CHECKS, AVAILABILITY] if has_new_status else []
         is_new = id not in self._listings.nodes
         self._store_member(id, before, now)
-        index = self._listings.topics.touch(topics, sources)
+        index = self._listings.touch(id, topics, sources)
         if now is not None:
             facts = self._listings.nodes[id]
             facts.create_index = index if is_new else facts.create_index
@@ -167,6 +167,7 @@ class NodeList:
     def _put_member(self, id: MemberId, before: ListedMember | None, now: ListedMember) -> None:
         """Store a member, and update the listings that its changes affect."""
         self.members[id] = now
+        self._listings.set_datacenter(id, now.datacenter)
         has_moved = before is None or (before.name, before.address) != (now.name, now.address)
         if has_moved:
             self._listings.addresses.put(id, "", now.name, now.address.host, {})
@@ -198,6 +199,7 @@ class NodeList:
             self._listings.addresses.remove(id, "")
         else:
             self.external[id] = node
+            self._listings.set_datacenter(id, node.datacenter)
             self._listings.addresses.put(id, "", node.name, node.address, dict(node.tagged_addresses))
         facts = self._listings.nodes[id]
         facts.modify_index = self._list_external(id)
@@ -210,4 +212,4 @@ class NodeList:
         old_topic = self._listings.node_topic(id)
         self._listings.set_name(id, None if node is None or fold_name(node.name) in self._by_name else node.name)
         topics = (NODES, SERVICES, ALL_CHECKS, COORDINATES, old_topic, self._listings.node_topic(id))
-        return self._listings.topics.touch(topics, (("service", id), ("checks", id)))
+        return self._listings.touch(id, topics, (("service", id), ("checks", id)))

@@ -5,6 +5,9 @@ of startup in milliseconds. A watcher that outlives a restart therefore gets an 
 
 Some changes affect thousands of topics: a node check is listed with every service of that node. Such a change touches a
 single *source* topic instead. The index of a topic is the highest among itself and its sources, computed on demand.
+
+Consul's routes show one datacenter at a time. They use a *part* of the index, which gets only its changes,
+with the same numbers. A part is created as a copy when it is first read, so a datacenter without readers costs nothing.
 """
 
 from collections import OrderedDict
@@ -17,6 +20,8 @@ from shoal.protocol.bounded import discard_from, put_bounded
 
 TOPICS_MAX = 16_384
 """Topics whose index is stored. The others report the highest index that was evicted."""
+PARTS_MAX = 64
+"""Datacenters that get a part, each of up to `TOPICS_MAX` topics. Any others use the cluster-wide index."""
 SOURCES_MIN = 8
 """The index of a topic with at least this many sources is cached until a source changes."""
 
@@ -66,6 +71,18 @@ class TopicIndex:
         """The index of topics that never changed or were evicted."""
         self.newest = first_index
         """The index of the latest change."""
+        self._parts: dict[str, TopicIndex] = {}
+
+    def part(self, datacenter: str, includes: Callable[[str, Topic], bool]) -> "TopicIndex":
+        """Return the part for a lowercase datacenter. `includes` tells whether a datacenter has a source."""
+        if datacenter not in self._parts and len(self._parts) < PARTS_MAX:
+
+            def sources(topic: Topic) -> list[Topic]:
+                return [source for source in self._sources(topic) if includes(datacenter, source)]
+
+            part = self._parts[datacenter] = TopicIndex(self.floor, sources)
+            part._changed = self._changed.copy()
+        return self._parts.get(datacenter, self)
 
     def index(self, topic: Topic) -> int:
         """Return the index of a topic."""
@@ -108,9 +125,18 @@ class TopicIndex:
             discard_from(self._waiting_on, source, topic)
         waiting.event.set()
 
-    def touch(self, topics: Iterable[Topic], sources: Iterable[Topic] = ()) -> int:
-        """Assign the next index to some topics and sources, wake their waiters, and return it."""
-        self.newest += 1
+    def touch(self, topics: Collection[Topic], sources: Collection[Topic] = (), datacenter: str = "") -> int:
+        """Assign the next index to some topics and sources, wake their waiters, and return it.
+
+        `datacenter` is the lowercase name of the one that shows the change, if any does.
+        """
+        self._touch(self.newest + 1, topics, sources)
+        if (part := self._parts.get(datacenter)) is not None:
+            part._touch(self.newest, topics, sources)
+        return self.newest
+
+    def _touch(self, newest: int, topics: Iterable[Topic], sources: Iterable[Topic]) -> None:
+        self.newest = newest
         for topic in topics:
             self._changed[topic] = self.newest
             self._changed.move_to_end(topic)
@@ -125,12 +151,17 @@ class TopicIndex:
         while len(self._changed) > TOPICS_MAX:
             _, index = self._changed.popitem(last=False)
             self.floor = max(self.floor, index)
-        return self.newest
 
-    def touch_all(self) -> None:
-        """Assign the next index to every topic, and wake all waiters."""
-        self.newest += 1
-        self.floor = self._source_changed = self.newest
+    def touch_all(self, skip: Callable[[str], bool] = lambda _: False) -> None:
+        """Assign the next index to every topic and wake all waiters, except in the datacenters to `skip`."""
+        self._touch_all(self.newest + 1)
+        for datacenter, part in self._parts.items():
+            if not skip(datacenter):
+                part._touch_all(self.newest)
+
+    def _touch_all(self, newest: int) -> None:
+        self.newest = newest
+        self.floor = self._source_changed = newest
         self._changed.clear()
         for topic in tuple(self._waiting):
             self._end_waiting(topic)

@@ -12,7 +12,7 @@ from typing import Final
 import trio
 
 from shoal.node.transport.driver import Driver, MembersChanged
-from shoal.node.view.datacenters import PeerDatacenters
+from shoal.node.view.datacenters import PeerDatacenters, Trust
 from shoal.node.view.fact_count import Doubt, FactCounts, counts_facts, is_recount
 from shoal.node.view.member_list import MemberList
 from shoal.protocol.purpose import Purpose
@@ -59,15 +59,18 @@ _CUT_OFF: Final = {
 
 _log = logging.getLogger("shoal.catalog")
 
+OnChange = Callable[[Callable[[str], bool]], None]
+"""Called when the view or the doubted peers change. Its argument tells whether a datacenter is unaffected."""
+
 
 class CatalogUnavailable(TimeoutError):
     """The catalog cannot be read now; the message says why."""
 
 
 class Completeness:
-    """The node's `View`. It is complete until `start`. `on_change` is called when it or the doubted peers change."""
+    """The node's `View`. It is complete until `start`."""
 
-    def __init__(self, driver: Driver, members: MemberList, on_change: Callable[[], None]) -> None:
+    def __init__(self, driver: Driver, members: MemberList, on_change: OnChange) -> None:
         self.view = View.COMPLETE
         self._driver = driver
         self._context = driver.engine.context
@@ -79,6 +82,7 @@ class Completeness:
         self._trusted_datacenters: frozenset[str] = frozenset()
         self._on_change = on_change
         self._reported = self._summarize()
+        self._reported_trust = self._trust
         self._changed = trio.Event()
         self._timer = trio.CancelScope()
         driver.subscribe(self._on_changed, Changed)
@@ -120,6 +124,12 @@ class Completeness:
     def is_partial_in(self, datacenter: str) -> bool:
         """Like `is_partial`, for one datacenter."""
         return not self.is_readable or bool(self.cut_off_reason_in(datacenter))
+
+    @property
+    def _trust(self) -> Trust:
+        if not self.is_readable:
+            return Trust()
+        return Trust(is_complete=not self.is_partial, datacenters=self._trusted_datacenters)
 
     @property
     def unreadable_reason(self) -> str:
@@ -424,16 +434,30 @@ class Completeness:
         self._members.store(believed)
         for id in believed:
             self._datacenters.update(id, self._members.known(id))
+        local = self._membership.get(self._context.own_id)
+        if self._peers.is_uplink_overdue(now) and self._awaits_only_silent_datacenters(local):
+            self._peers.stop_waiting()
         self.view = self._peers.view(now)
-        self._trusted_datacenters = self._datacenters.trusted(self.view, self._membership.get(self._context.own_id))
+        self._trusted_datacenters = self._datacenters.trusted(self.view, local)
         if (summary := self._summarize()) != self._reported:
             self._reported = summary
             _log_change(before, self.view)
             self._changed.set()
             self._changed = trio.Event()
-            self._on_change()
+            self._report_change()
             self._publish_doubt()
         self._arm()
+
+    def _awaits_only_silent_datacenters(self, local: Member | None) -> bool:
+        """Return whether holding reads would only delay the local ones. The facts of a live peer are on their way."""
+        if any(member.status is Status.ALIVE for member in self._listed(AWAITED)):
+            return False
+        return self._datacenters.awaits_only_others(local)
+
+    def _report_change(self) -> None:
+        before = self._reported_trust
+        after = self._reported_trust = self._trust
+        self._on_change(lambda datacenter: before.covers(datacenter) and after.covers(datacenter))
 
     def _publish_doubt(self) -> None:
         if self._counts.publish_doubt(self._doubt):

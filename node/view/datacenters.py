@@ -1,13 +1,27 @@
 """Narrows a partial view to the datacenters that it concerns, so that a site without its uplink can serve its own."""
 
+from dataclasses import dataclass
+
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.peer_table import GONE, PRESENT, SILENT, FirstSync, PeerTable, View
+from shoal.protocol.swim.peer_table import AWAITED, GONE, PRESENT, SILENT, FirstSync, PeerTable, View
 from shoal.protocol.ulid import MemberId
 
 
 def datacenter_of(member: Member) -> str:
     """Return the datacenter in a member's tags, or the default."""
     return dict(member.record.tags).get("dc", "dc1")
+
+
+@dataclass(frozen=True, slots=True)
+class Trust:
+    """The datacenters for which an empty result is true: all of them in a complete view, or else the named ones."""
+
+    is_complete: bool = False
+    datacenters: frozenset[str] = frozenset()
+
+    def covers(self, datacenter: str) -> bool:
+        """Return whether a datacenter is trusted, given its lowercase name."""
+        return self.is_complete or datacenter in self.datacenters
 
 
 class PeerDatacenters:
@@ -24,11 +38,21 @@ class PeerDatacenters:
         elif self._peers.state(id) is GONE:
             self._names.pop(id, None)
 
+    def awaits_only_others(self, local: Member | None) -> bool:
+        """Return whether some peers are awaited, and all of them are known to be in other datacenters."""
+        if local is None or not self._knows_cluster:
+            return False
+        awaited = set(map(self._names.get, self._peers.ids(AWAITED)))
+        return bool(awaited) and awaited.isdisjoint((None, datacenter_of(local).lower()))
+
+    @property
+    def _knows_cluster(self) -> bool:
+        return self._peers.first_sync is not FirstSync.JOINING and not self._peers.is_provisional
+
     def trusted(self, view: View, local: Member | None) -> frozenset[str]:
         """Return the datacenters of a partial view that have a live member, and none in doubt."""
         peers = self._peers
-        knows_cluster = peers.first_sync is not FirstSync.JOINING and not peers.is_provisional
-        if view not in (View.PARTIAL, View.ISOLATED) or not knows_cluster or local is None:
+        if view not in (View.PARTIAL, View.ISOLATED) or not self._knows_cluster or local is None:
             return frozenset()
         # An isolated node hears nothing from the peers that still await their verdict, either.
         doubted_states = (*PRESENT, SILENT) if view is View.ISOLATED else peers.doubted_states

@@ -30,6 +30,8 @@ LOAD_WAIT_S_MAX: Final = 120.0
 """How long it holds them if that sync is still delivering a large catalog."""
 STRAGGLER_WAIT_S: Final = 5.0
 """How long it holds them after that sync for the remaining peers, which may be starting too."""
+UPLINK_WAIT_S: Final = 1.0
+"""How long it holds them for a first response from the members of other datacenters."""
 DOUBT_INTERVALS: Final = 45
 """Probe intervals for which a large loss is doubted: enough for a switch to fail over, or for a rack to reboot."""
 LARGE_LOSS_MIN: Final = 2
@@ -212,7 +214,16 @@ class PeerTable:
 
     def next_deadline(self, now: float) -> float:
         """Return when the view may change without an input."""
-        return min(at for at in (self._wait_until, self._join_until, self._believe_at, inf) if at > now)
+        deadlines = (self._wait_until, self._uplink_due_at, self._join_until, self._believe_at, inf)
+        return min(at for at in deadlines if at > now)
+
+    @property
+    def _uplink_due_at(self) -> float:
+        return min(self._wait_until, self._started_at + UPLINK_WAIT_S)
+
+    def is_uplink_overdue(self, now: float) -> bool:
+        """Return whether reads are still held, although other datacenters have had the time to respond."""
+        return self._uplink_due_at <= now < self._wait_until
 
     @property
     def _believe_at(self) -> float:
@@ -241,6 +252,10 @@ class PeerTable:
         """Keep holding reads, if they are still held, because facts are arriving in bulk."""
         if now < self._wait_until:
             self._wait_until = max(self._wait_until, min(until, self._started_at + LOAD_WAIT_S_MAX))
+
+    def stop_waiting(self) -> None:
+        """Stop holding reads. The view stays partial while a peer is awaited."""
+        self._wait_until = -inf
 
     def stop_joining_at(self, at: float) -> None:
         """Set a time after which a node that has found no cluster is a cluster of one."""

@@ -71,7 +71,8 @@ class ServiceRoutes(Handlers):
         catalog = self._facade.catalog
         shape = hashed_service_shape(service, catalog.datacenter)
         if shape["ContentHash"] == known:
-            watches = (TopicWatch("service", service.name),)  # also fires for checks, which are not hashed
+            # It also fires for checks, which are not hashed.
+            watches = (TopicWatch("service", service.name, catalog.datacenter),)
             require_change(request, catalog, watches, index_of(catalog, watches), wait_s)
         headers = (("X-Consul-ContentHash", shape["ContentHash"]),)
         return Response(encode_json(shape, is_pretty(query)), extra=headers)

@@ -68,7 +68,7 @@ class Listing:
     """Describes the result of one request."""
 
     watches: tuple[TopicWatch, ...]
-    """What it depends on. Without any, it never changes."""
+    """What it depends on in the request's datacenter. Without any, it never changes."""
     key: tuple[Hashable, ...]
     """The cache key apart from the options; empty if the result is not worth caching."""
     build: Callable[[Directory], Any]
@@ -150,14 +150,17 @@ class Lister(Handlers):
                 raise
             is_shown = self._access.shows(request)
             require_sync(request, self._facade.catalog)
-            require_change(request, self._facade.catalog, listing.watches, options.index, options.wait_s)
-            return self._respond(request, listing, options, is_shown)
+            watches = [watch.within(options.datacenter) for watch in listing.watches]
+            require_change(request, self._facade.catalog, watches, options.index, options.wait_s)
+            return self._respond(request, listing, watches, options, is_shown)
 
         setattr(respond, ATTRIBUTE, replace(operation_of(plan), is_filtered=True))
         return respond
 
-    def _respond(self, request: Request, listing: Listing, options: Options, is_shown: bool) -> Steps[Response]:
-        index = index_of(self._facade.catalog, listing.watches)
+    def _respond(
+        self, request: Request, listing: Listing, watches: list[TopicWatch], options: Options, is_shown: bool
+    ) -> Steps[Response]:
+        index = index_of(self._facade.catalog, watches)
         if not is_shown:
             content = yield from Content.of(listing.hidden, index, options.is_pretty)
         elif listing.key:
