@@ -303,7 +303,7 @@ def first_seen_as_left(rig):
 
 
 def second_record_of_a_failed_member(rig):
-    low, high = sorted((record(A, 1, "a", dc=dc) for dc in ("dc2", "dc3")), key=record_rank)
+    low, high = sorted((record(A, 1, "a", dc=dc) for dc in ("dc1", "dc2")), key=record_rank)
     rig.receive(low)
     rig.fail(A)
     return lambda: rig.receive(high)
