@@ -25,7 +25,6 @@ PAGE = "docs/datacenters.md"
 REMOTE = "10.0.0.21"
 """The only host of dc2."""
 TIMEOUT_S = 400.0
-"""With the wan profile, a lone host may need 45 probe intervals to give up on its peers."""
 DATABASE = """
 import socket
 server = socket.create_server(("", 5432))
@@ -117,14 +116,12 @@ def site(tmp_path, tmp_path_factory, haproxy):
         yield site
 
 
-@pytest.mark.parametrize("profile", ["lan", "wan"])
-def test_failover_raises_one_alert_and_each_site_survives_a_cut(site, profile):
+def test_failover_raises_one_alert_and_each_site_survives_a_cut(site):
     reader = Reader(site)
     with site.network.inside(), receiving_webhooks(GATEWAY) as (receiver, received):
         for heading in ("Create the cluster", "Start the hosts", "Create an operator token"):
             reader.paste(*Manual().blocks(PRODUCTION, heading))
-        if profile == "wan":
-            reader.paste(*blocks("Choose a profile"))
+        reader.paste(*blocks("Set the link timeout"))
         add_datacenter(reader)
         start_alerting(reader, receiver)
         fail_over_and_back(site, received)

@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from shoal.api.facade.explain import explain
 from shoal.testing import simulate
 from tests.support.effort import long_cases
 
@@ -105,6 +106,22 @@ def test_outage_does_not_delay_detection_at_home(sizes):
         assert await sim.wait_until(lambda: statuses(sim["a1"])["b1"] == "failed") <= LAN_S
 
     assert not run(script, sizes).false_verdicts
+
+
+def test_explain_says_which_timeout_applied():
+    async def script(sim):
+        await sim.power_off("b1", "c")
+        await trio.sleep(LINK_TIMEOUT_S + LAN_S)
+        node = sim["a1"].node
+        entries = {
+            name: explain(node, node.member_list.get(node.member_list.find(name).id)).entries for name in ("b1", "c1")
+        }
+        assert "not at fault" in entries["b1"][-2].text
+        assert "host timeout of 4s" in entries["b1"][-1].text
+        assert "link timeout" in entries["c1"][-2].text
+        assert "host timeout" not in entries["c1"][-1].text
+
+    run(script, {"a": 2, "b": 2, "c": 1})
 
 
 def test_suspicions_end_soon_after_the_link_is_back():

@@ -85,7 +85,7 @@ ADVICE: Final[dict[str, str]] = {
     Kind.NODE_CHECK_FAILING: "See `shoal history {member}`. A node check counts for every service on its node.",
     Kind.VERSIONS_DIFFER: "Finish the upgrade, one member at a time.",
     Kind.PROFILES_DIFFER: "Set the same `--profile` on all members, and restart those that change.",
-    Kind.GRACE_PERIODS_DIFFER: "Set the same `--restart-grace` and `--host-timeout` on all members.",
+    Kind.GRACE_PERIODS_DIFFER: "Set the same `--restart-grace`, `--host-timeout` and `--link-timeout` on all members.",
     Kind.OPERATOR_KEYS_DIFFER: "Set the same `--revocation-operator-key` on all members before you change any keys.",
     Kind.ROTATION_UNFINISHED: "See `shoal keys list`, and finish with `shoal keys use` and `shoal keys retire`.",
     Kind.CATALOG_FULL: "Deregister services or checks that you do not need, or split the cluster.",

@@ -140,6 +140,7 @@ async def test_wrong_advertise_address(nodes, closed_address):
         ("profiles-differ", {"profile": "lan"}),
         ("grace-periods-differ", {"restart_grace": 30}),
         ("grace-periods-differ", {"host_timeout": 30}),
+        ("grace-periods-differ", {"link_timeout": 30}),
         ("operator-keys-differ", {"revocation_operator_key": format_public_key(ISSUER.public_key)}),
     ],
 )

@@ -24,7 +24,6 @@ pytestmark = pytest.mark.end_to_end
 PAGE = "docs/datacenters.md"
 N1, N2, N3, REMOTE = "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.21"
 TIMEOUT_S = 90.0
-"""Longer than a state sync of the wan profile."""
 COMMAND_START = re.compile(r"^(?=\S)(?!done$)", re.MULTILINE)
 FUNCTIONS = f"""
 shoal() {{ {shlex.quote(sys.executable)} -m shoal "$@"; }}
@@ -111,12 +110,12 @@ def hosts(tmp_path):
 
 def test_the_page_adds_a_datacenter_and_fails_over_in_both_directions(hosts):
     page = Manual().read(PAGE)
-    profile, add, register, dig, order = re.findall(r"^```sh\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
+    link, add, register, dig, order = re.findall(r"^```sh\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
     name = dig.split()[-1]
     haproxy_name = re.search(r"server-template \S+ \d+ (\S+)", page)[1]
     first, local, remote = hosts[N1], hosts[N3], hosts[REMOTE]
 
-    paste(hosts, profile)
+    paste(hosts, link)
     paste(hosts, order)  # before the join: a host in dc2 that inherited this order could not fail over to dc1
     assert names_in(paste(hosts, add)) == {"n21"}
 

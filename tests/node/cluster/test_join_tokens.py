@@ -316,6 +316,11 @@ def test_issuer_cannot_set_anything_else():
     assert inherit_settings(Config.lan(), json.dumps(hostile)) == Config.lan()
 
 
+def test_link_timeout_is_passed_on():
+    inherited = inherit_settings(Config.lan(), share_settings(Config.lan(link_timeout="30s")))
+    assert inherited.engine_settings().link_timeout_s == 30
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_invalid_settings_raise_only_config_error(seed):
