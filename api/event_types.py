@@ -1,7 +1,7 @@
 """The JSON types of service and check events. They are outside the facade so that a client imports no node."""
 
 from collections.abc import Mapping, Sequence
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
 from shoal.protocol.catalog.check import CheckStatus
 
@@ -17,6 +17,8 @@ class ServiceFields(TypedDict):
     port: int
     tags: Sequence[str]
     meta: Mapping[str, str]
+    datacenter: NotRequired[str]
+    """Present for an external node, whose name is unique only in its datacenter."""
 
 
 class CheckFields(TypedDict):
@@ -33,3 +35,5 @@ class CheckFields(TypedDict):
     status: CheckStatus | None
     """Null if the check was removed."""
     output: str
+    datacenter: NotRequired[str]
+    """Present for an external node, whose name is unique only in its datacenter."""

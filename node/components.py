@@ -40,6 +40,7 @@ from shoal.node.process.lifetime import NodeEnded as NodeEnded  # noqa: PLC0414
 from shoal.node.runtime.host import new_rng, wall_time
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.checks.alias import Aliases
+from shoal.node.services.external_placement import ExternalPlacement
 from shoal.node.services.external_registry import ExternalRegistry
 from shoal.node.services.loss_marks import LossMarks
 from shoal.node.services.ordered_facts import OrderedFacts
@@ -76,6 +77,7 @@ from shoal.protocol.swim.effects import (
 from shoal.protocol.swim.facts.pacer import Priority
 from shoal.protocol.swim.members.large_values import require_large_values
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.statement import SCOPES_EXTERNAL_NODES
 
 if TYPE_CHECKING:
     from shoal.node.tls.renewal import Renewal
@@ -142,8 +144,9 @@ class Components:
             on_edit=self._on_edit,
             retire_lost=self.loss_marks.retire,
         )
+        external_store = ExternalStore(state.store)
         self.external = ExternalRegistry(
-            ExternalStore(state.store),
+            external_store,
             self.catalog.external,
             partial(self._publish_entry, priority=Priority.IMMEDIATE),
             self._live_ids,
@@ -152,8 +155,13 @@ class Components:
             require_unused_keys=self.raw_values.require_unused,
             publish_output=publish_output,
             wait_for_allowance=driver.wait_for_allowance,
+            reads_scopes=lambda id: driver.engine.context.is_capable(id, SCOPES_EXTERNAL_NODES),
+        )
+        self.external_placement = ExternalPlacement(
+            external_store, self.external, self.catalog, membership, self.completeness, config.datacenter
         )
         warn = partial(warn_if_older, driver.engine, services.large_services, self.external.large_nodes)
+        events.subscribe(self.external_placement.warn_if_older, ChangeKind.JOIN, ChangeKind.RESTART)
         events.subscribe(warn, ChangeKind.JOIN, ChangeKind.RESTART)
 
         self.messaging = Messaging(driver, state, events, services, self.lifetime)
@@ -261,6 +269,7 @@ class Components:
         nursery.start_soon(self._ordered_facts.run)
         nursery.start_soon(self.completeness.run)
         nursery.start_soon(self.external.run)
+        nursery.start_soon(self.external_placement.run)
         nursery.start_soon(self.loss_marks.run)
         nursery.start_soon(idle_loop.serve, self.driver)
         await nursery.start(self.streams.run, stream_listener)  # else a join made at once could not dial

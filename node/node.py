@@ -100,6 +100,7 @@ class Node:
         self.catalog = components.catalog
         self.services = components.services
         self.external = components.external
+        self.external_placement = components.external_placement
         self.loss_marks = components.loss_marks
         self.messaging = components.messaging
         self.presence = components.presence

@@ -46,7 +46,13 @@ from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.members.admission import Terms
 from shoal.protocol.swim.own_record import Profile, first_incarnation
 from shoal.protocol.version import PROTOCOL
-from shoal.protocol.wire.statement import CAPABILITIES, COUNTS_FACTS, EXPORTS_CATALOG, SIGNS_CERTIFICATES
+from shoal.protocol.wire.statement import (
+    CAPABILITIES,
+    COUNTS_FACTS,
+    EXPORTS_CATALOG,
+    SCOPES_EXTERNAL_NODES,
+    SIGNS_CERTIFICATES,
+)
 
 N = TypeVar("N", bound=Node)
 
@@ -258,5 +264,5 @@ def _compose_profile(config: Config, state: State, advertised: Address, license_
         license_id=license_id,
         display_name=config.display_name if changed_name is None else changed_name,
         tags=config.replace(tags=state.changed_tags(config.tags)).record_tags(),
-        capabilities=CAPABILITIES | COUNTS_FACTS | (SIGNS_CERTIFICATES if is_signer else 0),
+        capabilities=CAPABILITIES | COUNTS_FACTS | SCOPES_EXTERNAL_NODES | (SIGNS_CERTIFICATES if is_signer else 0),
     )

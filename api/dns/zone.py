@@ -195,13 +195,13 @@ class Zone:
 
     # --- nodes ----------------------------------------------------------------------------------
 
-    def _node(self, name: str) -> CatalogNode | None:
+    def _node(self, name: str, datacenter: str) -> CatalogNode | None:
         """Find a node by its lowercase name only. The catalog also accepts IDs and `name.region`."""
-        node = self._catalog.node(name)
+        node = self._catalog.node(name, datacenter)
         return node if node is not None and node.name.lower() == name else None
 
     def _find_node(self, name: NodeName, lookup: _Lookup) -> Steps[_Found | None]:
-        node = self._node(name.node)
+        node = self._node(name.node, name.datacenter)
         ttl = self._options.node_ttl
         if node is None or node.datacenter.lower() != name.datacenter:
             for other in self._catalog.nodes_under(name.node):
@@ -219,7 +219,8 @@ class Zone:
     def _node_target(self, node: CatalogNode, host: Host, domain: Labels) -> tuple[bytes, tuple[bytes, ...]]:
         """Return a name that resolves to a node with an IP address, and the addresses of that name."""
         target = _qualify((*node.name.split("."), "node"), node.datacenter, domain)
-        owner = node if node.name.islower() else self._node(node.name.lower())  # names may differ only in case
+        # Names may differ only in case.
+        owner = node if node.name.islower() else self._node(node.name.lower(), node.datacenter)
         if target and owner is not None and owner.member_id == node.member_id:
             return target, host.addresses
         return _address_target(host, node.datacenter, domain)

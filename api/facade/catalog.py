@@ -7,6 +7,7 @@ Iterators are lazy and survive concurrent changes: they skip nodes that were rem
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import lru_cache
 from heapq import nsmallest
@@ -47,7 +48,7 @@ class CatalogNode:
     id: str
     """The member ID as a UUID, which Consul's clients expect. For an external node, as registered or empty."""
     member_id: str
-    """For an external node, a hash of its name."""
+    """For an external node, a hash of its key."""
     name: str
     address: Address
     """The gossip address. An external node's port is 0."""
@@ -61,6 +62,13 @@ class CatalogNode:
     is_external: bool = False
     tagged_addresses: Mapping[str, str] = field(default_factory=dict)
     """Only external nodes have these."""
+    shares_name: bool = False
+    """Whether it is external, and a node of another datacenter has the same name."""
+
+    @property
+    def label(self) -> str:
+        """Its name, with the datacenter if that is needed to identify it."""
+        return f"{self.name} ({self.datacenter})" if self.shares_name else self.name
 
 
 Offer = tuple[CatalogNode, Sequence[Indexed[Service]]]
@@ -101,6 +109,10 @@ class CatalogView:
         others = self._catalog.datacenters() - {self.datacenter}
         return (self.datacenter, *sorted(others))
 
+    def external_datacenters(self) -> set[str]:
+        """Return the lowercase datacenters of the external nodes. Some may have no members left."""
+        return {node.datacenter.lower() for node in self._catalog.nodes.external.values()}
+
     def nodes(self) -> Iterator[CatalogNode]:
         """Yield all nodes in name order, including failed and external ones."""
         return filter(None, map(self._view_of, self._catalog.shown_ids()))
@@ -119,14 +131,20 @@ class CatalogView:
             if (node := self._view_of(holder.owner)) is not None:
                 yield node, holder
 
-    def node(self, name: str) -> CatalogNode | None:
-        """Find a node by name, name.region or ID, falling back to a case-insensitive match."""
-        id = self._catalog.find(name)
+    def node(self, name: str, datacenter: str = "") -> CatalogNode | None:
+        """Find a node by name, name.region or ID, falling back to a case-insensitive match.
+
+        If several datacenters use the name, the node of `datacenter` is preferred, or by default that of this node's.
+        """
+        id = self._catalog.find(name, datacenter)
+        if id is None:
+            with suppress(ValueError):  # it is not an ID
+                id = MemberId(parse_ulid(name))
         return None if id is None else self._view_of(id)
 
-    def distance_from(self, name: str) -> Callable[[CatalogNode], float] | None:
+    def distance_from(self, name: str, datacenter: str = "") -> Callable[[CatalogNode], float] | None:
         """Return a sort key for the distance from a node, or None if the node is unknown or has no coordinate."""
-        source = self.node(name)
+        source = self.node(name, datacenter)
         if source is None or source.coordinate is None:
             return None
         own_id = source.member_id
@@ -189,6 +207,7 @@ class CatalogView:
             modify_index=facts.modify_index,
             is_external=True,
             tagged_addresses=dict(node.tagged_addresses),
+            shares_name=self._catalog.nodes.is_shared_name(node.name),
         )
 
     # --- services and checks --------------------------------------------------------------------

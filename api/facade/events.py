@@ -36,7 +36,7 @@ __all__ = [
 def service_fields(change: ServiceChange) -> ServiceFields:
     """Serialize a service change, for the event stream and webhooks."""
     service = change.service
-    return {
+    fields: ServiceFields = {
         "node": change.node,
         "service": service.name,
         "service_id": service.id,
@@ -45,11 +45,14 @@ def service_fields(change: ServiceChange) -> ServiceFields:
         "tags": service.tags,
         "meta": dict(service.meta),
     }
+    if change.datacenter:
+        fields["datacenter"] = change.datacenter
+    return fields
 
 
 def check_fields(change: CheckChange) -> CheckFields:
     """Serialize a check change, for the event stream and webhooks."""
-    return {
+    fields: CheckFields = {
         "node": change.node,
         "service": "" if change.service is None else change.service.name,
         "service_id": change.check.service_id,
@@ -59,3 +62,6 @@ def check_fields(change: CheckChange) -> CheckFields:
         "status": change.status,
         "output": change.check.output,
     }
+    if change.datacenter:
+        fields["datacenter"] = change.datacenter
+    return fields

@@ -70,6 +70,8 @@ class ServiceChange:
     node: str
     service: Service
     """After a deregistration, its last version."""
+    datacenter: str = ""
+    """The lowercase datacenter of an external node, whose name is unique only there. Empty for a member."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +89,8 @@ class CheckChange:
     """None if the check is new."""
     status: CheckStatus | None
     """None if the check was removed."""
+    datacenter: str = ""
+    """The lowercase datacenter of an external node, whose name is unique only there. Empty for a member."""
 
 
 class UserChangeKind(Enum):

@@ -282,6 +282,7 @@ class Recorder:
         service = change.service
         address = format_host_port(service.address, service.port) if service.port else service.address
         entry = Entry(SERVICE, at, kind.value, service.name, _TEXTS[kind], service.id, change.node, address=address)
+        entry = entry._replace(datacenter=change.datacenter)
         if kind is ServiceChangeKind.DEREGISTERED:
             owner = MemberId(parse_ulid(change.node_id))
             entry = entry._replace(reason=self._losses.reason_for_removal(owner, service))
@@ -306,6 +307,7 @@ class Recorder:
         entry = Entry(
             CHECK, at, change.kind.value, check.name, text, *names, status=status, previous=previous, reason=reason
         )
+        entry = entry._replace(datacenter=change.datacenter)
         self._observe(entry, change.node_id, "" if status else None, is_new=not previous)
 
     def _observe(

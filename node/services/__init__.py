@@ -23,5 +23,6 @@ Supporting modules:
     timers              many named timers served by one task
     checks/             runs health checks
     external_registry   external nodes that this node publishes
+    external_placement  the keys of each datacenter's external nodes
     external_entries    external nodes as all members publish them
 """

@@ -20,7 +20,7 @@ from shoal.node.services.losses import Losses
 from shoal.node.services.node_list import NodeList
 from shoal.node.services.removal_queue import Removal, RemovalQueue
 from shoal.protocol.catalog.check import CHECK_PREFIX, Check, check_key
-from shoal.protocol.catalog.external import EXTERNAL_PREFIX, ExternalEntry, ExternalKey, ExternalNode, Part, external_id
+from shoal.protocol.catalog.external import EXTERNAL_PREFIX, ExternalEntry, ExternalKey, ExternalNode, Part
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.loss import DISMISSAL_PREFIX, LOSS_PREFIXES, Reaping
 from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY, NODE_SCOPE, Manifest, decode_token, external_token
@@ -30,6 +30,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import FactDropped, FactMerged
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY
+from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
@@ -123,12 +124,25 @@ class Catalog:
         name = datacenter.lower()
         return [id for id, one in self.nodes.members.items() if one.datacenter.lower() == name and not one.is_failed]
 
-    def find(self, name: str) -> MemberId | None:
-        """Return the ID of the member or external node that is listed under a name, ignoring case."""
-        if self.external_node(external_id(name)) is not None:
-            return external_id(name)
+    def find(self, name: str, datacenter: str = "") -> MemberId | None:
+        """Return the ID of the node that is listed under a name, ignoring case.
+
+        Prefer an external node of `datacenter`, which defaults to this node's. Then try the members, and last the
+        external nodes of other datacenters.
+        """
+        external = self.nodes.external_named(name)
+        own = self.nodes.members.get(self._membership.own_id)
+        preferred = (datacenter or (own.datacenter if own else "")).lower()
+        for id in external:
+            if self.datacenter_of(id) == preferred:
+                return id
+        member = self.find_member(name)
+        return next(iter(external), None) if member is None else member.id
+
+    def find_member(self, name: str) -> Member | None:
+        """Return the member that has a name and has not left, ignoring case."""
         member = self._membership.find_in_any_case(name)
-        return None if member is None or member.serf_status is Status.LEFT else member.id
+        return None if member is None or member.serf_status is Status.LEFT else member
 
     # --- facts ----------------------------------------------------------------------------------
 
@@ -186,7 +200,7 @@ class Catalog:
         if entry is not None and entry.written_at > self._unix_ms() + AHEAD_MAX_MS:
             entry = None
         is_changed = self.external.put(owner, key, entry, _decode(metadata, Manifest.decode))
-        id = external_id(key.node)
+        id = key.node_id
         body = self.external.body(key)
         listings = self.listings
         if not is_changed and not (key.part is Part.SERVICE and body):  # a service may have new manifests

@@ -120,6 +120,7 @@ def pop_changes(listings: Listings) -> Iterator[ServiceChange | CheckChange]:
     while listings.services_before or listings.checks_before:
         if change := _pop_service(listings) if listings.services_before else _pop_check(listings):
             yield change
+    listings.datacenters_before.clear()
 
 
 def _pop_service(listings: Listings) -> ServiceChange | None:
@@ -129,11 +130,18 @@ def _pop_service(listings: Listings) -> ServiceChange | None:
 
 def _service_change(listings: Listings, owner: MemberId, id: str, before: ListedService | None) -> ServiceChange | None:
     now = listings.listed_service(owner, id)
+    last = now or before
+    if last is None:
+        return None
     if now is None:
-        return None if before is None else ServiceChange(ServiceChangeKind.DEREGISTERED, _format_id(owner), *before)
-    if before is None:
-        return ServiceChange(ServiceChangeKind.REGISTERED, _format_id(owner), *now)
-    return None if before[1] == now[1] else ServiceChange(ServiceChangeKind.UPDATED, _format_id(owner), *now)
+        kind = ServiceChangeKind.DEREGISTERED
+    elif before is None:
+        kind = ServiceChangeKind.REGISTERED
+    elif before[1] != now[1]:
+        kind = ServiceChangeKind.UPDATED
+    else:
+        return None
+    return ServiceChange(kind, _format_id(owner), *last, listings.external_datacenter(owner))
 
 
 def _pop_check(listings: Listings) -> CheckChange | None:
@@ -148,4 +156,5 @@ def _check_change(listings: Listings, owner: MemberId, id: str, before: ListedCh
     last = now or before
     if last is None or previous is status:
         return None
-    return CheckChange(_format_id(owner), last.node, last.service, last.check, previous, status)
+    datacenter = listings.external_datacenter(owner)
+    return CheckChange(_format_id(owner), last.node, last.service, last.check, previous, status, datacenter)

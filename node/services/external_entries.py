@@ -13,7 +13,7 @@ import trio
 
 from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.check import Check
-from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
+from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
 from shoal.protocol.catalog.manifest import CheckDigests, Manifest, external_token
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import MemberId
@@ -33,11 +33,13 @@ class ExternalEntries:
         self._ranks: dict[ExternalKey, list[tuple[int, MemberId]]] = {}
         """The timestamp and holder of each entry, sorted so that the winner is last."""
         self._keys: dict[MemberId, dict[ExternalKey, None]] = {}
-        self._nodes: dict[str, dict[ExternalKey, None]] = {}
-        """Keys by lowercase node name."""
+        self._nodes: dict[MemberId, dict[ExternalKey, None]] = {}
+        """Keys by node."""
+        self._named: dict[str, dict[ExternalKey, None]] = {}
+        """The keys of the nodes' own entries, by lowercase name."""
         self._manifests: dict[tuple[ExternalKey, MemberId], Manifest] = {}
         """The manifest that each holder publishes for a service."""
-        self._digests: dict[str, CheckDigests] = {}
+        self._digests: dict[MemberId, CheckDigests] = {}
         """Digests of the winning checks, by node."""
         self.changed = trio.Event()
         """Set when an entry changes, or a member joins, fails or leaves. The external registry resets it."""
@@ -59,7 +61,9 @@ class ExternalEntries:
             self._entries.setdefault(key, {})[owner] = entry
             insort(self._ranks.setdefault(key, []), (entry.written_at, owner))
             self._keys.setdefault(owner, {})[key] = None
-            self._nodes.setdefault(key.node, {})[key] = None
+            self._nodes.setdefault(key.node_id, {})[key] = None
+            if key.part is Part.NODE:
+                self._named.setdefault(key.node, {})[key] = None
             if manifest is not None:
                 self._manifests[key, owner] = manifest
         is_changed = self.body(key) != before
@@ -71,10 +75,10 @@ class ExternalEntries:
         check = None
         with suppress(MalformedMessage):
             check = Check.decode(key.id, self.body(key))
-        digests = self._digests.setdefault(key.node, CheckDigests())
+        digests = self._digests.setdefault(key.node_id, CheckDigests())
         digests.put(key.id, check, external_token(check))
         if not digests:
-            del self._digests[key.node]
+            del self._digests[key.node_id]
 
     def _remove(self, owner: MemberId, key: ExternalKey) -> None:
         held = self._entries.get(key, {})
@@ -87,7 +91,9 @@ class ExternalEntries:
         discard_from(self._keys, owner, key)
         if not held:
             del self._entries[key], self._ranks[key]
-            discard_from(self._nodes, key.node, key)
+            discard_from(self._nodes, key.node_id, key)
+            if key.part is Part.NODE:
+                discard_from(self._named, key.node, key)
 
     def owners(self) -> list[MemberId]:
         """Return the members that hold an entry."""
@@ -107,6 +113,11 @@ class ExternalEntries:
         entry = self.newest(key)
         return b"" if entry is None else entry.body
 
+    def registered_at(self, key: ExternalKey) -> int:
+        """Return the timestamp of the winning entry; -1 if nothing is registered."""
+        entry = self.newest(key)
+        return entry.written_at if entry is not None and entry.body else -1
+
     def holders(self, key: ExternalKey) -> Iterator[MemberId]:
         """Yield the members that publish the winning entry."""
         newest = self.newest(key)
@@ -118,7 +129,7 @@ class ExternalEntries:
 
     def compute_manifest(self, key: ExternalKey) -> Manifest:
         """Return the manifest of a service from the checks that this node knows."""
-        digests = self._digests.get(key.node) or CheckDigests()
+        digests = self._digests.get(key.node_id) or CheckDigests()
         return Manifest(digests.external_digest(key.id), digests.status(key.id))
 
     def manifests(self, key: ExternalKey) -> tuple[Manifest, ...]:
@@ -126,14 +137,19 @@ class ExternalEntries:
         found = [self._manifests.get((key, owner)) for owner in islice(self.holders(key), MANIFESTS_MAX)]
         return () if None in found else tuple(filter(None, found))
 
-    def registered_keys(self, node: str) -> list[ExternalKey]:
+    def registered_keys(self, node: ExternalKey) -> list[ExternalKey]:
         """Return the keys of everything that is registered for a node, including the node itself."""
-        return [key for key in self._nodes.get(fold_name(node), ()) if self.body(key)]
+        return [key for key in self._nodes.get(node.node_id, ()) if self.body(key)]
 
     def keys(self) -> Iterable[ExternalKey]:
         """Return all keys under which a member holds an entry."""
         return tuple(self._entries)
 
-    def has_node(self, node: str) -> bool:
-        """Return whether a node is registered."""
-        return bool(self.body(ExternalKey(fold_name(node), Part.NODE)))
+    def nodes_named(self, name: str) -> dict[ExternalKey, ExternalNode]:
+        """Return the registered nodes of a name in all datacenters, ordered by scope."""
+        found = {}
+        for key in sorted(self._named.get(fold_name(name), ()), key=lambda key: key.scope):
+            if body := self.body(key):
+                with suppress(MalformedMessage):
+                    found[key] = ExternalNode.decode(body)
+        return found

@@ -1,7 +1,8 @@
 """Stores and publishes the external nodes that were registered with this node.
 
 An entry outlives the member that it was registered with: when all its holders have failed or left, the oldest live
-member takes it over. This node drops its own entry when another member publishes a newer one.
+member that can read it takes it over.
+This node drops its own entry when another member publishes a newer one.
 
 A deregistration leaves a tombstone for at least thirty days, because a member that was away brings its entries back. A
 member that returns later than that revives what was deregistered.
@@ -12,6 +13,7 @@ Each service is published with a manifest of all its known checks, whichever mem
 
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 
 import trio
@@ -25,7 +27,7 @@ from shoal.node.storage.error import StoreError
 from shoal.node.storage.external import ExternalStore
 from shoal.protocol.catalog.bounds import FACT_SIZE_MAX
 from shoal.protocol.catalog.check import Check
-from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
+from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
 from shoal.protocol.catalog.manifest import Manifest
 from shoal.protocol.catalog.parts import published_size
 from shoal.protocol.catalog.service import Service
@@ -64,6 +66,7 @@ class ExternalRegistry:
         require_unused_keys: Callable[[Iterable[bytes]], None] = lambda _: None,
         publish_output: Publish | None = None,
         wait_for_allowance: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint_if_cancelled,
+        reads_scopes: Callable[[MemberId], bool] = lambda _: True,
     ) -> None:
         """Load the stored entries. `live_ids` returns all live members, including this one unless it has left.
 
@@ -83,6 +86,8 @@ class ExternalRegistry:
         self._publish_output = publish_output or publish
         self._wait_for_allowance = wait_for_allowance
         self._live_ids = live_ids
+        self._reads_scopes = reads_scopes
+        """Returns whether a member can take over entries with scoped keys."""
         self._own_id = own_id
         self._unix_ms = unix_ms
         self._started_ms = unix_ms()
@@ -100,6 +105,19 @@ class ExternalRegistry:
     def large_nodes(self) -> list[str]:
         """Return the external nodes for which this node holds an entry that older releases cannot read."""
         return sorted({key.node for key, entry in self._own.items() if _describe_excess(key, entry.body)})
+
+    def scoped_nodes(self) -> list[ExternalKey]:
+        """Return the scoped keys under which this node holds an external node's own entry."""
+        return [key for key, entry in self._own.items() if key.scope and key.part is Part.NODE and entry.body]
+
+    def stored_datacenters(self) -> set[str]:
+        """Return the lowercase datacenters of the external nodes that this node holds."""
+        found = set()
+        for key, entry in self._own.items():
+            if key.part is Part.NODE and entry.body:
+                with suppress(MalformedMessage):
+                    found.add(ExternalNode.decode(entry.body).datacenter.lower())
+        return found
 
     async def save(self, bodies: Mapping[ExternalKey, bytes]) -> None:
         """Atomically register or replace entries for the whole cluster. An empty body deregisters.
@@ -239,17 +257,19 @@ class ExternalRegistry:
         return found
 
     async def _find_orphans(self, own: Mapping[ExternalKey, ExternalEntry | None]) -> dict[ExternalKey, ExternalEntry]:
-        """If this node is the oldest live member, return the entries without a live holder that fit beside `own`."""
+        """Return the entries without a live holder that this node must take over, and that fit beside `own`."""
         live = self._live_ids()
-        if not live or min(live) != self._own_id:
+        if min(filter(self._reads_scopes, live), default=None) != self._own_id:
             return {}
+        is_oldest = min(live) == self._own_id  # otherwise a member of an older release takes over the plain keys
         living = frozenset(live)
         oldest_ms = self._tombstone_cutoff_ms()
         usage = _Usage(own)
         found: dict[ExternalKey, ExternalEntry] = {}
         for number, key in enumerate(self._entries.keys(), 1):
             entry = self._entries.newest(key)  # None if it was dropped while other tasks ran
-            counts = entry is not None and (entry.body or entry.written_at >= oldest_ms)
+            is_heir = is_oldest or bool(key.scope)
+            counts = is_heir and entry is not None and (entry.body or entry.written_at >= oldest_ms)
             if entry is not None and counts and living.isdisjoint(self._entries.holders(key)) and usage.add(key, entry):
                 found[key] = entry
                 if len(found) == TAKEOVERS_PER_PASS:

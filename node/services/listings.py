@@ -79,6 +79,8 @@ class Listings:
         self.services_before: OrderedDict[tuple[MemberId, str], ListedService | None] = OrderedDict()
         self.checks_before: OrderedDict[tuple[MemberId, str], ListedCheck | None] = OrderedDict()
         """What was listed before the changes that `node.services.changes` has not reported yet."""
+        self.datacenters_before: dict[MemberId, str] = {}
+        """The datacenters of the external nodes that were forgotten before their changes were reported."""
         self.changed = trio.Event()
         self.is_in_batch = False
         """While true, changes do not set `changed`, because the reporter looks for them when the batch ends."""
@@ -179,7 +181,14 @@ class Listings:
     def forget_if_empty(self, id: MemberId) -> None:
         """Drop a node that no longer exists, once its last fact is removed."""
         if id in self.nodes and id not in self.names and self.nodes[id].is_empty:
-            del self.nodes[id]
+            facts = self.nodes.pop(id)
+            if facts.is_external and facts.datacenter and (self.services_before or self.checks_before):
+                self.datacenters_before[id] = facts.datacenter
+
+    def external_datacenter(self, id: MemberId) -> str:
+        """Return the lowercase datacenter of an external node that has unreported changes; empty for a member."""
+        facts = self.nodes.get(id)
+        return (facts.datacenter if facts and facts.is_external else "") or self.datacenters_before.get(id, "")
 
     # --- services and checks --------------------------------------------------------------------
 

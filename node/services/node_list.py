@@ -1,7 +1,7 @@
 """Which nodes the catalog lists, and under which names.
 
-Every member that has not left is listed. External nodes, which run no agent, have an ID derived from their name. A
-member hides an external node of the same name, ignoring case.
+Every member that has not left is listed. External nodes, which run no agent, have an ID derived from their key. A
+member hides an external node of the same name in its own datacenter, ignoring case.
 
 A member that returns stays failed or unlisted here until its stored facts are known to be current. Otherwise the
 instances that it had before its absence would pass for a moment.
@@ -16,7 +16,7 @@ from shoal.node.transport.driver import MembersChanged
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.address import Address
 from shoal.protocol.bounded import discard_from
-from shoal.protocol.catalog.external import ExternalNode, external_id
+from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
 from shoal.protocol.swim.members.coverage import coverage
@@ -53,9 +53,21 @@ class NodeList:
         self._entries = entries
         self._by_name: dict[str, dict[MemberId, None]] = {}
         """Listed members by lowercase name."""
+        self._external_by_name: dict[str, dict[MemberId, None]] = {}
+        """External nodes by lowercase name."""
         self._name_holders: dict[str, MemberId] = {}
         """The members that are listed without a suffix."""
         self._compare_all()
+
+    def external_named(self, name: str) -> list[MemberId]:
+        """Return the listed external nodes of a name, ordered by datacenter."""
+        listed = (id for id in self._external_by_name.get(fold_name(name), ()) if id in self._listings.names)
+        return sorted(listed, key=lambda id: (self.external[id].datacenter.lower(), id))
+
+    def is_shared_name(self, name: str) -> bool:
+        """Return whether several nodes have a name."""
+        external = self._external_by_name.get(fold_name(name), ())
+        return len(external) + len(self._by_name.get(name.lower(), ())) > 1
 
     def handle_change(self, change: Change) -> None:
         """Apply a member event. A suspicion is not shown, unless the member was accused before this node met it."""
@@ -163,6 +175,10 @@ class NodeList:
         keeps_name = before is not None and now is not None and before.name == now.name
         if not keeps_name:
             self._rename_member(id, before, now)
+        if before is None or now is None or (before.name, before.datacenter) != (now.name, now.datacenter):
+            for one in filter(None, (now, before)):  # either may hide or reveal an external node
+                for namesake in self._external_by_name.get(one.name.lower(), ()):
+                    self._list_external(namesake)
 
     def _put_member(self, id: MemberId, before: ListedMember | None, now: ListedMember) -> None:
         """Store a member, and update the listings that its changes affect."""
@@ -185,31 +201,32 @@ class NodeList:
             discard_from(self._by_name, before.name.lower(), id)
         if now is not None:
             self._by_name.setdefault(now.name.lower(), {})[id] = None
-        if not self.external:
-            return
-        for one in filter(None, (now, before)):  # either name may hide or reveal an external node
-            namesake = external_id(one.name.lower())
-            if namesake in self.external:
-                self._list_external(namesake)
 
     def put_external(self, id: MemberId, node: ExternalNode | None) -> None:
         """Add or replace an external node, or remove it with None."""
-        is_new = self.external.pop(id, None) is None
+        before = self.external.pop(id, None)
+        if before is not None:
+            discard_from(self._external_by_name, fold_name(before.name), id)
         if node is None:
             self._listings.addresses.remove(id, "")
         else:
             self.external[id] = node
             self._listings.set_datacenter(id, node.datacenter)
+            self._external_by_name.setdefault(fold_name(node.name), {})[id] = None
             self._listings.addresses.put(id, "", node.name, node.address, dict(node.tagged_addresses))
         facts = self._listings.nodes[id]
         facts.modify_index = self._list_external(id)
-        if is_new:
+        if before is None:
             facts.create_index = facts.modify_index
 
     def _list_external(self, id: MemberId) -> int:
         """List an external node unless a member hides it; return the index of this change."""
         node = self.external.get(id)
         old_topic = self._listings.node_topic(id)
-        self._listings.set_name(id, None if node is None or fold_name(node.name) in self._by_name else node.name)
+        self._listings.set_name(id, None if node is None or self._is_hidden(node) else node.name)
         topics = (NODES, SERVICES, ALL_CHECKS, COORDINATES, old_topic, self._listings.node_topic(id))
         return self._listings.touch(id, topics, (("service", id), ("checks", id)))
+
+    def _is_hidden(self, node: ExternalNode) -> bool:
+        namesakes = self._by_name.get(fold_name(node.name), ())
+        return any(self.members[id].datacenter.lower() == node.datacenter.lower() for id in namesakes)

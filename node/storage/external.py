@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from contextlib import suppress
 
+import msgspec
+
 from shoal.node.storage.database import write_row
 from shoal.node.storage.store import Store
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey
@@ -23,6 +25,14 @@ class ExternalStore:
                 if (read := ExternalKey.decode(key)) is not None:
                     found[read] = ExternalEntry.decode(value)
         return found
+
+    def load_datacenter(self) -> str | None:
+        """Read the datacenter that this node was in when it last ran. Older releases store none."""
+        return self._store._load_json("datacenter", str)
+
+    def put_datacenter(self, name: str) -> None:
+        """Queue this node's datacenter for the next write."""
+        self._store.put_meta("datacenter", msgspec.json.encode(name))
 
     async def save(self, edit: Mapping[ExternalKey, ExternalEntry | None]) -> None:
         """Atomically write entries, and delete those that are None."""

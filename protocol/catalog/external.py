@@ -3,6 +3,9 @@
 The node, each service, each check and the coordinate are separate *entries*, each signed by the member that it was
 registered with. If several members publish the same key, the newest entry wins. A deregistration is a tombstone: an
 entry with an empty body.
+
+Datacenters may use the same node name. The keys of such nodes differ in their *scope*, which is otherwise opaque: the
+node's own entry names the datacenter. Older releases read only *plain* keys, which have no scope.
 """
 
 from dataclasses import dataclass
@@ -43,8 +46,10 @@ WRITTEN_MAX = U63_MAX - 1
 """Leaves room for a later entry."""
 UUID_LENGTH = 36
 DATACENTER_LENGTH_MAX = 128
+SCOPE_SIZE = 4
 _SEPARATOR = "\0"
 _ID_PERSON = b"shoal-external"
+_SCOPE_PERSON = b"shoal-scope"
 _FIELD_COUNT = 6
 
 
@@ -66,6 +71,13 @@ class ExternalKey:
     part: Part
     id: str = ""
     """The ID of the service or check."""
+    scope: bytes = b""
+    """`SCOPE_SIZE` bytes, or empty in a plain key."""
+
+    @property
+    def node_id(self) -> MemberId:
+        """The ID of the node that the entry belongs to."""
+        return external_id(self.node, self.scope)
 
     def encode(self) -> bytes:
         """Return the key of its fact.
@@ -75,7 +87,8 @@ class ExternalKey:
         """
         with as_request("external node name or ID"):
             _check_names(self.node, self.part, self.id)
-            key = EXTERNAL_PREFIX + self.part.value + self.node.encode() + _SEPARATOR.encode() + self.id.encode()
+            kind = self.part.value.upper() + self.scope if self.scope else self.part.value
+            key = EXTERNAL_PREFIX + kind + self.node.encode() + _SEPARATOR.encode() + self.id.encode()
         if len(key) > FACT_KEY_SIZE_MAX:
             raise InvalidRequest(
                 f"external node name and ID are too long: {len(key)} bytes (the limit is {FACT_KEY_SIZE_MAX})"
@@ -91,15 +104,17 @@ class ExternalKey:
         """
         if key[:1] != EXTERNAL_PREFIX:
             return None
+        kind = key[1:2]
+        scope = key[2 : 2 + SCOPE_SIZE] if kind.isupper() else b""
         try:
-            part = Part(key[1:2])
-            node, separator, id = key[2:].decode().partition(_SEPARATOR)
+            part = Part(kind.lower())
+            node, separator, id = key[2 + len(scope) :].decode().partition(_SEPARATOR)
         except ValueError:
             raise MalformedMessage("external node entry is not UTF-8 or has an unknown kind") from None
         if not separator or node != fold_name(node):
             raise MalformedMessage("external node name must be lowercase in an entry's key")
         _check_names(node, part, id)
-        return cls(node, part, id)
+        return cls(node, part, id, scope)
 
 
 def _check_names(node: str, part: Part, id: str) -> None:
@@ -110,9 +125,14 @@ def _check_names(node: str, part: Part, id: str) -> None:
         raise MalformedMessage("a name or ID must not contain NUL")
 
 
-def external_id(name: str) -> MemberId:
+def make_scope(datacenter: str, attempt: int = 0) -> bytes:
+    """Derive a scope, so that the members of a datacenter pick the same one. A later `attempt` gives another."""
+    return blake2b(pack((datacenter.lower(), attempt)), digest_size=SCOPE_SIZE, person=_SCOPE_PERSON).digest()
+
+
+def external_id(name: str, scope: bytes = b"") -> MemberId:
     """Derive the 16-byte ID that takes the place of a member ID for an external node."""
-    return MemberId(blake2b(fold_name(name).encode(), digest_size=ULID_SIZE, person=_ID_PERSON).digest())
+    return MemberId(blake2b(fold_name(name).encode(), digest_size=ULID_SIZE, key=scope, person=_ID_PERSON).digest())
 
 
 @dataclass(frozen=True, slots=True)

@@ -102,6 +102,8 @@ EXPORTS_CATALOG = 256
 """The capability bit of a node that serves HTTP, and can be chosen to export the metrics of the catalog."""
 LEFT_ON_ERROR = 512
 """Set among the capability bits of a leave that an error caused. Older releases see an ordinary leave."""
+SCOPES_EXTERNAL_NODES = 2_048
+"""The capability bit of a node that keeps the external nodes of different datacenters apart."""
 STOP_GRACE_MAX_S = 600
 """The longest restart that a record can announce. A larger value is read as this."""
 _RECORD_FIELD_COUNT = 15

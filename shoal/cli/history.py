@@ -133,6 +133,8 @@ def _describe(entry: JournalEntryAnswer) -> str:
         name += f" of {entry['service_id']}"
     if "node" in entry:
         name += f" on {entry['node']}"
+        if "datacenter" in entry:
+            name += f" in {entry['datacenter']}"
     if "reason" in entry:
         text += f": {entry['reason']}"
     if "via" in entry:

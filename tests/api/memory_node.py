@@ -57,7 +57,14 @@ from shoal.protocol.swim.values.event import NO_FILTER, Cursor, EventFilter, Eve
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.fact import encode_fact
 from shoal.protocol.wire.message import Claim, Packet
-from shoal.protocol.wire.statement import CAPABILITIES, Process, decode_statement, encode_accusation, encode_record
+from shoal.protocol.wire.statement import (
+    CAPABILITIES,
+    SCOPES_EXTERNAL_NODES,
+    Process,
+    decode_statement,
+    encode_accusation,
+    encode_record,
+)
 from shoal.protocol.wire.transfer import Lane, decode_query, decode_response, encode_query, encode_response
 from tests.node.node_harness import FakeDatagrams
 
@@ -308,7 +315,7 @@ class MemoryNode(Facade):
             "display_name": "",
             "protocol_range": (1, 1, 1),
             "has_left": False,
-            "capabilities": CAPABILITIES,
+            "capabilities": CAPABILITIES | SCOPES_EXTERNAL_NODES,
             "stop_grace_s": 0,
             "incarnation": self._records.get(number, {}).get("incarnation", CREATED_AT + number - 1),
         }

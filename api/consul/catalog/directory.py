@@ -39,7 +39,8 @@ class Directory:
     def services(self, keep: Callable[[CatalogNode, Indexed[Service]], bool] | None = None) -> Steps[TagsByService]:
         """Return the tags of each service: those of all its instances, or of the ones that `keep` selects."""
         catalog = self._catalog
-        if keep is None and not self._options.node_meta and len(catalog.datacenters()) <= 1:
+        datacenters = {*map(str.lower, catalog.datacenters()), *catalog.external_datacenters()}
+        if keep is None and not self._options.node_meta and len(datacenters) <= 1:
             tags = yield from TagsByService.of(catalog.services())
             tags.setdefault(OWN_SERVICE, set())
             return tags
@@ -77,7 +78,7 @@ class Directory:
 
     def node(self, name: str) -> CatalogNode | None:
         """Find a node by name, ignoring case and the `node-meta` option."""
-        node = self._catalog.node(name)
+        node = self._catalog.node(name, self._options.datacenter)
         return node if node is not None and node.datacenter.lower() == self._options.datacenter.lower() else None
 
     def services_of(self, node: CatalogNode) -> list[Indexed[Service]]:
@@ -118,7 +119,8 @@ class Directory:
     def _ordered(self, items: list[Listed], node_of: Callable[[Listed], CatalogNode]) -> Steps[list[Listed]]:
         """Sort by distance if `near` names a node with a coordinate. Nodes without one come last."""
         near = self._options.near
-        measure = self._catalog.distance_from(self._local_name if near == NEAR_SELF else near) if near else None
+        source = (self._local_name, self._catalog.datacenter) if near == NEAR_SELF else (near, self._options.datacenter)
+        measure = self._catalog.distance_from(*source) if near else None
         return items if measure is None else (yield from sort(items, lambda item: measure(node_of(item))))
 
 

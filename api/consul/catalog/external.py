@@ -47,10 +47,6 @@ NAME_WITH_ID_MISSING: Final = "Must provide service name with ID"
 NAME_MISSING: Final = (
     'Must provide service name: catalog registrations use the field "Service", not "Name" as agent registrations do'
 )
-NAME_TAKEN: Final = (
-    "the node {} is in another datacenter, and node names are unique across datacenters: "
-    "choose another name, or deregister that node first"
-)
 REGISTER_ELSEWHERE: Final = (
     "cannot register on behalf of a member, because each member signs its own catalog entries: "
     "use PUT /v1/agent/service/register or /v1/agent/check/register on that node's own agent"
@@ -70,13 +66,11 @@ class ExternalRoutes(Handlers):
         with body_fields(request) as fields:
             reject_unsupported(fields, TENANCY)
             datacenter = self._read_datacenter(request, fields)
-            node, replace_node = _read_external_node(fields, datacenter or self._facade.catalog.datacenter)
+            node, replace_node = _read_external_node(fields, datacenter)
             service, checks = _read_service_and_checks(fields, node.name)
         named_services = {check.service_id for check in checks} - {"", service.id or service.name if service else ""}
         if named_services or not replace_node:
             require_sync(request, self._facade.catalog)
-        if self._is_in_other_datacenter(node.name, datacenter):
-            raise InvalidRequest(NAME_TAKEN.format(quote(node.name)))
         try:
             await self._facade.external.register(node, service, checks, replace_node=replace_node)
         except MemberNamed:
@@ -94,14 +88,16 @@ class ExternalRoutes(Handlers):
         with body_fields(request) as fields:
             reject_unsupported(fields, TENANCY)
             node = _read_node(fields)
-            datacenter = self._read_datacenter(request, fields)
+            datacenter = _named_datacenter(request, fields)
             service_id = fields.name("serviceid")
             check_id = fields.name("checkid")
-        require_sync(request, self._facade.catalog)
-        if self._is_in_other_datacenter(node, datacenter):
-            return json_response(request, True)
+        catalog = self._facade.catalog
+        require_sync(request, catalog)
+        has_nodes = bool(datacenter) and datacenter.lower() in catalog.external_datacenters()
+        if not has_nodes:  # external nodes outlive the members of their datacenter, and must remain removable
+            datacenter = check_datacenter(catalog, datacenter)
         try:
-            await self._facade.external.deregister(node, service_id=service_id, check_id=check_id)
+            await self._facade.external.deregister(node, datacenter, service_id=service_id, check_id=check_id)
         except MemberNamed:
             if service_id or check_id or not self._has_failed(node):
                 raise InvalidRequest(DEREGISTER_ELSEWHERE) from None
@@ -121,8 +117,7 @@ class ExternalRoutes(Handlers):
             node = _read_node(fields)
             coordinate = _read_coordinate(fields.part("coord"))
         require_sync(request, self._facade.catalog)
-        if not self._is_in_other_datacenter(node, datacenter):
-            await self._facade.external.place(node, coordinate)
+        await self._facade.external.place(node, coordinate, datacenter)
         return Response(b"", 200, HTML_TYPE)
 
     def _has_failed(self, node: str) -> bool:
@@ -130,15 +125,14 @@ class ExternalRoutes(Handlers):
         return member is not None and member.status is Status.FAILED
 
     def _read_datacenter(self, request: Request, fields: Fields) -> str:
-        """Return the datacenter named in the body or else in the query, or an empty string."""
-        in_query = named_datacenter(request.query())
-        named = fields.text("datacenter") or in_query
-        return named and check_datacenter(self._facade.catalog, named)
+        """Return the datacenter that a request names, or else this node's."""
+        return check_datacenter(self._facade.catalog, _named_datacenter(request, fields))
 
-    def _is_in_other_datacenter(self, node: str, datacenter: str) -> bool:
-        """Return whether a request names one datacenter and the node of that name is in another."""
-        found = self._facade.catalog.node(node) if datacenter else None
-        return found is not None and found.datacenter.lower() != datacenter.lower()
+
+def _named_datacenter(request: Request, fields: Fields) -> str:
+    """Return the datacenter named in the body or else in the query, or an empty string."""
+    in_query = named_datacenter(request.query())
+    return fields.text("datacenter") or in_query
 
 
 def _read_node(fields: Fields) -> str:

@@ -96,11 +96,11 @@ class QueryRoutes(Handlers):
         return instances if measure is None else (yield from sort(instances, lambda one: measure(one.node)))
 
     def _client_node(self, request: Request) -> str:
-        """Return the name of a node with the client's IP address, or an empty string."""
+        """Return the ID of a node with the client's IP address, or an empty string."""
         client = request.scope.get("client")
         address = pack_host(client[0]) if client else None
         holders = self._facade.catalog.at_address(len(address), address.hex()) if address else ()
-        return next((node.name for node, _ in holders), "")
+        return next((node.member_id for node, _ in holders), "")
 
     def _write(
         self, request: Request, name: str, options: Options, selection: Selection, shown: list[Instance]

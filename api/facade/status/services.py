@@ -104,7 +104,7 @@ class ServiceHealth:
         failures = _Failures.of(node, failing_checks)
         self._count_node_checks(node, failures, failing_checks)
         if services:
-            self._providers.add(node.name)
+            self._providers.add(node.label)
         is_unconfirmed = node.is_failed and catalog.is_unconfirmed(node.member_id)
         datacenter = node.datacenter.lower()
         tallies = self._by_datacenter[datacenter]
@@ -123,12 +123,12 @@ class ServiceHealth:
 
     def _count_node_checks(self, node: CatalogNode, failures: _Failures, failing: Sequence[Check]) -> None:
         if NODE_SCOPE in failures.in_maintenance:
-            self.in_maintenance.add(node.name)
+            self.in_maintenance.add(node.label)
         elif not node.is_failed:  # a failed node has its own finding
             for check in failing:
                 if check.service_id == NODE_SCOPE:
                     self.failing_node_checks[node.datacenter.lower()] += 1
-                    self.node_checks[check.name or check.id].add(node.name)
+                    self.node_checks[check.name or check.id].add(node.label)
 
     def _count_failing(self, service: Service, node: CatalogNode, failures: _Failures, *, is_unconfirmed: bool) -> None:
         """Count an instance that has a check, or a node, that is not passing."""
@@ -141,7 +141,7 @@ class ServiceHealth:
         if not failures.in_maintenance.isdisjoint(scopes):
             tally.in_maintenance += 1
             if NODE_SCOPE not in failures.in_maintenance:  # otherwise the node is listed instead
-                self.in_maintenance.add(f"{service.name} on {node.name}")
+                self.in_maintenance.add(f"{service.name} on {node.label}")
             return
         if failures.critical.isdisjoint(scopes):
             tally.warning += 1
@@ -150,9 +150,9 @@ class ServiceHealth:
         tally.is_in_doubt |= is_unconfirmed
         if is_node_failing:
             tally.has_failing_node = True
-            self.affected[node.name].add(key)
+            self.affected[node.label].add(key)
         if service.id in failures.failing and not node.is_failed:  # the results from a failed node are stale
-            tally.failing_on.add(node.name)
+            tally.failing_on.add(node.label)
 
     # --- what the catalog lacks -----------------------------------------------------------------
 
@@ -205,7 +205,7 @@ class ServiceHealth:
             if instance.status is not CheckStatus.CRITICAL:
                 missing -= _tags_of(instance)
             if not instance.node_checks.maintenance(instance.service.value):
-                by_node[instance.node.name].append(instance)
+                by_node[instance.node.label].append(instance)
             yield
         tally.missing_tags = tuple(sorted(missing))
         for name in sorted(tally.failing_on):

@@ -7,10 +7,31 @@ import { CatalogReplay } from "./replay.js";
 import { isLoss } from "./rows.js";
 import { NOT_COUNTED, serviceKey } from "./verdicts.js";
 
+/** Return a copy of the journal in which no external node shares its name with a node of another datacenter. */
+export function withUniqueNames(journal, cluster) {
+  const members = [...cluster.members.values()];
+  const memberNames = new Set(members.map((member) => `${member.name}/${datacenterOf(member)}`));
+  // A datacenter that no longer exists may have been renamed, so it is no evidence of a second node.
+  const existing = new Set([...members, ...journal.nodes].map(datacenterOf));
+  const isLocated = (item) => item.node && item.datacenter && existing.has(datacenterOf(item));
+  const places = new Map(members.map((member) => [member.name, new Set([datacenterOf(member)])]));
+  for (const item of [...journal.nodes, ...journal.earlier, ...journal.catalog.entries].filter(isLocated)) {
+    places.set(item.node, (places.get(item.node) ?? new Set()).add(datacenterOf(item)));
+  }
+  const rename = (item) => {
+    const isShared = isLocated(item) && places.get(item.node).size > 1 && !memberNames.has(`${item.node}/${datacenterOf(item)}`);
+    return isShared ? { ...item, node: `${item.node}.${datacenterOf(item)}` } : item;
+  };
+  const catalog = { ...journal.catalog, entries: journal.catalog.entries.map(rename) };
+  const feeds = journal.feeds.map((feed) => (feed === journal.catalog ? catalog : feed));
+  return { ...journal, catalog, feeds, nodes: journal.nodes.map(rename), earlier: journal.earlier.map(rename) };
+}
+
 /** Return the datacenter of each node by name, including the nodes that only the journal still knows. */
 export function nodeDatacenters(journal, cluster) {
   const members = [...cluster.members.values()];
   const located = [
+    ...[...journal.earlier, ...journal.catalog.entries].filter((entry) => entry.datacenter).map((entry) => [entry.node, datacenterOf(entry)]),
     ...journal.members.entries.filter((entry) => entry.datacenter).map((entry) => [entry.name, datacenterOf(entry)]),
     ...members.map((member) => [member.name, datacenterOf(member)]),
     ...journal.nodes.map((node) => [node.node, datacenterOf(node)]),

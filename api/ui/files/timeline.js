@@ -8,7 +8,7 @@ import { current, link, param, setParams } from "./location.js";
 import { lossNotice } from "./loss.js";
 import { describeAll } from "./rows.js";
 import { timeTicks } from "./scales.js";
-import { nodeDatacenters, serviceLanes } from "./service_lanes.js";
+import { nodeDatacenters, serviceLanes, withUniqueNames } from "./service_lanes.js";
 import { localizeTimes, readTime, timestamp } from "./time.js";
 
 const RANGES = {
@@ -120,7 +120,7 @@ export class TimelineView {
   }
 
   #draw() {
-    const journal = this.#journal;
+    const journal = withUniqueNames(this.#journal, this.#cluster);
     const kind = this.#kind.value = Object.hasOwn(KINDS, param("kind")) ? param("kind") : "";
     if (this.#search.value !== param("q")) this.#search.value = param("q");
     const query = param("q").trim().toLowerCase();

@@ -13,21 +13,35 @@ from shoal.protocol.wire.statement import CAN_LARGE_VALUES
 NAMES_SHOWN_MAX = 5
 
 
-def lacks_large_values(member: Member) -> bool:
+def lacks_capability(member: Member, capability: int) -> bool:
     """Return whether a member runs an older release and has not left. A failed member may return at any time."""
-    return not member.record.capabilities & CAN_LARGE_VALUES and member.status is not Status.LEFT
+    return not member.record.capabilities & capability and member.status is not Status.LEFT
+
+
+def lacks_large_values(member: Member) -> bool:
+    """Return whether a member cannot read large values."""
+    return lacks_capability(member, CAN_LARGE_VALUES)
+
+
+def older_members(membership: Membership, capability: int) -> list[Member]:
+    """Return the other members that lack a capability."""
+    return [member for member in membership if member.id != membership.own_id and lacks_capability(member, capability)]
 
 
 def require_large_values(membership: Membership, problem: str) -> None:
-    """Check that every member can read a large value. `problem` says how the value exceeds the older limits.
+    """Check that every member can read a large value. `problem` says how the value exceeds the older limits."""
+    require_capability(membership, CAN_LARGE_VALUES, problem)
+
+
+def require_capability(membership: Membership, capability: int, problem: str) -> None:
+    """Check that every member has a capability. `problem` says what is impossible without it.
 
     Raises:
-        InvalidRequest: some members cannot. The message names them.
+        InvalidRequest: some members lack it. The message names them.
     """
     older = sorted(
         membership.shown_name(member) + ("" if member.is_live else " (failed)")
-        for member in membership
-        if member.id != membership.own_id and lacks_large_values(member)
+        for member in older_members(membership, capability)
     )
     if not older:
         return

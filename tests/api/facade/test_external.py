@@ -27,7 +27,7 @@ async def test_deregistration_is_bounded_and_signed_in_time_slices(
     """A node may have thousands of checks, so the node itself is removed first."""
     monkeypatch.setattr(external, "TOMBSTONES_MAX", REMEMBERED)
     bodies = {ExternalKey("x", Part.CHECK, f"c{n}"): Check(f"c{n}", "c").encode() for n in range(20 * REMEMBERED)}
-    bodies[ExternalKey("x", Part.NODE)] = ExternalNode("x", "host").encode()
+    bodies[ExternalKey("x", Part.NODE)] = ExternalNode("x", "host", datacenter="dc1").encode()
     async with bring_up(Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0")) as node:
         monkeypatch.setattr(node.external, "_live_ids", lambda: ())  # it takes nothing over
         for key, body in bodies.items():

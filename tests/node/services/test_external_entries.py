@@ -35,7 +35,7 @@ def test_put_returns_whether_the_shown_entry_changed() -> None:
     assert not held.put(C, KEY, ExternalEntry(5, b"x"))
     assert {*held.holders(KEY)} == {A, C}
     assert held.put(B, KEY, ExternalEntry(6, b""))
-    assert (held.has_node("DB1"), held.registered_keys("db1")) == (False, [])
+    assert (held.nodes_named("DB1"), held.registered_keys(KEY)) == ({}, [])
 
 
 def test_dropped_entries_are_freed() -> None:
