@@ -124,3 +124,11 @@ async def test_the_nearest_is_chosen_right_after_a_rolling_restart(cluster):
     client = cluster["n1"]
     assert await named_during(client, 30) == {"c"}
     assert (await client.consul("/v1/catalog/datacenters")).json() == ["a", "c", "b"]
+
+
+@simulated(profile="lan", failover_datacenters=["b", "c"], restart_grace=20)
+async def test_the_restart_of_a_datacenters_only_agent_moves_no_lookup(cluster):
+    sites = await build(cluster, {"b": 0.01, "c": 0.06}, size=1)
+    await offer(sites, "b", "c")
+    await sites["b"][0].crash()
+    assert await named_during(cluster["n1"], 12) == {"b"}
