@@ -289,7 +289,7 @@ async def test_every_cached_response_equals_a_fresh_one(rig, mock_clock, seed, s
             assert content(target, cached) == content(target, fresh), (step, name, target)
             before = previous.get((name, target), fresh)
             is_indexed = index_of(before) and index_of(fresh) and "near=" not in target  # distances wake nobody
-            may_block = not target.endswith("/execute")  # its index is always 1, as in Consul
+            may_block = not target.startswith("/v1/query/")  # its index is always 1, as in Consul
             if is_indexed and may_block and indexed_body(before) != indexed_body(fresh):
                 assert index_of(fresh) > index_of(before), (step, name, target)
             previous[name, target] = fresh
