@@ -132,3 +132,14 @@ async def test_the_restart_of_a_datacenters_only_agent_moves_no_lookup(cluster):
     await offer(sites, "b", "c")
     await sites["b"][0].crash()
     assert await named_during(cluster["n1"], 12) == {"b"}
+
+
+@simulated(profile="lan", failover_datacenters=["b", "c"], link_timeout=30)
+async def test_a_silent_datacenter_is_passed_over_before_its_verdict(cluster):
+    sites = await build(cluster, {"b": 0.01, "c": 0.06})
+    await offer(sites, "b", "c")
+    for machine in sites["b"]:
+        await machine.lose()
+    await trio.sleep(8)
+    assert await named_during(cluster["n1"], 10) == {"c"}
+    assert {cluster["n1"].statuses()[machine.name] for machine in sites["b"]} == {"suspect"}
