@@ -114,12 +114,13 @@ def test_explain_says_which_timeout_applied():
         await trio.sleep(LINK_TIMEOUT_S + LAN_S)
         node = sim["a1"].node
         entries = {
-            name: explain(node, node.member_list.get(node.member_list.find(name).id)).entries for name in ("b1", "c1")
+            name: explain(node, node.member_list.get(node.member_list.find(name).id))["entries"]
+            for name in ("b1", "c1")
         }
-        assert "not at fault" in entries["b1"][-2].text
-        assert "host timeout of 4s" in entries["b1"][-1].text
-        assert "link timeout" in entries["c1"][-2].text
-        assert "host timeout" not in entries["c1"][-1].text
+        assert "not at fault" in entries["b1"][-2]["text"]
+        assert "host timeout of 4s" in entries["b1"][-1]["text"]
+        assert "link timeout" in entries["c1"][-2]["text"]
+        assert "host timeout" not in entries["c1"][-1]["text"]
 
     run(script, {"a": 2, "b": 2, "c": 1})
 
