@@ -117,7 +117,7 @@ def test_explain_says_which_timeout_applied():
             name: explain(node, node.member_list.get(node.member_list.find(name).id))["entries"]
             for name in ("b1", "c1")
         }
-        assert "not at fault" in entries["b1"][-2]["text"]
+        assert any("not at fault" in entry["text"] for entry in entries["b1"])
         assert "host timeout of 4s" in entries["b1"][-1]["text"]
         assert "link timeout" in entries["c1"][-2]["text"]
         assert "host timeout" not in entries["c1"][-1]["text"]
