@@ -15,6 +15,7 @@ from typing import Final
 from shoal.node.storage.members import ClockReading
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
+from shoal.node.view.datacenters import datacenter_of
 from shoal.node.view.entry import MISSING, REPORTED, ListEntry, combine
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.suspicion import configured_timeout_s
@@ -57,6 +58,8 @@ class MemberList:
         self._offset_s = 0.0
         """How far the clock of the stored members is ahead of the engine's."""
         self._respond_by = self._save_at = self._expire_at = inf
+        self._remote_respond_by = -inf
+        """Replaces `_respond_by` for the members of other datacenters, if it is later."""
         driver.subscribe(self._on_revocation, RevocationMerged)
 
     # --- queries --------------------------------------------------------------------------------
@@ -171,6 +174,8 @@ class MemberList:
         probing_s = (1 + ALONE_PACE * len(ids)) * settings.probe_interval_s
         timeout_s = configured_timeout_s(settings, len(ids) + 1, is_host_silent=False)
         self._respond_by = self._driver.now + probing_s + timeout_s
+        if settings.link_timeout_s is not None:
+            self._remote_respond_by = self._driver.now + probing_s + settings.link_timeout_s
 
     def _restore_entry(self, id: MemberId, entry: ListEntry) -> None:
         """Remember one stored member."""
@@ -343,8 +348,13 @@ class MemberList:
     def _deadline(self, entry: ListEntry) -> float:
         """Return when a remembered member fails, if it is awaited, or else when it is reaped."""
         if self._is_awaited(entry):
-            return max(self._respond_by, (entry.listed_until or 0.0) + entry.member.record.stop_grace_s)
+            due_back_at = (entry.listed_until or 0.0) + entry.member.record.stop_grace_s
+            link_due_at = self._remote_respond_by if self._is_remote(entry.member) else -inf
+            return max(self._respond_by, due_back_at, link_due_at)
         return entry.member.gone_at + self._context.settings.reap_after_s
+
+    def _is_remote(self, member: Member) -> bool:
+        return datacenter_of(member).lower() != self._context.datacenters.name_of(self._context.own_id)
 
     # --- changes to remembered members ----------------------------------------------------------
 
