@@ -30,7 +30,8 @@ Random histories build on that: `history`, `generate`, `episodes` and `named` (w
 `oracle`, `answers` and `bounds` (the promises), `truth`, `observer`, `losses` and `ledger` (what the oracle knows),
 `runner`, `link_steps`, `deploys`, `virtual_site` and `real_site` (where it runs), and `trial` (campaigns).
 `relay_episodes`, `ranks` and `chatter` delay catalog changes, and `conditions`, `allowance` and `lateness` time them.
-`datacenter_reads` and `datacenters` add the lookups and the promises of a cluster with several datacenters.
+`datacenter_reads` and `datacenters` add the lookups and the promises of a cluster with several datacenters,
+and `site_episodes` has the histories for three of them.
 """
 
 from shoal.simulations.operations.cluster import Cluster, simulate, simulated

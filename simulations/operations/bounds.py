@@ -18,6 +18,8 @@ class Timeouts(NamedTuple):
     latency_max_s: float
     """The longest one-way delay of the simulated network."""
     stop_grace_s: float = 10
+    link_timeout_s: float = 0
+    """Zero unless it is set."""
 
     @property
     def longest_s(self) -> float:
@@ -58,6 +60,10 @@ DETECTION = 40
 """For a verdict on a dead member, in addition to the configured timeouts."""
 SLOW_DETECTION = 120
 """The same for a node that gets no datagram from any member. It suspects its own network, and probes more slowly."""
+PROMPT_DETECTION = 12
+"""The same with a link timeout, which promises the speed of the profile, for a node that has a working peer."""
+LINK_RECOVERY = 3
+"""For refutations to cross a link that is back. With `EARLY`, a link timeout of 30 s must cover an outage of 25 s."""
 OLD_VERDICT = 25
 """After this and the configured timeouts, a failure is too old to be a suspicion for a node that first hears of it."""
 
@@ -112,6 +118,11 @@ def path_recheck(member_count: int) -> int:
     An idle path is tested only when it is probed, and two probes of one member can be two rounds apart.
     """
     return RECOVERY + 2 * member_count
+
+
+def pass_over_s(timeouts: Timeouts, member_count: int) -> float:
+    """Return the time for a lookup to pass over a datacenter that is dark, or to which the node has no link."""
+    return max(timeouts.longest_s, timeouts.link_timeout_s) + path_recheck(member_count) * timeouts.interval_s
 
 
 def entries_max(deployed_count: int) -> int:

@@ -40,17 +40,23 @@ async def look_up_by_datacenter(
             "DNS": await ask_dns(reader, f"{service}.service.{datacenter}.consul"),
             "Consul": addresses_of(await _list_passing(reader, service, datacenter)),
         }
-    reply = await reader.consul(f"/v1/query/{service}/execute")
-    executed = reply.json() if reply.status == HTTPStatus.OK else {}
+    executed, source = await execute_query(reader, service)
     return DatacenterLookups(
         local={"DNS": plain["DNS"], "Consul": plain["Consul"]},
         named=named,
         failover={
             "DNS": await ask_dns(reader, f"{service}.query.consul"),
-            "Consul": addresses_of(executed.get("Nodes")),
+            "Consul": executed,
         },
-        source=(executed.get("Datacenter", ""), executed.get("Failovers", 0)),
+        source=source,
     )
+
+
+async def execute_query(reader: Reader, service: str) -> tuple[Lookup, tuple[str, int]]:
+    """Return the result of /v1/query/NAME/execute, with its `Datacenter` and `Failovers`."""
+    reply = await reader.consul(f"/v1/query/{service}/execute")
+    executed = reply.json() if reply.status == HTTPStatus.OK else {}
+    return addresses_of(executed.get("Nodes")), (executed.get("Datacenter", ""), executed.get("Failovers", 0))
 
 
 def merge_datacenters(found: DatacenterLookups) -> dict[str, Lookup]:

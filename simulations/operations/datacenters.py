@@ -2,21 +2,24 @@
 
     datacenter   A lookup lists one datacenter, by default the node's own. A node doubts the datacenters in which it
                  misses members, and answers for its own otherwise. A service that is down in one is critical.
-    failover     A query gives the passing local instances, or else those of another datacenter.
+    failover     A query gives the passing local instances, or else those of another datacenter. It passes over one
+                 that is dark, or to which the node has no link, if a usable one has an instance. While the node has
+                 neither the instances of a local member nor a verdict on it, the result is an error.
 
 `oracle` bounds how soon the instances of all datacenters together are right. These rules hold in every view, so
 failing over and returning home have the same deadlines.
 """
 
 from collections import Counter
+from collections.abc import Iterator
 from math import inf
 from typing import Any
 
 from shoal.simulations.operations import bounds
 from shoal.simulations.operations.answers import Breaches
 from shoal.simulations.operations.ledger import Ledger
-from shoal.simulations.operations.machine import CHANGING_SERVICE
-from shoal.simulations.operations.observer import Observer
+from shoal.simulations.operations.machine import CHANGING_SERVICE, EXTERNAL_SERVICE
+from shoal.simulations.operations.observer import Observer, Reach
 from shoal.simulations.operations.truth import Member
 from shoal.simulations.operations.view import DatacenterLookups, Lookup, View, show_lookup
 
@@ -33,9 +36,10 @@ class Datacenters:
         """Check a view, if the cluster has several datacenters."""
         if not view.by_datacenter:
             return
-        for service, found in view.by_datacenter.items():
+        for service in view.by_datacenter:
             yield from self._lookups_list_one_datacenter(node, view, service)
-            yield from self._queries_fail_over(node.member.datacenter, service, found)
+        for service, found in _all_lookups(view).items():
+            yield from self._queries_fail_over(node, view, service, found)
         yield from self._missing_members_are_not_denied(node, view)
         yield from self._own_datacenter_is_trusted(node, view)
 
@@ -52,7 +56,8 @@ class Datacenters:
                 elif result != by_name:
                     yield "one-story/datacenter", f"{state}, but its full DNS name has {show_lookup(by_name)}"
 
-    def _queries_fail_over(self, home: str, service: str, found: DatacenterLookups) -> Breaches:
+    def _queries_fail_over(self, node: Observer, view: View, service: str, found: DatacenterLookups) -> Breaches:
+        home = node.member.datacenter
         by_datacenter = {datacenter: results["DNS"] for datacenter, results in found.named.items()}
         remote = {datacenter: hosts for datacenter, hosts in by_datacenter.items() if hosts and datacenter != home}
         sources: set[tuple[str, int]] = set()
@@ -61,12 +66,19 @@ class Datacenters:
             rule = "failover/home"
             expected = {by_datacenter[home]}
             sources = {(home, 0)}
-        elif remote:  # all datacenters are equally far away, so any order is right
+        elif remote and by_datacenter[home] is None and not _has_verdicts_at_home(node, view):
+            rule = "failover/unknown-home"
+            expected = {None}
+            self._counts["lookups while the home datacenter is unknown"] += 1
+        elif remote:  # the oracle does not know the order of the datacenters
             rule = "failover/away"
             expected = set(remote.values())
             serving = [datacenter for datacenter, hosts in remote.items() if hosts == found.failover["Consul"]]
-            skipped_max = len(by_datacenter) - 1 - len(remote)
+            usable = [datacenter for datacenter in remote if self._usable_from(node, datacenter) <= self._truth.now]
+            skipped_max = len(by_datacenter.keys() - {home, *usable, *serving})
             sources = {(datacenter, 1 + skipped) for datacenter in serving for skipped in range(skipped_max + 1)}
+            if by_datacenter[home] is None:  # the node may doubt its own verdicts
+                expected.add(None)
             self._counts[f"failovers of {CHANGING_SERVICE}"] += service == CHANGING_SERVICE
         elif None in by_datacenter.values():
             rule = "failover/denied"
@@ -80,6 +92,25 @@ class Datacenters:
                 yield rule, f"the {front_end} query for {service} has {show_lookup(result)}, although {state}"
         if sources and found.source not in sources:
             yield "failover/source", f"Datacenter and Failovers are {found.source} for {service}, although {state}"
+
+    def _usable_from(self, node: Observer, datacenter: str) -> float:
+        """Return when a node must have noticed that it can use a datacenter, or infinity if it cannot."""
+        reach, since = node.run.reach.get(datacenter, (Reach.UNCLEAR, inf))
+        recheck_s = self._truth.seconds(bounds.path_recheck(len(self._truth.members)))
+        return since + recheck_s if reach is Reach.USABLE else inf
+
+    def find_unusable_results(self, node: Observer, view: View) -> Iterator[tuple[float, str]]:
+        """Yield the failover results that the node's clients cannot use, each with the time by which it must change."""
+        pass_over_s = bounds.pass_over_s(self._truth.timeouts, len(self._truth.members))
+        unusable = {name: since for name, (reach, since) in node.run.reach.items() if reach is Reach.UNUSABLE}
+        for service, found in _all_lookups(view).items():
+            offering = {name: hosts for name, results in found.named.items() if (hosts := results["DNS"])}
+            better = min(offering, key=lambda name: self._usable_from(node, name), default="")
+            for name in sorted(unusable.keys() & offering.keys()):
+                if offering[name] in found.failover.values():
+                    deadline = max(unusable[name] + pass_over_s, self._usable_from(node, better))
+                    state = f"which is out of reach since {unusable[name]:.1f} s"
+                    yield deadline, f"the query for {service} names {name}, {state}, although {better} has an instance"
 
     def _missing_members_are_not_denied(self, node: Observer, view: View) -> Breaches:
         """An error in the other datacenter would hide such a denial from the promises about the whole cluster."""
@@ -138,3 +169,19 @@ class Datacenters:
             self._counts["reports of an outage in a datacenter"] += 1
             if status["verdict"] != "critical" or CHANGING_SERVICE not in critical:
                 yield "datacenter/status", f"{CHANGING_SERVICE} is down in {datacenter}, but is not critical in status"
+
+
+def _all_lookups(view: View) -> dict[str, DatacenterLookups]:
+    external = {} if view.external is None else {EXTERNAL_SERVICE: view.external}
+    return {**view.by_datacenter, **external}
+
+
+def _has_verdicts_at_home(node: Observer, view: View) -> bool:
+    """Return whether a node misses members of its own datacenter, and has declared them all failed."""
+    missing = [one for one in node.others if one.id in view.missing and one.datacenter == node.member.datacenter]
+
+    def has_verdict(member: Member) -> bool:
+        is_reaped = member.id not in view.members and member in node.may_fail and member in node.run.listed
+        return is_reaped or node.status_of(member) == "failed"
+
+    return bool(missing) and all(map(has_verdict, missing))

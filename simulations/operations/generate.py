@@ -13,15 +13,20 @@ from shoal.simulations.operations.history import (
     NAMELESS,
     NODES_MAX,
     RELAY_OPERATIONS,
+    SITE_OPERATIONS,
     History,
     Operation,
     Step,
 )
 from shoal.simulations.operations.relay_episodes import relay_history
+from shoal.simulations.operations.site_episodes import site_history
 from shoal.simulations.shrink import SHORTEST_S, without_parts
 
 RELAYS_EVERY = 5
-"""Every fifth seed is about the delay of changes. The others are about membership and repair."""
+"""Every fifth seed is about the delay of changes."""
+SITES_AT = 3
+SITES_EVERY = 10
+"""Seeds 3, 13, 23 and so on are about three datacenters. The others are about membership and repair."""
 RANDOM_WALK_EVERY = 4
 """Of those, every fourth seed takes independent random steps. The rest consist of episodes."""
 TWO_DATACENTERS_EVERY = 7
@@ -63,6 +68,8 @@ _NETWORK_FAULTS = (Operation.CUT, Operation.SPLIT, Operation.BLOCK_TCP, Operatio
 
 def generate(seed: int) -> History:
     """Return a seed's history."""
+    if seed % SITES_EVERY == SITES_AT:
+        return site_history(seed // SITES_EVERY, Random(f"site history {seed}"))
     if seed % RELAYS_EVERY:
         return generate_small(seed)
     return relay_history(seed // RELAYS_EVERY, Random(f"relay history {seed}"))
@@ -169,7 +176,7 @@ class _Sketch:
             return self._count < GENERATED_NODES_MAX
         if operation is Operation.FORCE_LEAVE:
             return len(self._running) < self._count or bool(self._faulty)
-        is_scripted = operation in (Operation.WAIT, *EPISODE_OPERATIONS, *RELAY_OPERATIONS)
+        is_scripted = operation in (Operation.WAIT, *EPISODE_OPERATIONS, *RELAY_OPERATIONS, *SITE_OPERATIONS)
         return not is_scripted and bool(self._targets(operation))
 
     def _apply(self, operation: Operation, names: set[str]) -> None:
@@ -216,6 +223,7 @@ def plainer_cluster(history: History) -> Iterator[History]:
         replace(history, is_skewed=False),
         replace(history, host_timeout_s=None),
         replace(history, restart_grace_s=None),
+        replace(history, link_timeout_s=None),
         replace(history, catalog_limit=None),
         replace(history, in_dc2=()),
         replace(history, in_dc3=()),

@@ -10,6 +10,7 @@ The first part gives the profile, the initial number of nodes, and any of these 
     skewed             The machines' wall clocks differ by seconds to a day.
     host-timeout=60    `--host-timeout` on all nodes, in seconds.
     restart-grace=30   Likewise.
+    link-timeout=30    Likewise.
     catalog-limit=90   The catalog holds this many entries.
     dc2=n3,n4          These machines, present or future, are in the datacenter dc2. The others are in dc1.
     dc3=n5             Likewise.
@@ -42,7 +43,12 @@ _SWITCHES = {
     "first-seed": "has_first_seed",
     "skewed": "is_skewed",
 }
-_NUMBERS = {"host-timeout": "host_timeout_s", "restart-grace": "restart_grace_s", "catalog-limit": "catalog_limit"}
+_NUMBERS = {
+    "host-timeout": "host_timeout_s",
+    "restart-grace": "restart_grace_s",
+    "link-timeout": "link_timeout_s",
+    "catalog-limit": "catalog_limit",
+}
 """Each option's field of `History`."""
 
 
@@ -66,6 +72,7 @@ class Operation(StrEnum):
     CUT = "cut"
     CUT_DC = "cut-dc"
     SLOW = "slow"
+    SLOW_DC = "slow-dc"
     MTU = "mtu"
     SPLIT = "split"
     BLOCK_TCP = "block-tcp"
@@ -75,6 +82,7 @@ class Operation(StrEnum):
     SIDECAR = "sidecar"
     REGISTER = "register"
     DEREGISTER = "deregister"
+    EXTERNAL = "external"
     FAIL_CHECK = "fail-check"
     PASS_CHECK = "pass-check"
     TAG = "tag"
@@ -93,7 +101,7 @@ class Operation(StrEnum):
 
 
 NAMELESS = (Operation.ADD, Operation.COLD_START, Operation.DROP, Operation.TRY_OLD_KEY, Operation.WAIT)
-CUTS = (Operation.CUT, Operation.CUT_DC)
+CUTS = (Operation.CUT, Operation.CUT_DC, Operation.SLOW_DC)
 """These need both ends of a link."""
 AMOUNTS_MAX = {
     Operation.DEPLOY: 200,  # instances on each machine
@@ -103,6 +111,7 @@ AMOUNTS_MAX = {
     Operation.CHATTER: 4_000,  # checks; a node may have 4,096, and other steps need a few
     Operation.DROP: 15,  # percent of all packets; with more, false verdicts would be legitimate
     Operation.SLOW: 400,  # milliseconds each way; a round trip must fit in a probe interval
+    Operation.SLOW_DC: 400,
     Operation.MTU: 1_399,  # bytes of UDP payload; a node sends at most 1,400
 }
 EPISODE_OPERATIONS = (
@@ -118,6 +127,8 @@ EPISODE_OPERATIONS = (
 """Only episodes generate these, and only the simulation runs them."""
 RELAY_OPERATIONS = (Operation.CUT_DC, Operation.SLOW, Operation.MTU, Operation.ROLL, Operation.CHATTER, Operation.HUSH)
 """The same for the episodes of `relay_episodes`."""
+SITE_OPERATIONS = (Operation.SLOW_DC, Operation.EXTERNAL)
+"""The same for those of `site_episodes`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,8 +170,9 @@ class Step:
                 f"{operation} takes machines from n1 to n{NODES_MAX}, or from r1 to r{NODES_MAX}, as in `{example}`"
             )
         if operation in CUTS and not set(names[1:]) - {names[0]}:
+            example = cls(operation, ("n1", "n2"), amount=amount)
             raise InvalidRequest(
-                f"{operation} takes both ends of a link, as in `{operation} n1 n2`: use `split n1` to unplug a machine"
+                f"{operation} takes both ends of a link, as in `{example}`: use `split n1` to unplug a machine"
             )
         return cls(operation, tuple(dict.fromkeys(names)), amount=amount)
 
@@ -181,6 +193,12 @@ class History:
     has_first_seed: bool = False
     in_dc2: tuple[str, ...] = ()
     in_dc3: tuple[str, ...] = ()
+    link_timeout_s: int | None = None
+
+    @property
+    def has_external_nodes(self) -> bool:
+        """Whether any step registers one."""
+        return any(step.operation is Operation.EXTERNAL for step in self.steps)
 
     @property
     def _placement(self) -> dict[str, tuple[str, ...]]:
@@ -204,6 +222,7 @@ class History:
         return defaults._replace(
             host_timeout_s=self.host_timeout_s or defaults.host_timeout_s,
             restart_grace_s=self.restart_grace_s or defaults.restart_grace_s,
+            link_timeout_s=self.link_timeout_s or 0,
         )
 
     @property
@@ -218,7 +237,11 @@ class History:
     @property
     def settings(self) -> dict[str, Any]:
         """The durations that every node is configured with, by the name of the setting."""
-        chosen = {"host_timeout": self.host_timeout_s, "restart_grace": self.restart_grace_s}
+        chosen = {
+            "host_timeout": self.host_timeout_s,
+            "restart_grace": self.restart_grace_s,
+            "link_timeout": self.link_timeout_s,
+        }
         return {"reap_after": self.reap_after_s} | {name: seconds for name, seconds in chosen.items() if seconds}
 
     def __str__(self) -> str:

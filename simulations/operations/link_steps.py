@@ -1,5 +1,7 @@
 """The steps of a history that change the network."""
 
+from itertools import product
+
 from shoal.simulations.operations.history import MACHINE_NAMES, History, Operation, Step
 from shoal.simulations.operations.links import Links
 
@@ -17,7 +19,12 @@ def change_links(links: Links, step: Step, history: History) -> None:
             for name in step.names[1:]:
                 links.cut(step.names[0], name)
         case Operation.CUT_DC:
-            _cut_datacenters(links, step, history)
+            near, far = _find_sides(step, history)
+            links.cut_one_way(near, far)
+            links.cut_one_way(far, near)
+        case Operation.SLOW_DC:
+            for one, another in product(*_find_sides(step, history)):
+                links.slow(one, another, delay_s=step.amount / 1_000)
         case Operation.SLOW:
             for other in step.names[1:] or (None,):
                 links.slow(step.names[0], other, delay_s=step.amount / 1_000)
@@ -29,10 +36,10 @@ def change_links(links: Links, step: Step, history: History) -> None:
                 links.block(name, "tcp" if step.operation is Operation.BLOCK_TCP else "udp")
 
 
-def _cut_datacenters(links: Links, step: Step, history: History) -> None:
+def _find_sides(step: Step, history: History) -> tuple[list[str], list[str]]:
+    """Return the machines in the datacenter of a step's first machine, and those in the datacenters of the others."""
     near = history.datacenter_of(step.names[0])
     far = set(map(history.datacenter_of, step.names[1:])) - {near}
     near_names = [name for name in MACHINE_NAMES if history.datacenter_of(name) == near]
     far_names = [name for name in MACHINE_NAMES if history.datacenter_of(name) in far]
-    links.cut_one_way(near_names, far_names)
-    links.cut_one_way(far_names, near_names)
+    return near_names, far_names

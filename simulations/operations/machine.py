@@ -32,6 +32,8 @@ CHANGING_SERVICE = "app"
 """The service that histories register, deregister and fail the check of."""
 DEPLOYED_SERVICE = "api"
 """The service of which histories deploy many instances."""
+EXTERNAL_SERVICE = "db"
+"""The service that histories register on external nodes."""
 WATCHED_SERVICES = (SHARED_SERVICE, DEPLOYED_SERVICE)
 DATACENTERS = ("dc1", "dc2", "dc3")
 """The default one, and those to which a history may assign machines."""

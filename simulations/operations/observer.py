@@ -2,6 +2,7 @@
 
 from collections import Counter
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from math import inf
 
 from shoal.simulations.operations import bounds
@@ -31,6 +32,16 @@ class Deadline:
     at: float
 
 
+class Reach(Enum):
+    """Whether a node's clients can use a datacenter."""
+
+    USABLE = auto()
+    """Some of its members run, and the node has a working link to each."""
+    UNUSABLE = auto()
+    """Its hosts are off, or the node has no link of its own to any that is on."""
+    UNCLEAR = auto()
+
+
 @dataclass(eq=False, slots=True)
 class Run:
     """What holds for one process of a node."""
@@ -56,6 +67,8 @@ class Run:
     """When it must have caught up with each member that it can sync with."""
     must_fail: dict[Member, Deadline] = field(default_factory=dict)
     """When it must have a verdict on each member to which it has no path."""
+    reach: dict[str, tuple[Reach, float]] = field(default_factory=dict)
+    """For each other datacenter, with the time since which that has been so."""
     up_to_date: set[Member] = field(default_factory=set)
     """The members that it has been right about, and from which gossip has flowed ever since."""
     told: set[Member] = field(default_factory=set)
@@ -86,6 +99,8 @@ class Observer:
         """The members whose timeouts have passed, and that it has not seen alive since."""
         self.may_see_left: set[Member] = set()
         """The same for members that left, were forced to leave, or were replaced."""
+        self.may_have_failed: set[Member] = set()
+        """The members that have ever been in either set."""
         self.left_behind: set[Member] = set()
         """The members that were live when it left, until it has rejoined or stopped doubting."""
         self.reaped_at: dict[Member, float] = {}
@@ -131,6 +146,29 @@ class Observer:
             self._time_outage(member)
             self._set_deadline(self.run.must_know, member, self._recovery_s(member))
             self._set_deadline(self.run.must_fail, member, self._detection_s(member))
+        for datacenter in {member.datacenter for member in self.others} - {self.member.datacenter}:
+            reach = self._find_reach(datacenter)
+            if self.run.reach.get(datacenter, (None,))[0] is not reach:
+                self.run.reach[datacenter] = (reach, self._truth.now)
+
+    def _find_reach(self, datacenter: str) -> Reach:
+        truth = self._truth
+        hosts = [one for one in truth.current.values() if one.datacenter == datacenter and one.state is not State.OFF]
+        if self.member.state is State.PAUSED or truth.is_lossy:
+            return Reach.UNCLEAR
+        if not any(truth.has_either(self.member, one) for one in hosts):
+            return Reach.UNUSABLE
+        running = [one for one in hosts if one.state is State.RUNNING]
+        has_all_links = all(truth.has_both(self.member, one) and one in self.run.live_since for one in running)
+        return Reach.USABLE if running and has_all_links else Reach.UNCLEAR
+
+    def _link_timeout_s(self, member: Member) -> float:
+        """Return the link timeout if it is set and the member is in another datacenter, or else 0."""
+        return self._truth.timeouts.link_timeout_s if member.datacenter != self.member.datacenter else 0
+
+    def _neighbors_of(self, member: Member) -> list[Member]:
+        """Return the connected members of a member's datacenter, which can tell its death from a broken link."""
+        return [one for one in self.paths.connected if one is not member and one.datacenter == member.datacenter]
 
     def _can_reach(self, member: Member) -> bool:
         """A member that moved while the node was down is out of reach until the node learns its new address."""
@@ -157,6 +195,8 @@ class Observer:
             timeout_s = truth.timeouts.longest_s
         else:
             timeout_s = truth.timeouts.host_timeout_s
+        if not is_refused and not truth.accepts(member, self.member) and not self._neighbors_of(member):
+            timeout_s = max(timeout_s, self._link_timeout_s(member) - truth.seconds(bounds.LINK_RECOVERY))
         outage.timeout_s = min(outage.timeout_s, timeout_s)
 
     def _recovery_s(self, member: Member) -> float | None:
@@ -173,9 +213,26 @@ class Observer:
         truth, paths = self._truth, self.paths
         if self.member.state is State.PAUSED or member in paths.connected:
             return None
+        link_s = self._link_timeout_s(member)
+        if self._must_detect_promptly(member):
+            has_witness = any(map(self._is_working_peer, self._neighbors_of(member)))
+            timeout_s = truth.timeouts.host_timeout_s + (0 if has_witness else link_s)
+            return timeout_s + truth.seconds(bounds.PROMPT_DETECTION)
         # A member that the node only remembers needs no probe to become a suspect.
         is_slow = member in self.run.listed and not paths.by_gossip
-        return truth.timeouts.longest_s + truth.seconds(bounds.SLOW_DETECTION if is_slow else bounds.DETECTION)
+        detection_s = truth.seconds(bounds.SLOW_DETECTION if is_slow else bounds.DETECTION)
+        return truth.timeouts.longest_s + link_s + detection_s
+
+    def _must_detect_promptly(self, member: Member) -> bool:
+        """Return whether the promise of a link timeout applies: a host is silent, and the node's own network works."""
+        truth = self._truth
+        if not truth.timeouts.link_timeout_s or truth.is_lossy or member not in self.run.was_live:
+            return False
+        is_silent = member.state is State.OFF or not truth.has_either(self.member, member)
+        return is_silent and any(map(self._is_working_peer, self.paths.connected))
+
+    def _is_working_peer(self, member: Member) -> bool:
+        return member in self.run.live_since and self._truth.has_both(self.member, member)
 
     def _set_deadline(self, deadlines: dict[Member, Deadline], member: Member, bound_s: float | None) -> None:
         before = deadlines.pop(member, None)
@@ -204,6 +261,7 @@ class Observer:
                 outage.since = min([outage.since, *accused_at])
                 if truth.now - outage.since >= outage.timeout_s - truth.seconds(bounds.EARLY):
                     self.may_fail.add(member)
+        self.may_have_failed |= self.may_fail | self.may_see_left
 
     # --- the node responds ----------------------------------------------------------------------
 

@@ -3,6 +3,7 @@
 A violation is named after its promise, and the way in which that was broken:
 
     detector     No member is failed, or has its services denied, before the configured timeouts have passed.
+                 With a link timeout, that is the timeout of another datacenter's member that has no live neighbor.
     lacking      A node that lacks a live member's services returns an error in place of an empty result.
     doubt        A large loss is doubted for 45 probe intervals. No view is partial without a reason.
     isolation    A running node that loses all of two or more peers to silence is isolated. No other node is.
@@ -10,6 +11,7 @@ A violation is named after its promise, and the way in which that was broken:
     one-story    Every interface agrees with every other.
     reachable    A member that is reachable by any path is never failed. One that every relay reaches is no suspect.
     dead         A dead member is failed in bounded time, whatever else is cut, and is reaped on schedule.
+                 A link timeout does not delay the verdict on a host that has a live neighbor.
     restart      A member that announced a restart stays listed.
     changes      A change to a service, a check or a tag reaches everyone. `lateness` says how soon.
     left         Exactly the members that left, or were forced to, are listed as left.
@@ -87,6 +89,7 @@ class Oracle:
             self._deploys_reach_everyone,
             self._node_that_left_doubts,
             self._datacenters.check,
+            self._lookups_pass_over_unusable_datacenters,
             self._lateness.check,
         )
         for member, view in views.items():
@@ -231,6 +234,11 @@ class Oracle:
         if state != "partial" and not view.is_ready:
             yield "one-story/ready", f"/readyz fails, although the view is {state}"
 
+    def _lookups_pass_over_unusable_datacenters(self, node: Observer, view: View) -> Breaches:
+        for deadline, text in self._datacenters.find_unusable_results(node, view):
+            if self._is_overdue(deadline):
+                yield "failover/unusable", text
+
     # --- deploys and autoscaling ----------------------------------------------------------------
 
     def check_watched(self, member: Member, answer: Answer) -> None:
@@ -332,7 +340,8 @@ class Oracle:
 
     def _is_long_dead(self, node: Observer, member: Member) -> bool:
         truth = self._truth
-        long_ago = truth.now - truth.timeouts.longest_s - truth.seconds(bounds.OLD_VERDICT)
+        timeouts_s = truth.timeouts.longest_s + truth.timeouts.link_timeout_s
+        long_ago = truth.now - timeouts_s - truth.seconds(bounds.OLD_VERDICT)
         peers = [peer for peer in self._ledger.peers_of(node) if peer.member in node.run.live_since]
         verdicts = [peer.run.gone_since.get(member, ("", inf))[1] for peer in peers]
         is_dead = not member.has_process and member.started_at < min(verdicts, default=-inf)
@@ -380,6 +389,13 @@ class Oracle:
         """Check the member events that a node has recorded since the cluster recovered from the last operation."""
         if not self._truth.is_lossy:
             self.report(member, self._relays_prevent_suspicion(self._ledger.nodes[member], entries))
+
+    def check_verdicts(self, member: Member, entries: list[Any]) -> None:
+        """Check all the member events that a node has recorded."""
+        node = self._ledger.nodes[member]
+        failed = {entry.get("id") for entry in entries if entry["event"] == "member-failed"}
+        if wronged := [one for one in node.others if one.id in failed and one not in node.may_have_failed]:
+            self.report(member, [("detector/brief", f"{_names(wronged)} was failed, although no timeout has passed")])
 
     def _relays_prevent_suspicion(self, node: Observer, entries: list[Any]) -> Breaches:
         truth, group = self._truth, {node.member, *node.paths.connected}

@@ -20,7 +20,14 @@ import trio
 
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.simulations.operations.front_ends import DnsReply, HttpReply, decode_reply, encode_question
-from shoal.simulations.operations.history import EPISODE_OPERATIONS, NODES_MAX, SHARED_SEED_COUNT, History, Operation
+from shoal.simulations.operations.history import (
+    EPISODE_OPERATIONS,
+    NODES_MAX,
+    SHARED_SEED_COUNT,
+    SITE_OPERATIONS,
+    History,
+    Operation,
+)
 from shoal.simulations.operations.links import TRANSPORTS, Links
 from shoal.simulations.operations.machine import SERVICE_PORT, SHARED_SERVICE, Seed, own_service
 from shoal.simulations.operations.runner import Runner
@@ -39,7 +46,7 @@ READS_MAX = 20
 
 def run_on_agents(history: History, directory: Path) -> Runner:
     """Run a history in real time, and return the finished run. Raises `ValueError` if it needs the simulation."""
-    simulated = (Operation.SIDECAR, *EPISODE_OPERATIONS)
+    simulated = (Operation.SIDECAR, *EPISODE_OPERATIONS, *SITE_OPERATIONS)
     has_simulated_option = history.is_skewed or history.catalog_limit or history.in_dc2
     if has_simulated_option or any(step.operation in simulated for step in history.steps):
         raise ValueError(f"these exist only in the simulation: skewed, catalog-limit, dc2, {', '.join(simulated)}")

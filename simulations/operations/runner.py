@@ -21,6 +21,7 @@ from shoal.simulations.operations.links import Links
 from shoal.simulations.operations.machine import (
     CHANGING_SERVICE,
     CHECK_TTL,
+    EXTERNAL_SERVICE,
     SERVICE_PORT,
     SHARED_SERVICE,
     WATCHED_SERVICES,
@@ -29,7 +30,7 @@ from shoal.simulations.operations.machine import (
 from shoal.simulations.operations.oracle import Oracle
 from shoal.simulations.operations.ranks import rank
 from shoal.simulations.operations.truth import Member, State, Truth
-from shoal.simulations.operations.view import TAG, Answer, View
+from shoal.simulations.operations.view import TAG, Answer, View, show_lookup
 from shoal.simulations.result import Moment
 
 FIRST_SAMPLE_S = 0.2
@@ -43,6 +44,7 @@ STATUS_WAIT_INTERVALS = 5
 ENDING_INTERVALS_MAX = 400
 """More than any chain of the oracle's deadlines."""
 BOOT_S = 3.0
+JOURNAL_PAGE_MAX = 1_000
 
 
 class _Address(NamedTuple):
@@ -95,6 +97,9 @@ class SimulatedSite(Site, Protocol):
 
     def give_key(self, name: str, *, is_retired: bool) -> None:
         """Give a machine the cluster's first key file, or the latest."""
+
+    async def register_external(self, name: str) -> HttpReply:
+        """Register an external node that offers `EXTERNAL_SERVICE`, through a node and in its datacenter."""
 
     async def watch(self, name: str, service: str, on_answer: Callable[[Answer], None]) -> None:
         """Block on a service at a node's current process, and pass on every answer."""
@@ -226,6 +231,14 @@ class Runner:
             if view == before[member]:
                 self.oracle.check_status(member, reports[member], asked_at)
         await self._check_journals()
+        if self._history.link_timeout_s:
+            await self._check_verdicts()
+
+    async def _check_verdicts(self) -> None:
+        """Look for verdicts between the samples. Those at the end of an outage are refuted within a round trip."""
+        for member in self._truth.running:
+            reply = await self._machines[member.name].http(f"/v1/cluster/journal?kind=member&limit={JOURNAL_PAGE_MAX}")
+            self.oracle.check_verdicts(member, reply.json()["entries"])
 
     async def _check_journals(self) -> None:
         """Look for suspicions since the cluster has recovered. They are refuted too soon for a sample to see them."""
@@ -261,6 +274,7 @@ class Runner:
             Operation.SIDECAR: (self._add_sidecar,),
             Operation.REGISTER: (self._register,),
             Operation.DEREGISTER: (self._deregister,),
+            Operation.EXTERNAL: (self._register_external,),
             Operation.FAIL_CHECK: (partial(self._set_check, status="critical"),),
             Operation.PASS_CHECK: (partial(self._set_check, status="passing"),),
             Operation.TAG: (self._tag,),
@@ -389,6 +403,14 @@ class Runner:
             member.set_check("critical", self._truth.now)
             await self._set_check(member, "passing")
 
+    async def _register_external(self, member: Member) -> None:
+        assert isinstance(self._site, SimulatedSite)
+        if member.state is not State.RUNNING:
+            return
+        reply = await self._site.register_external(member.name)
+        if reply.status != HTTPStatus.OK:
+            self.oracle.report(member, [("changes/rejected", f"registering an external node returns {reply.status}")])
+
     async def _deregister(self, member: Member) -> None:
         if member.check and await self._change(member, "DELETE", f"/v1/cluster/registrations/{CHANGING_SERVICE}"):
             member.set_check(None, self._truth.now)
@@ -488,6 +510,8 @@ def _describe(view: View) -> str:
         parts.append(f"tags {' '.join(tags)}")
     if hosts := view.lookups[CHANGING_SERVICE]["DNS"]:
         parts.append(f"{CHANGING_SERVICE} at {' '.join(sorted(hosts))}")
+    if view.external is not None:
+        parts.append(f"{EXTERNAL_SERVICE} fails over to {show_lookup(view.external.failover['DNS'])}")
     if deployed := view.deployed.get("embedding"):
         releases = sorted(Counter(instance.port for instance in deployed).items())
         parts.append(", ".join(f"{count} of release {release}" for release, count in releases))

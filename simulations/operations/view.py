@@ -85,6 +85,8 @@ class View:
     """The passing instances of `DEPLOYED_SERVICE`, by front end."""
     by_datacenter: Mapping[str, DatacenterLookups] = field(default_factory=dict)
     """By service, if the cluster has several datacenters."""
+    external: DatacenterLookups | None = None
+    """For `EXTERNAL_SERVICE`, if the history has external nodes."""
 
     @property
     def live(self) -> set[str]:

@@ -19,13 +19,21 @@ from shoal.protocol.ulid import format_ulid
 from shoal.simulations.operations.cluster import Cluster
 from shoal.simulations.operations.datacenter_reads import (
     dns_names,
+    execute_query,
     list_deployed_anywhere,
     look_up_by_datacenter,
     merge_datacenters,
 )
 from shoal.simulations.operations.front_ends import DnsReply, HttpReply
 from shoal.simulations.operations.history import History
-from shoal.simulations.operations.machine import DEPLOYED_SERVICE, WATCHED_SERVICES, Machine
+from shoal.simulations.operations.machine import (
+    DATACENTERS,
+    DEPLOYED_SERVICE,
+    EXTERNAL_SERVICE,
+    SERVICE_PORT,
+    WATCHED_SERVICES,
+    Machine,
+)
 from shoal.simulations.operations.view import (
     WOULD_WAIT,
     Answer,
@@ -80,6 +88,15 @@ class VirtualSite:
     def give_key(self, name: str, *, is_retired: bool) -> None:
         self._cluster[name].settings["key_file"] = self._key_files[0 if is_retired else -1]
 
+    async def register_external(self, name: str) -> HttpReply:
+        datacenter = self._history.datacenter_of(name)
+        body = {
+            "Node": f"{EXTERNAL_SERVICE}-{datacenter}",
+            "Address": f"10.9.0.{self._history.datacenters.index(datacenter) + 1}",
+            "Service": {"Service": EXTERNAL_SERVICE, "Port": SERVICE_PORT},
+        }
+        return await self._cluster[name].consul("/v1/catalog/register", "PUT", body)
+
     async def watch(self, name: str, service: str, on_answer: Callable[[Answer], None]) -> None:
         machine = self._cluster[name]
         if not machine.is_running:
@@ -98,7 +115,7 @@ class VirtualSite:
         for machine in self._cluster.running:
             if (name := machine.name) in names:
                 if is_thorough or name not in self._readers or self._readers[name].node is not machine.node:
-                    self._readers[name] = _Reader(machine, self._history.datacenters)
+                    self._readers[name] = _Reader(machine, self._history)
                 views[name] = await self._readers[name].read(services)
         return views
 
@@ -111,11 +128,12 @@ class _Reader:
     responses have changed too. A thorough sample asks everything.
     """
 
-    def __init__(self, machine: Machine, datacenters: Sequence[str]) -> None:
+    def __init__(self, machine: Machine, history: History) -> None:
         self.node = machine.node
         self._machine = machine
-        self._datacenters = datacenters
-        self._has_datacenters = len(datacenters) > 1
+        self._datacenters = history.datacenters
+        self._has_datacenters = len(self._datacenters) > 1
+        self._has_external_nodes = history.has_external_nodes
         self._by_datacenter: dict[str, DatacenterLookups] = {}
         self._sample: tuple[object, View] | None = None
         self._view: tuple[object, View] | None = None
@@ -130,7 +148,7 @@ class _Reader:
         key = (members, flags, readiness, services, self.node.facade.catalog.newest)
         if self._sample is None or self._sample[0] != key:
             view = await self._read_view(services, members, (flags, readiness))
-            view = replace(view, by_datacenter=dict(self._by_datacenter))
+            view = replace(view, by_datacenter=dict(self._by_datacenter), external=await self._look_up_external())
             self._sample = (key, await self._add_instances(view))
         return self._sample[1]
 
@@ -169,15 +187,23 @@ class _Reader:
         names = [f"{service}.service.consul", *(dns_names(service, self._datacenters) if self._has_datacenters else ())]
         # The header has the response code and the number of records, and is much cheaper to compare than they are.
         headers = [(await self._machine.resolve(name))[:DNS_HEADER_SIZE] for name in names]
+        # With two other datacenters, a lookup can move from one to the other without changing its header.
+        source = (await execute_query(self, service))[1] if self._datacenters == DATACENTERS else None
         instances = await self._instances(service)
         embedded = None if instances is None else frozenset(one.host for one in instances)
-        if service not in self._lookups or self._lookups[service][0] != (headers, embedded):
+        if service not in self._lookups or self._lookups[service][0] != (headers, source, embedded):
             found = await look_up(self, service) | {"embedding": embedded}
             if self._has_datacenters:
                 self._by_datacenter[service] = await look_up_by_datacenter(self, service, found, self._datacenters)
                 found |= merge_datacenters(self._by_datacenter[service])
-            self._lookups[service] = ((headers, embedded), found)
+            self._lookups[service] = ((headers, source, embedded), found)
         return self._lookups[service][1]
+
+    async def _look_up_external(self) -> DatacenterLookups | None:
+        if not self._has_external_nodes:
+            return None
+        plain = await look_up(self, EXTERNAL_SERVICE)
+        return await look_up_by_datacenter(self, EXTERNAL_SERVICE, plain, self._datacenters)
 
     async def http(self, target: str) -> HttpReply:
         return await _unless_waiting(self._machine.http(target), WOULD_WAIT)

@@ -25,6 +25,7 @@ def test_a_hundred_seeds_cover_every_operation_size_and_profile():
         "is_skewed",
         "host_timeout_s",
         "restart_grace_s",
+        "link_timeout_s",
         "has_first_seed",
         "catalog_limit",
         "in_dc2",
