@@ -9,6 +9,7 @@ import pytest
 
 import shoal
 from shoal import blocking
+from shoal.client import Client
 from shoal.simulations.processes.agent_process import AgentProcess
 from shoal.simulations.processes.cluster import Cluster, running_cluster
 from tests.end_to_end.dashboard.page_checks import click, expect, lanes
@@ -124,6 +125,24 @@ def test_service_that_is_down_in_one_datacenter(page: Page, cluster: Cluster) ->
     expect_present(page, "db in dc2: down", "db in dc1: degraded", "web in dc2: degraded")
     click(page, "#tab-distances")
     expect(page, "#distances .chart-legend li:has([fill^='#'])", ["dc1", "dc2"])
+
+
+def test_external_nodes_of_one_name_keep_their_own_lanes(page: Page, cluster: Cluster) -> None:
+    """The removal of one of them ends only its own datacenter's lane."""
+
+    def write(agent: AgentProcess, verb: str, **body: object) -> None:
+        consul = Client(agent.listening["consul_http"], agent.token)
+        assert consul.exchange("PUT", f"/v1/catalog/{verb}", {}, {"Node": "db1", **body}).status == 200
+
+    n1, _, n3, _ = cluster.agents
+    for agent, status in ((n1, "warning"), (n3, "critical")):
+        check = {"CheckID": "up", "ServiceID": "db", "Status": status}
+        write(agent, "register", Address="host", Service={"Service": "db"}, Check=check)
+    page.open(f"{n1.url}/ui/")
+    click(page, "#tab-timeline")
+    page.wait(f"{PRESENT}.sort().join() === 'db in dc1: degraded,db in dc2: down'")
+    write(n3, "deregister")
+    page.wait(f"{PRESENT}.sort().join() === 'db in dc1: degraded,db in dc2: '")
 
 
 def test_datacenter_that_is_down_is_named_once_in_each_view(page: Page, cluster: Cluster) -> None:

@@ -11,7 +11,7 @@ from shoal.node.services.external_entries import ExternalEntries
 from shoal.node.services.external_registry import TOMBSTONE_MS, ExternalRegistry
 from shoal.node.storage.external import ExternalStore
 from shoal.node.storage.store import Store
-from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
+from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part, make_scope
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.ulid import MemberId
 
@@ -171,3 +171,14 @@ async def test_registry_is_bounded(harness: RegistryHarness, monkeypatch: pytest
         await harness.registry.save({key: b""})
     held = ExternalStore(harness.store).load()
     assert [*held] == keys[2:]
+
+
+async def test_scoped_orphans_go_to_the_oldest_member_that_can_read_them(harness: RegistryHarness) -> None:
+    oldest = MemberId(bytes(16))
+    harness.registry._reads_scopes = lambda id: id != oldest
+    harness.live = (oldest, OWN)
+    scoped = ExternalKey("db1", Part.NODE, scope=make_scope("west"))
+    entry = ExternalEntry(NOW_MS, b"theirs")
+    for key in (NODE, scoped):
+        await harness.put_other(key, entry)
+    assert (harness.own(NODE), harness.own(scoped)) == (None, entry)

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.catalog.check import CHECK_PREFIX
-from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, external_id
+from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, external_id, make_scope
 from shoal.protocol.catalog.service import SERVICE_PREFIX
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.wire.field import pack, unpack
@@ -100,3 +100,13 @@ def test_key_preserves_non_ascii_case() -> None:
     assert ExternalKey.decode(key.encode()) == key
     with pytest.raises(MalformedMessage, match="lowercase"):
         ExternalKey.decode(b"xnDb1\0")
+
+
+def test_scoped_key_has_an_uppercase_type_and_its_own_node() -> None:
+    key = ExternalKey("db1", Part.SERVICE, "web", b"\0\xff\0\1")
+    assert key.encode() == b"xS\0\xff\0\1db1\0web"
+    assert ExternalKey.decode(key.encode()) == key
+    assert key.node_id != external_id("db1")
+    assert make_scope("WEST") == make_scope("west") != make_scope("west", 1)
+    with pytest.raises(MalformedMessage):
+        ExternalKey.decode(b"xNab\0")
