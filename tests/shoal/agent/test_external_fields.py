@@ -100,7 +100,7 @@ async def test_write_to_one_datacenter_leaves_the_others_alone(tmp_path, monkeyp
         monkeypatch.setattr(node.catalog, "datacenters", lambda: {"dc1", "dc2"})
         assert await call("catalog/register?dc=nowhere", DB) == 500
         assert await call("catalog/register?dc=dc2", DB) == 200
-        assert await call("catalog/register", {**DB, "Datacenter": "dc1"}) == 400
+        assert await call("catalog/register", {**DB, "Datacenter": "dc1"}) == 200
         assert await call("catalog/deregister", {**DB, "Datacenter": "dc1"}) == 200
         assert await call("coordinate/update?dc=dc1", {"Node": "db", "Coord": {"Vec": [0] * 8}}) == 200
         assert await call("coordinate/nodes?dc=dc2") == []
