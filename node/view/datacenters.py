@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from shoal.protocol.swim.members.datacenters import datacenter_in
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.peer_table import AWAITED, GONE, PRESENT, SILENT, FirstSync, PeerTable, View
 from shoal.protocol.ulid import MemberId
@@ -9,7 +10,7 @@ from shoal.protocol.ulid import MemberId
 
 def datacenter_of(member: Member) -> str:
     """Return the datacenter in a member's tags, or the default."""
-    return dict(member.record.tags).get("dc", "dc1")
+    return datacenter_in(member.record)
 
 
 @dataclass(frozen=True, slots=True)

@@ -166,6 +166,7 @@ class UpdateHandler:
         """Return the accused that were evicted, that this node has declared failed, or whose time is up."""
         context = self._context
         presumed = set(self._accused)
+        behind_link = context.datacenters.find_behind_link(claims)
         for claim in claims:
             accusation = claim.statement
             if type(accusation) is not Accusation:
@@ -176,7 +177,8 @@ class UpdateHandler:
             has_verdict = is_listed_as_gone or subject in context.stored_verdicts or subject in self._evicted
             live_count = context.membership.live_count
             timeout_s = configured_timeout_s(context.settings, live_count, is_host_silent=accusation.host_silent)
-            if claim.age_s < timeout_s and not has_verdict:
+            has_time_left = claim.age_s < timeout_s or accusation.subject in behind_link
+            if has_time_left and not has_verdict:
                 presumed.discard(subject)
         return presumed
 

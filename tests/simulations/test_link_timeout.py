@@ -108,6 +108,36 @@ def test_outage_does_not_delay_detection_at_home(sizes):
     assert not run(script, sizes).false_verdicts
 
 
+def test_node_that_restarts_during_an_outage_fails_nobody():
+    async def script(sim):
+        await sim["b1"].node.register("db", 5432)
+        await trio.sleep(1)
+        await sim.split("b")
+        await trio.sleep(10)
+        await sim.restart("a1")
+        await trio.sleep(10)
+        assert (await sim["a1"].dig("db.service.b.consul")).rcode == "NOERROR"
+        await sim.heal()
+        await trio.sleep(15)
+
+    assert not any(fault.declared_failed for fault in run(script, {"a": 3, "b": 2}).faults)
+
+
+def test_node_that_starts_after_a_remote_host_has_failed_never_lists_it():
+    async def script(sim):
+        await sim["b1"].node.register("db", 5432)
+        await sim.leave("a1")
+        await sim.power_off("b1")
+        await trio.sleep(LAN_S)
+        await sim.start("a1")
+        await sim["a1"].node.join([f"{sim['a2'].address}:7946"])
+        for _ in range(20):
+            assert not (await sim["a1"].dig("db.service.b.consul")).records
+            await trio.sleep(0.1)
+
+    run(script, {"a": 3, "b": 3})
+
+
 def test_explain_says_which_timeout_applied():
     async def script(sim):
         await sim.power_off("b1", "c")

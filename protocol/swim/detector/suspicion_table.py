@@ -295,6 +295,8 @@ class SuspicionTable:
         settings = self._context.settings
         live_count = self._context.membership.live_count
         timeout_s = configured_timeout_s(settings, live_count, is_host_silent=accusation.host_silent)
+        if self._context.datacenters.is_remote(member.id):
+            timeout_s = max(timeout_s, settings.link_timeout_s or 0.0)
         return age_s < timeout_s and not member.listed_accused
 
     def _shorten_if_old(self, id: MemberId, now: float) -> None:

@@ -3,12 +3,14 @@
 Without `Settings.link_timeout_s`, every member counts as local.
 """
 
+from collections.abc import Sequence
 from random import Random
 
 from shoal.protocol.status import Status
-from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.message import Claim
+from shoal.protocol.wire.statement import Accusation, Record
 
 
 class Datacenters:
@@ -23,7 +25,7 @@ class Datacenters:
     def name_of(self, id: MemberId) -> str:
         """Return a member's datacenter, or an empty string if it is not listed."""
         member = self._membership.get(id)
-        return "" if member is None else _name_of(member)
+        return "" if member is None else datacenter_in(member.record).lower()
 
     def is_remote(self, id: MemberId) -> bool:
         """Return whether a member is in another datacenter than this node."""
@@ -32,6 +34,27 @@ class Datacenters:
     def is_cut_off(self, id: MemberId) -> bool:
         """Return whether a member is in another datacenter, in which this node takes nobody for alive."""
         return self.is_remote(id) and not self._find(self.name_of(id), Status.ALIVE)
+
+    def find_behind_link(self, claims: Sequence[Claim]) -> set[MemberId]:
+        """Return the accused that a short outage of a link may explain. Some may not be listed yet.
+
+        They are in other datacenters, nobody there has accused them, and the link timeout has not passed.
+        """
+        timeout_s = self._membership.settings.link_timeout_s
+        if timeout_s is None:
+            return set()
+        statements = [claim.statement for claim in claims]
+        names = {one.id: datacenter_in(one).lower() for one in statements if type(one) is Record}
+        own = self.name_of(self._membership.own_id)
+        accused, ruled_out = set(), set()
+        for claim in claims:
+            if type(accusation := claim.statement) is Accusation:
+                home = names.get(accusation.subject) or self.name_of(accusation.subject)
+                accused_from = names.get(accusation.accuser) or self.name_of(accusation.accuser)
+                accused.add(accusation.subject)
+                if home in (own, accused_from) or claim.age_s >= timeout_s:
+                    ruled_out.add(accusation.subject)
+        return accused - ruled_out
 
     def sample_neighbors(self, rng: Random, id: MemberId, count: int, status: Status = Status.ALIVE) -> list[MemberId]:
         """Sample up to `count` other members of a member's datacenter. None of them is restarting."""
@@ -46,9 +69,10 @@ class Datacenters:
             self._members = {}
             for id in filter(membership.is_available, membership.live_ids()):
                 if (member := membership.get(id)) is not None:
-                    self._members.setdefault((_name_of(member), member.status), []).append(id)
+                    self._members.setdefault((self.name_of(id), member.status), []).append(id)
         return self._members.get((name, status), [])
 
 
-def _name_of(member: Member) -> str:
-    return dict(member.record.tags).get("dc", "dc1").lower()
+def datacenter_in(record: Record) -> str:
+    """Return the datacenter in a record's tags, or the default."""
+    return dict(record.tags).get("dc", "dc1")

@@ -41,7 +41,7 @@ class PlainIndex(TopicIndex):
         super().__init__(0)
         self._catalog = catalog
 
-    def touch(self, topics: Iterable[Topic], sources: Iterable[Topic] = ()) -> int:
+    def touch(self, topics: Iterable[Topic], sources: Iterable[Topic] = (), datacenter: str = "") -> int:
         """Touch the responses found by a pass over all services."""
         offers = [
             (id, held.value.name.lower())
@@ -49,7 +49,8 @@ class PlainIndex(TopicIndex):
             for held in one.services.values()
         ]
         return super().touch(
-            [*topics, *((kind, name) for kind, owner in sources for id, name in offers if id == owner)]
+            [*topics, *((kind, name) for kind, owner in sources for id, name in offers if id == owner)],
+            datacenter=datacenter,
         )
 
 
