@@ -5,7 +5,8 @@ Reading order: `scenario` (the definition and its environment), then any of `kil
 `run_log` (the output), and `run`, which ties them together.
 
 The benchmarks and tests also use the modules that start agents: `cluster`, `agent_process` (which extends
-`shoal.up.child`), `agent_log`, `child` (other child processes), `port_block`, `network`, `private_network` and `disk`.
+`shoal.up.child`), `agent_log`, `child` (other child processes), `port_block`, `network`, `delay_line`,
+`private_network` and `disk`.
 """
 
 from shoal.simulations.processes.run import (

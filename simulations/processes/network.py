@@ -1,4 +1,4 @@
-"""Network namespaces on a virtual switch, with partitions and packet loss. Needs root, ip and nft.
+"""Network namespaces on a virtual switch, with partitions, packet loss and delay. Needs root, ip and nft.
 
 Clients query the hosts from the switch's namespace. Faults never affect that traffic.
 """
@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from shoal.simulations.processes.delay_line import DelayLine
 from shoal.simulations.processes.private_network import inside_namespace
 
 SUBNET = "10.213.77"
@@ -34,6 +35,7 @@ class NamespaceNetwork:
         self._prefix = f"shoal-{os.getpid()}-{next(_numbers)}"
         self.switch = f"{self._prefix}-switch"
         self.hosts = [f"{self._prefix}-{number}" for number in range(1, host_count + 1)]
+        self._link: DelayLine | None = None
         try:
             self._make()
         except BaseException:  # including Ctrl-C, since a large network takes seconds to create
@@ -103,6 +105,21 @@ class NamespaceNetwork:
         with inside(self.switch):
             _run("nft", "delete table bridge split")
 
+    def delay(self, numbers: Sequence[int], round_trip_s: float) -> None:
+        """Move these hosts to a second bridge, behind a link with this round-trip time. Call it at most once.
+
+        Queries from the switch's namespace to these hosts cross the link too.
+        """
+        with inside(self.switch):
+            self._link = DelayLine(("near", "far"), round_trip_s / 2)
+        commands = [
+            "link add br1 up type bridge",
+            "link set near master br0 up",
+            "link set far master br1 up",
+            *(f"link set v{number} master br1" for number in numbers),
+        ]
+        _run("ip", "-netns", self.switch, "-batch", "-", stdin="\n".join(commands))
+
     def lease(self, number: int, address: str) -> None:
         """Replace a host's address and default route, as a new DHCP lease would."""
         host = self.hosts[number - 1]
@@ -143,6 +160,9 @@ class NamespaceNetwork:
 
     def take_down(self) -> None:
         """Remove the namespaces and their contents."""
+        if self._link is not None:
+            self._link.close()
+            self._link = None
         for name in (*self.hosts, self.switch):
             subprocess.run(["ip", "netns", "del", name], check=False, capture_output=True)
             shutil.rmtree(NAMES / name, ignore_errors=True)
