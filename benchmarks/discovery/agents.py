@@ -23,6 +23,7 @@ from shoal.simulations.processes.cluster import Cluster, measured_cluster
 from shoal.simulations.processes.port_block import free_port
 
 CONSUL_SERVER_COUNT = 3
+START_BATCH_SIZE = 4
 START_MAX_S = 120.0
 REQUEST_MAX_S = 120.0
 SERVICE_NAME_COUNT = 20
@@ -179,14 +180,8 @@ def running_consul(
     directory.mkdir()
     network = network or ClusterNetwork(None)
     gossip_ports = [free_port() for _ in range(count)]
-    shared = {
-        "client_addr": "127.0.0.1",
-        "encrypt": b64encode(os.urandom(32)).decode(),
+    shared = shared_consul_settings(log_level) | {
         "retry_join": [f"{network.host(1)}:{gossip_ports[0]}"],
-        "retry_interval": "1s",
-        "log_level": log_level,
-        "disable_update_check": True,
-        "performance": {"raft_multiplier": 1},
         "limits": {"rpc_max_conns_per_client": 10 * count},  # all clients have one address
     }
     agents = []
@@ -194,24 +189,40 @@ def running_consul(
         for number, gossip_port in enumerate(gossip_ports):
             name = f"n{number + 1}"
             ports = {"http": free_port(), "serf_lan": gossip_port, "server": free_port(), "serf_wan": -1, "dns": -1}
-            settings = shared | {"node_name": name, "data_dir": str(directory / name), "ports": ports}
-            settings["bind_addr"] = network.host(number + 1)
+            settings = shared | {"bind_addr": network.host(number + 1), "ports": ports}
             if number < CONSUL_SERVER_COUNT:
                 settings |= {"server": True, "bootstrap_expect": CONSUL_SERVER_COUNT}
-            file = directory / f"{name}.json"
-            file.write_text(json.dumps(settings))
-            command = (find_consul(), "agent", "-config-file", str(file))
-            environ = {"CHECKPOINT_DISABLE": "1"}
             enter = partial(network.inside, number + 1)
-            with enter(), (directory / f"{name}.log").open("wb") as log:
-                process = Process(command, log.fileno(), subprocess.DEVNULL, environ, is_foreign=True)
+            process = start_consul(directory, name, settings, enter)
             agents.append(Agent(name, stack.enter_context(process).pid, ports["http"], enter))
         for agent in agents:
-            _wait_for_nodes(agent, count)
+            wait_for_nodes(agent, count)
         yield agents
 
 
-def _wait_for_nodes(agent: Agent, count: int) -> None:
+def shared_consul_settings(log_level: str) -> dict[str, Any]:
+    """Return the settings that all agents of a new cluster have in common, including its gossip key."""
+    return {
+        "client_addr": "127.0.0.1",
+        "encrypt": b64encode(os.urandom(32)).decode(),
+        "retry_interval": "1s",
+        "log_level": log_level,
+        "disable_update_check": True,
+        "performance": {"raft_multiplier": 1},
+    }
+
+
+def start_consul(directory: Path, name: str, settings: dict[str, Any], enter: EnterNetwork) -> Process:
+    """Start an agent without waiting for it. It keeps the data and the log of an earlier one with that name."""
+    file = directory / f"{name}.json"
+    file.write_text(json.dumps(settings | {"node_name": name, "data_dir": str(directory / name)}))
+    command = (find_consul(), "agent", "-config-file", str(file))
+    with enter(), (directory / f"{name}.log").open("ab") as log:
+        return Process(command, log.fileno(), subprocess.DEVNULL, {"CHECKPOINT_DISABLE": "1"}, is_foreign=True)
+
+
+def wait_for_nodes(agent: Agent, count: int) -> None:
+    """Wait until the catalog of a Consul agent's datacenter has this many nodes."""
     api = Api(agent.port, agent.enter)
 
     def lists_all() -> bool:

@@ -15,6 +15,7 @@ from shoal.benchmarks.arguments import json_option, tiny_option
 from shoal.benchmarks.compare.network import why_no_switch
 from shoal.benchmarks.discovery.agents import open_shoal, running_consul
 from shoal.benchmarks.discovery.changes import Samples, Sizes, measure_changes
+from shoal.benchmarks.discovery.failover import SCHEDULE, TINY_SCHEDULE, measure_failover
 from shoal.benchmarks.discovery.hosts import running_hosts
 from shoal.benchmarks.discovery.load import Catalog, fill, measure_newcomer, measure_restart
 from shoal.benchmarks.discovery.propagation import WORKLOADS, Plan, measure_propagation
@@ -30,7 +31,7 @@ from shoal.simulations.processes.agent_process import ExpectationFailed
 from shoal.simulations.processes.child import signals_interrupt
 
 RELEASE = "0.3.0"
-PARTS = ("changes", "load", "limit", "scrape", "propagation")
+PARTS = ("changes", "load", "limit", "scrape", "propagation", "failover")
 PREVIOUS_RELEASE = "0.5.0"
 RECENT_RELEASES = (PREVIOUS_RELEASE, "0.4.0")
 """0.4.0 shows the effect of the relay tree, because it has none."""
@@ -133,6 +134,9 @@ def command(
 
     `propagation` times changes until watchers on other hosts have them, beside Consul, 0.4.0 and 0.5.0. It needs root.
     --agents, --product, --row and --loss apply to that part, and select it. `report --from` publishes its JSON.
+
+    `failover` times `db.query.consul` in two datacenters after a power cut, beside Consul. It needs root, and takes ten
+    minutes.
     """
     machine = this_machine()
     parts = {*only, "propagation"} if agents or products or rows or loss else set(only or PARTS)
@@ -143,9 +147,10 @@ def command(
     plan = Plan(rows or tuple(WORKLOADS), loss)
     if is_tiny:
         plan = replace(plan, lone_count=2, steady_s=1, deploy_s=1)
-    needs_consul = ("changes" in parts and not is_alone) or ("propagation" in parts and "consul" in products)
-    if "propagation" in parts and (reason := why_no_switch()):
-        raise click.ClickException(f"cannot measure propagation: {reason}; choose other parts with --only")
+    on_switch = sorted(parts & {"propagation", "failover"})
+    needs_consul = ("changes" in parts and not is_alone) or (on_switch and "consul" in products)
+    if on_switch and (reason := why_no_switch()):
+        raise click.ClickException(f"cannot measure {' or '.join(on_switch)}: {reason}; choose other parts with --only")
     failures: list[str] = []
     figures: list[Figure] = []
     try:
@@ -156,6 +161,11 @@ def command(
             if "propagation" in parts:
                 samples, failures = _measure_products(directory, products, agents, plan)
                 figures += _summarize(samples, PROPAGATION_ROWS, "consul")
+            if "failover" in parts:
+                compared = [name for name in products if name not in RECENT_RELEASES]
+                measured, failed = measure_failover(directory, compared, TINY_SCHEDULE if is_tiny else SCHEDULE)
+                figures += measured
+                failures += failed
     except (InvalidRequest, ExpectationFailed) as error:
         raise click.ClickException(str(error)) from None
     if as_json:

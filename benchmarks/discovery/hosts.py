@@ -9,13 +9,12 @@ from functools import partial
 from pathlib import Path
 
 from shoal.benchmarks.compare.network import SwitchedNetwork
-from shoal.benchmarks.discovery.agents import Agent, open_shoal, running_consul, total_cpu_s
+from shoal.benchmarks.discovery.agents import START_BATCH_SIZE, Agent, open_shoal, running_consul, total_cpu_s
 from shoal.benchmarks.process_cost import PROC, read_sent
 from shoal.benchmarks.progress import Progress
 from shoal.simulations.processes.agent_process import AgentProcess
 from shoal.simulations.processes.network import NamespaceNetwork
 
-START_BATCH_SIZE = 4
 QUIET_CPU_SHARE = 0.01
 """A cluster is quiet once the average agent uses less than this share of a core for a second."""
 SERVERS_CPU_SHARE = 0.05

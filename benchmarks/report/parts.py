@@ -195,6 +195,7 @@ PARTS = {
         name: Part("discovery --only propagation", f"--agents {count}", _read_figures, is_optional=True)
         for count, name in PROPAGATION_PARTS.items()
     },
+    "failover": Part("discovery --only failover", "", _read_figures, is_optional=True),
     "dns": Part("dns", "", _read_figures, is_optional=True),
     "status": Part("status", "--members 100", _read_figures),
     "journal": Part("journal", "", _read_figures),

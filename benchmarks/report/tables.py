@@ -8,6 +8,7 @@ from functools import partial
 from shoal.benchmarks import journal, startup
 from shoal.benchmarks.compare.row import FAULTS, ROWS, Row
 from shoal.benchmarks.discovery import command as discovery
+from shoal.benchmarks.discovery.failover import FAILOVER_ROWS, SCENARIOS
 from shoal.benchmarks.dns import measure as dns
 from shoal.benchmarks.report.parts import PRODUCTS, PROPAGATION_PARTS
 from shoal.benchmarks.report.results import PartResult, Reading, Results
@@ -246,6 +247,20 @@ def _discovery(part: PartResult, rows: Rows) -> Table:
     return _by_group(part, {group: titles[group] for group in titles if group in part.groups()}, rows)
 
 
+def _failover(part: PartResult) -> Table:
+    """Make a table with one column per scenario, and one row per figure and product."""
+    table = Table(part, ["", *(scenario.title for scenario in SCENARIOS)])
+    for key, label, unit in FAILOVER_ROWS:
+        for name in ("shoal", "consul"):
+            cells = [
+                table.cell(f"{name}: {scenario.key} {key}", f"{label} ({scenario.title})", unit, with_range=True)
+                for scenario in SCENARIOS
+            ]
+            if set(cells) != {ABSENT}:
+                table.rows.append([f"{label}: {discovery.PRODUCTS[name]}", *cells])
+    return table
+
+
 def _status(part: PartResult) -> Table:
     table = Table(part, ["", "Shoal"])
     for label in part.readings:
@@ -292,6 +307,7 @@ def build_tables(results: Results) -> dict[str, Table]:
         "scrape": partial(_discovery, rows=discovery.SCRAPE_ROWS),
         "limit": partial(_discovery, rows=discovery.LIMIT_ROWS),
         **dict.fromkeys(PROPAGATION_PARTS.values(), partial(_discovery, rows=discovery.PROPAGATION_ROWS)),
+        "failover": _failover,
         "dns": _dns,
         "status": _status,
         "journal": _journal,
