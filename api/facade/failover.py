@@ -20,6 +20,7 @@ from shoal.node.runtime.scheduler import Steps
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.status import Status
+from shoal.protocol.swim.peer_table import SILENT
 
 FAILOVER_WATCHES: Final = RANKING_WATCHES
 """What a selection depends on besides the service, unless it `is_local`."""
@@ -54,6 +55,12 @@ class Failover:
         self.configured = tuple(dict.fromkeys(map(str.lower, node.config.failover_datacenters)))
         """The only datacenters to try after the origin, or empty for all."""
         self.ranking = DatacenterRanking(catalog, node.datacenter_links)
+
+    def datacenters(self) -> list[str]:
+        """Return all datacenters, nearest first. Those that this run has yet to hear from come last."""
+        listed = self.ranking.datacenters()
+        missing = filter(None, map(self._node.member_list.known, self._catalog.sync.missing()))
+        return [*listed, *sorted(set(map(datacenter_of, missing)).difference(listed))]
 
     def select(self, candidates: Iterable[Instance], origin: str = "") -> Steps[Selection]:
         """Choose among the instances of all datacenters, keeping their order. Critical ones never count."""
@@ -95,7 +102,8 @@ class Failover:
             if known is not None and datacenter_of(known).lower() != datacenter:
                 continue
             listed = membership.get(id)
-            if listed is None or listed.serf_status is not Status.FAILED:
+            is_reaped = listed is None and self._node.engine.context.peers.state(id) is SILENT
+            if not is_reaped and (listed is None or listed.serf_status is not Status.FAILED):
                 return False
             has_failed = True
         return has_failed

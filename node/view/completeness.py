@@ -438,7 +438,7 @@ class Completeness:
         if self._peers.is_uplink_overdue(now) and self._awaits_only_silent_datacenters(local):
             self._peers.stop_waiting()
         self.view = self._peers.view(now)
-        self._trusted_datacenters = self._datacenters.trusted(self.view, local)
+        self._trusted_datacenters = self._datacenters.trusted(now, self.view, local)
         if (summary := self._summarize()) != self._reported:
             self._reported = summary
             _log_change(before, self.view)

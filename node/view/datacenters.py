@@ -50,10 +50,12 @@ class PeerDatacenters:
     def _knows_cluster(self) -> bool:
         return self._peers.first_sync is not FirstSync.JOINING and not self._peers.is_provisional
 
-    def trusted(self, view: View, local: Member | None) -> frozenset[str]:
+    def trusted(self, now: float, view: View, local: Member | None) -> frozenset[str]:
         """Return the datacenters of a partial view that have a live member, and none in doubt."""
         peers = self._peers
         if view not in (View.PARTIAL, View.ISOLATED) or not self._knows_cluster or local is None:
+            return frozenset()
+        if peers.is_released_early(now):  # a member elsewhere may hold external nodes of this datacenter
             return frozenset()
         # An isolated node hears nothing from the peers that still await their verdict, either.
         doubted_states = (*PRESENT, SILENT) if view is View.ISOLATED else peers.doubted_states

@@ -147,6 +147,8 @@ class PeerTable:
         self._loss = _Loss()
         self._started_at = -inf
         self._wait_until = -inf
+        self._released_until = -inf
+        """When reads would have been released, had `stop_waiting` not done so early."""
         self._join_until = inf
 
     # --- queries --------------------------------------------------------------------------------
@@ -214,7 +216,8 @@ class PeerTable:
 
     def next_deadline(self, now: float) -> float:
         """Return when the view may change without an input."""
-        deadlines = (self._wait_until, self._uplink_due_at, self._join_until, self._believe_at, inf)
+        waits = (self._wait_until, self._uplink_due_at, self._released_until)
+        deadlines = (*waits, self._join_until, self._believe_at, inf)
         return min(at for at in deadlines if at > now)
 
     @property
@@ -239,6 +242,7 @@ class PeerTable:
         self._awaited_at.clear()
         self.first_sync = first_sync
         self._started_at = now
+        self._released_until = -inf
         self._wait_until = now + (SEED_WAIT_S if first_sync is FirstSync.JOINING else GIVE_UP_S)
         self._join_until = inf
         self._loss = _Loss()
@@ -255,7 +259,12 @@ class PeerTable:
 
     def stop_waiting(self) -> None:
         """Stop holding reads. The view stays partial while a peer is awaited."""
+        self._released_until = self._wait_until
         self._wait_until = -inf
+
+    def is_released_early(self, now: float) -> bool:
+        """Return whether reads would still be held for an awaited peer, had `stop_waiting` not been called."""
+        return now < self._released_until and bool(self._ids[AWAITED])
 
     def stop_joining_at(self, at: float) -> None:
         """Set a time after which a node that has found no cluster is a cluster of one."""

@@ -43,7 +43,7 @@ class CatalogRoutes(Handlers):
     def datacenters(self, request: Request) -> Response:
         """List the datacenters, starting with this node's and then by round-trip time."""
         require_sync(request, self._facade.catalog)
-        return json_response(request, self._facade.failover.ranking.datacenters())
+        return json_response(request, self._facade.failover.datacenters())
 
     @operation(Scope.NODE_READ, *LISTING, answer=Nodes, is_discovery=True)
     def nodes(self, request: Request) -> Plan:
@@ -96,7 +96,7 @@ class CatalogRoutes(Handlers):
             shapes = ((service.value.id, indexed_service_shape(service)) for service in directory.services_of(node))
             return JsonObject.of(ConsulNodeServices, Node=node_shape(node), Services=JsonObject(shapes, options.keep))
 
-        return Listing(node_watches(self._facade.catalog, name), ("node", name), build, None), options
+        return Listing(node_watches(self._facade.catalog, name, options), ("node", name), build, None), options
 
     @operation(Scope.NODE_READ, *LISTING, answer=ConsulNodeServiceList, is_discovery=True)
     def node_services(self, request: Request, name: str) -> Plan:
@@ -111,5 +111,5 @@ class CatalogRoutes(Handlers):
             shapes = map(indexed_service_shape, directory.services_of(node))
             return JsonObject.of(ConsulNodeServiceList, Node=node_shape(node), Services=JsonList(shapes, options.keep))
 
-        watches = node_watches(self._facade.catalog, name)
+        watches = node_watches(self._facade.catalog, name, options)
         return Listing(watches, ("node services", name), build, NO_NODE), options

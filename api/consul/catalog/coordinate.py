@@ -75,7 +75,7 @@ class CoordinateRoutes(Handlers):
             node = None if is_other_segment else directory.node(name)
             return NotFound() if node is None or node.coordinate is None else _coordinates([node])
 
-        watches = (COORDINATES, *node_watches(self._facade.catalog, name))
+        watches = (COORDINATES, *node_watches(self._facade.catalog, name, options))
         key = ("coordinate", name, is_other_segment)
         return Listing(watches, key, build, NotFound(), shows_coordinates=True), options
 

@@ -135,10 +135,10 @@ def selection_watches(options: Options) -> tuple[TopicWatch, ...]:
     return (TopicWatch("nodes"),) if options.node_meta or options.filter_text else ()
 
 
-def node_watches(catalog: CatalogView, name: str) -> tuple[TopicWatch, ...]:
+def node_watches(catalog: CatalogView, name: str, options: Options) -> tuple[TopicWatch, ...]:
     """Return the watches for a node, under its own name and the requested one; on all nodes if it is unknown."""
-    node = catalog.node(name)
-    if node is None:
+    node = catalog.node(name, options.datacenter)
+    if node is None or node.datacenter.lower() != options.datacenter.lower():
         return TopicWatch("node", name), TopicWatch("nodes")
     own = TopicWatch("node", node.name)
     return (own,) if node.name.lower() == name.lower() else (own, TopicWatch("node", name))

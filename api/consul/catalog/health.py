@@ -51,7 +51,7 @@ class HealthRoutes(Handlers):
             node = directory.node(name)
             return _list_checks(() if node is None else self._facade.catalog.checks_of(node), request, options)
 
-        watches = node_watches(self._facade.catalog, name)
+        watches = node_watches(self._facade.catalog, name, options)
         return Listing(watches, ("health node", name), build, [], shows_checks=True), options
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks, is_discovery=True)

@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from shoal.protocol.swim.peer_table import GIVE_UP_S
 from shoal.simulations.operations import simulated
 
 pytestmark = pytest.mark.slow
@@ -42,7 +43,7 @@ async def test_one_host_site_serves_its_own_after_a_restart_without_its_uplink(c
     site, *_ = await form(cluster, "dc1", "dc2", "dc2", "dc3")
     cluster.links.unplug(site.name)
     await site.restart()
-    await cluster.until(lambda: site.node.completeness.is_readable)
+    await trio.sleep(GIVE_UP_S)
     assert await doubted(site) == {"dc2", "dc3"}
 
 

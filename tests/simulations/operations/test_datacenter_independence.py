@@ -91,6 +91,33 @@ async def test_restart_while_another_site_is_dark(cluster, neighbor, dark_s):
 
 
 @simulated()
+async def test_site_that_boots_early_denies_nothing_that_another_may_hold(cluster):
+    host, remote = await form(cluster, "dc1", "dc2")
+    external = {"Node": "db", "Address": "10.9.0.1", "Datacenter": "dc1", "Service": {"Service": "db"}}
+    await remote.consul("/v1/catalog/register", "PUT", external)
+    await trio.sleep(3)
+    await host.stop()
+    cluster.links.split(host.name)
+    await host.start()
+    await trio.sleep(PROMPT_S)
+    assert await host.dig("svc-n1.service.consul") == ("NOERROR", [host.address])
+    assert await host.dig("db.service.consul") == ("SERVFAIL", [])
+    assert (await host.consul("/v1/health/service/db")).status == 500
+    assert (await host.consul("/v1/catalog/datacenters")).json() == ["dc1", "dc2"]
+
+
+@simulated()
+async def test_index_of_an_unknown_node_survives_a_namesake_elsewhere(cluster):
+    host, _ = await form(cluster, "dc1", "dc2")
+    await cluster.add(datacenter="dc1")
+    await trio.sleep(5)
+    before = await index_of(host, "/v1/catalog/node/n4")
+    await cluster.add(datacenter="dc2")
+    await trio.sleep(5)
+    assert await index_of(host, "/v1/catalog/node/n4") >= before
+
+
+@simulated()
 async def test_host_still_waits_for_a_neighbor(cluster):
     host, *_ = await form(cluster, "dc1", "dc1", "dc2")
     cluster.links.unplug(host.name)

@@ -143,3 +143,15 @@ async def test_a_silent_datacenter_is_passed_over_before_its_verdict(cluster):
     await trio.sleep(8)
     assert await named_during(cluster["n1"], 10) == {"c"}
     assert {cluster["n1"].statuses()[machine.name] for machine in sites["b"]} == {"suspect"}
+
+
+@simulated(profile="lan", reap_after=10)
+async def test_failover_outlasts_the_reaping_of_the_home_site(cluster):
+    client, *home = [await cluster.add(datacenter="a") for _ in range(4)]
+    standby = await cluster.add(datacenter="b")
+    await cluster.converge()
+    await offer({"b": [standby], "c": home}, "b", "c")
+    for machine in home:
+        await machine.lose()
+    await trio.sleep(12)
+    assert await named_during(client, 20) == {"b"}
