@@ -64,6 +64,7 @@ from shoal.node.view.datacenter_links import DatacenterLinks
 from shoal.node.view.member_list import MemberList
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import (
     Changed,
     ChangeKind,
@@ -75,6 +76,7 @@ from shoal.protocol.swim.effects import (
     PersistPresence,
 )
 from shoal.protocol.swim.facts.pacer import Priority
+from shoal.protocol.swim.members.coverage import coverage
 from shoal.protocol.swim.members.large_values import require_large_values
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import SCOPES_EXTERNAL_NODES
@@ -156,6 +158,8 @@ class Components:
             publish_output=publish_output,
             wait_for_allowance=driver.wait_for_allowance,
             reads_scopes=lambda id: driver.engine.context.is_capable(id, SCOPES_EXTERNAL_NODES),
+            datacenters=lambda: {id: one.datacenter.lower() for id, one in self.catalog.nodes.members.items()},
+            is_behind=self._lacks_facts_of,
         )
         self.external_placement = ExternalPlacement(
             external_store, self.external, self.catalog, membership, self.completeness, config.datacenter
@@ -350,6 +354,13 @@ class Components:
 
     def _live_ids(self) -> tuple[MemberId, ...]:
         return () if self.driver.engine.local.has_left else self.driver.engine.membership.live_ids()
+
+    def _lacks_facts_of(self, id: MemberId) -> bool:
+        membership = self.driver.engine.membership
+        member = membership.get(id)
+        if member is None or member.status not in (Status.ALIVE, Status.SUSPECT):
+            return False
+        return coverage(membership.facts, member.record).is_behind
 
     def unix_time(self, at: float) -> float:
         """Convert a time on the engine's monotonic clock, such as `Member.since`, to Unix time."""

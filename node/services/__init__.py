@@ -24,5 +24,7 @@ Supporting modules:
     checks/             runs health checks
     external_registry   external nodes that this node publishes
     external_placement  the keys of each datacenter's external nodes
+    external_collisions two datacenters under the same keys
+    external_rename     external nodes follow a renamed datacenter
     external_entries    external nodes as all members publish them
 """

@@ -5,15 +5,15 @@ ID, so members that have received the same entries list the same nodes.
 """
 
 from bisect import bisect_left, insort
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from itertools import islice
+from itertools import count, islice
 
 import trio
 
 from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.check import Check
-from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
+from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, make_scope
 from shoal.protocol.catalog.manifest import CheckDigests, Manifest, external_token
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import MemberId
@@ -103,6 +103,14 @@ class ExternalEntries:
         """Return the keys under which a member holds an entry."""
         return tuple(self._keys.get(owner, ()))
 
+    def owners_of(self, node: ExternalKey) -> set[MemberId]:
+        """Return the members that hold any entry of a node."""
+        return {owner for key in self._nodes.get(node.node_id, ()) for owner in self._entries[key]}
+
+    def held(self, key: ExternalKey) -> Mapping[MemberId, ExternalEntry]:
+        """Return each member's entry under a key, including those that have been replaced."""
+        return self._entries.get(key, {})
+
     def newest(self, key: ExternalKey) -> ExternalEntry | None:
         """Return the winning entry. An empty body is a tombstone."""
         ranks = self._ranks.get(key)
@@ -153,3 +161,12 @@ class ExternalEntries:
                 with suppress(MalformedMessage):
                     found[key] = ExternalNode.decode(body)
         return found
+
+    def find(self, name: str, datacenter: str) -> list[ExternalKey]:
+        """Return the copies of a node in a datacenter, plain keys first."""
+        return [key for key, node in self.nodes_named(name).items() if node.datacenter.lower() == datacenter.lower()]
+
+    def unused_key(self, name: str, datacenter: str) -> ExternalKey:
+        """Return a datacenter's first scoped key for a name that is free. A renamed datacenter keeps its scope."""
+        keys = (ExternalKey(fold_name(name), Part.NODE, scope=make_scope(datacenter, attempt)) for attempt in count())
+        return next(key for key in keys if not self.body(key))

@@ -4,35 +4,32 @@ A node is identified by its name and by the datacenter in its own entry. All its
 (`protocol.catalog.external`). Each name has one set of plain keys, which every release reads:
 
     cluster                                     keys of a new node
-    one datacenter                              plain, so that the cluster can be rolled back
+    only ever one datacenter                    plain, so that the cluster can be rolled back
     a member of an older release is listed      plain; rejected if another datacenter has them
-    several datacenters                         scoped, so that two sites cannot pick the same keys
+    several datacenters, now or earlier         scoped, so that two sites cannot pick the same keys
     a partial view                              scoped, unless older members are in the only datacenter
 
 When the cluster changes, the member that holds a scoped node moves it to the plain keys if this table calls for them.
 It also merges two copies that were registered at the same time in one datacenter.
 
-A datacenter has been renamed when its last member restarts in another one. That member takes the external nodes along.
-The nodes of a datacenter whose members have failed or left stay where they are.
+A site that has been reaped may only be cut off, so a node never forgets that it has seen several datacenters.
 """
 
 import logging
-from collections.abc import Mapping
 from dataclasses import replace
-from itertools import count
 from math import inf
 
 import trio
 
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.catalog import Catalog
+from shoal.node.services.external_collisions import publication_order
 from shoal.node.services.external_registry import RECONCILE_INTERVAL_S, ExternalRegistry
-from shoal.node.storage.error import StoreError
+from shoal.node.services.external_rename import ExternalRename
 from shoal.node.storage.external import ExternalStore
 from shoal.node.view.completeness import Completeness
 from shoal.node.view.datacenters import datacenter_of
-from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part, make_scope
-from shoal.protocol.error import InvalidRequest
+from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part
 from shoal.protocol.swim.effects import Change
 from shoal.protocol.swim.members.large_values import (
     NAMES_SHOWN_MAX,
@@ -43,9 +40,6 @@ from shoal.protocol.swim.members.large_values import (
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.wire.statement import SCOPES_EXTERNAL_NODES
 from shoal.protocol.wire.text import fold_name
-
-RENAME_WINDOW_S = 600
-"""How long a member that has changed its datacenter waits for the old one to become empty. After that, it has moved."""
 
 _log = logging.getLogger("shoal.catalog")
 
@@ -62,7 +56,7 @@ class ExternalPlacement:
         sync: Completeness,
         datacenter: str,
     ) -> None:
-        """Load the datacenter of the previous run.
+        """Load what earlier runs knew about the datacenters.
 
         Raises:
             StoreError: the database cannot be read.
@@ -75,22 +69,14 @@ class ExternalPlacement:
         self._entries = catalog.external
         self._membership = membership
         self._sync = sync
-        self._datacenter = datacenter
-        self._former = (store.load_datacenter() or self._guess_datacenter()).lower()
-        if self._former == datacenter.lower():
-            store.put_datacenter(datacenter)
-
-    def _guess_datacenter(self) -> str:
-        """Older releases do not store their datacenter. If all their external nodes are in one, assume that one."""
-        stored = self._registry.stored_datacenters()
-        return stored.pop() if len(stored) == 1 else self._datacenter
+        self._is_multi_site = store.load_is_multi_site()
+        self._rename = ExternalRename(store, registry, catalog, membership, sync, datacenter, self.lock)
 
     # --- requests -------------------------------------------------------------------------------
 
     def find(self, name: str, datacenter: str) -> list[ExternalKey]:
         """Return the copies of a node in a datacenter, plain keys first. There is rarely more than one."""
-        nodes = self._entries.nodes_named(name)
-        return [key for key, node in nodes.items() if node.datacenter.lower() == datacenter.lower()]
+        return self._entries.find(name, datacenter)
 
     def choose(self, name: str, datacenter: str) -> ExternalKey:
         """Return the key under which a node is registered, or else the one to register it under.
@@ -109,15 +95,19 @@ class ExternalPlacement:
             require_capability(self._membership, SCOPES_EXTERNAL_NODES, problem)
         if plain not in taken and self._needs_plain_keys():
             return plain
-        candidates = (replace(plain, scope=make_scope(datacenter, attempt)) for attempt in count())
-        return next(key for key in candidates if key not in taken)  # a renamed datacenter keeps its scope
+        return self._entries.unused_key(name, datacenter)
 
     def _needs_plain_keys(self) -> bool:
-        has_one_datacenter = len(self._datacenters()) <= 1
+        self._record_datacenters()
         has_older_members = bool(older_members(self._membership, SCOPES_EXTERNAL_NODES))
         if self._sync.is_partial:  # another datacenter may be using them without this node's knowledge
-            return has_one_datacenter and has_older_members and self._sync.is_readable
-        return has_one_datacenter or has_older_members
+            return len(self._datacenters()) <= 1 and has_older_members and self._sync.is_readable
+        return not self._is_multi_site or has_older_members
+
+    def _record_datacenters(self) -> None:
+        if not self._is_multi_site and len(self._datacenters()) > 1:
+            self._is_multi_site = True
+            self._store.put_is_multi_site()
 
     def _datacenters(self) -> set[str]:
         return {name.lower() for name in self._catalog.datacenters()}
@@ -142,10 +132,12 @@ class ExternalPlacement:
     async def run(self) -> None:
         """Follow a rename of this node's datacenter, and consolidate after each change, until canceled."""
         async with trio.open_nursery() as nursery:
-            if self._former != self._datacenter.lower():
-                nursery.start_soon(self._follow_rename)
+            nursery.start_soon(self._rename.run)
             while True:
                 changed = self._entries.changed
+                self._record_datacenters()
+                if self._entries:
+                    self._rename.remember_peers()
                 if not self._registry.scoped_nodes():
                     await changed.wait()
                 else:
@@ -168,50 +160,15 @@ class ExternalPlacement:
                 if len(nodes) == 1 and needs_plain_keys:
                     target = replace(source, scope=b"")
                 if target != source:
-                    await self._try_save(source, self._move(source, target, node))
-
-    async def _follow_rename(self) -> None:
-        waited_s = 0.0
-        while waited_s < RENAME_WINDOW_S:
-            if not self._sync.is_partial:
-                if self._former not in self._datacenters() and await self._adopt():
-                    break
-                waited_s += RECONCILE_INTERVAL_S
-            await trio.sleep(RECONCILE_INTERVAL_S)
-        self._store.put_datacenter(self._datacenter)
-
-    async def _adopt(self) -> bool:
-        """Move the nodes of the former datacenter to the current one; return whether all were saved."""
-        names = {one.name for one in self._catalog.nodes.external.values() if one.datacenter.lower() == self._former}
-        if names:
-            _log.warning("%s has no members left: moving its external nodes to %s", self._former, self._datacenter)
-        for name in sorted(names):
-            await yield_if_busy()
-            async with self.lock:
-                for source in self.find(name, self._former):
-                    node = replace(self._entries.nodes_named(name)[source], datacenter=self._datacenter)
-                    existing = self.find(name, self._datacenter)
-                    bodies = self._move(source, existing[0], node) if existing else {source: node.encode()}
-                    if not await self._try_save(source, bodies):
-                        return False
-        return True
+                    await self._registry.try_move(source.node, self._move(source, target, node))
 
     def _move(self, source: ExternalKey, target: ExternalKey, node: ExternalNode) -> dict[ExternalKey, bytes]:
         """Return the edit that moves a node's entries to other keys. Of two registrations, the newer one is kept."""
         keys = self._entries.registered_keys(source)
-        # Checks precede their services, and the node is listed last, so that no instance appears without its checks.
-        keys.sort(key=lambda key: (key.part is Part.NODE, key.part is Part.SERVICE))
+        keys.sort(key=publication_order)
         bodies = {}
         for key in keys:
             moved = replace(key, scope=target.scope)
             if self._entries.registered_at(key) > self._entries.registered_at(moved):
                 bodies[moved] = node.encode() if key == source else self._entries.body(key)
         return bodies | dict.fromkeys(reversed(keys), b"")
-
-    async def _try_save(self, source: ExternalKey, bodies: Mapping[ExternalKey, bytes]) -> bool:
-        try:
-            await self._registry.save(bodies)
-        except (InvalidRequest, StoreError) as error:
-            _log.warning("cannot move the external node %a: %s", source.node, error)
-            return False
-        return True

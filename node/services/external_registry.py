@@ -21,6 +21,7 @@ import trio
 from shoal.node.clock import unix_ms
 from shoal.node.runtime.host import current_host
 from shoal.node.runtime.scheduler import yield_if_busy
+from shoal.node.services.external_collisions import Collision, find_collision
 from shoal.node.services.external_entries import ExternalEntries
 from shoal.node.services.publisher import Publish, try_publish
 from shoal.node.storage.error import StoreError
@@ -67,6 +68,8 @@ class ExternalRegistry:
         publish_output: Publish | None = None,
         wait_for_allowance: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint_if_cancelled,
         reads_scopes: Callable[[MemberId], bool] = lambda _: True,
+        datacenters: Callable[[], Mapping[MemberId, str]] = dict,
+        is_behind: Callable[[MemberId], bool] = lambda _: False,
     ) -> None:
         """Load the stored entries. `live_ids` returns all live members, including this one unless it has left.
 
@@ -88,6 +91,10 @@ class ExternalRegistry:
         self._live_ids = live_ids
         self._reads_scopes = reads_scopes
         """Returns whether a member can take over entries with scoped keys."""
+        self._datacenters = datacenters
+        """Returns the lowercase datacenter of each listed member."""
+        self._is_behind = is_behind
+        """Returns whether this node still lacks facts of a live member."""
         self._own_id = own_id
         self._unix_ms = unix_ms
         self._started_ms = unix_ms()
@@ -135,6 +142,15 @@ class ExternalRegistry:
             self._require_unused_keys(key.encode() for key in edit)
             if edit:
                 await self._save(edit)
+
+    async def try_move(self, name: str, bodies: Mapping[ExternalKey, bytes]) -> bool:
+        """Save the edit that moves a node; log the error and return False if that fails."""
+        try:
+            await self.save(bodies)
+        except (InvalidRequest, StoreError) as error:
+            _log.warning("cannot move the external node %a: %s", name, error)
+            return False
+        return True
 
     def _newest(self, key: ExternalKey) -> ExternalEntry | None:
         """Return the newest entry of any member. This node's own may have output that is not published yet."""
@@ -232,6 +248,7 @@ class ExternalRegistry:
         """Drop entries that others have replaced, and take over those that no live member holds."""
         async with self._lock:
             await self._refresh_manifests()
+            await self._separate_collisions()
             outdated = self._outdated()
             edit = {**await self._find_orphans({**self._own, **outdated}), **outdated}
             try:
@@ -239,6 +256,28 @@ class ExternalRegistry:
                     await self._save(edit)
             except (InvalidRequest, StoreError) as error:
                 _log.warning("cannot take over external node entries: %s", error)
+
+    def _collisions(self) -> dict[tuple[str, bytes], Collision]:
+        """Return the collisions that involve this node's entries, by name and scope."""
+        found = {}
+        for name, scope in dict.fromkeys((key.node, key.scope) for key in self._own):
+            node = ExternalKey(name, Part.NODE, scope=scope)
+            if collision := find_collision(self._entries, node, self._datacenters, self._reads_scopes):
+                found[name, scope] = collision
+        return found
+
+    async def _separate_collisions(self) -> None:
+        """Move this node's entries away from keys that another datacenter has won."""
+        for collision in self._collisions().values():
+            await yield_if_busy()
+            live = set(filter(self._reads_scopes, self._live_ids()))
+            edit = collision.move(self._entries, self._own, self._own_id, live)
+            try:
+                if edit:
+                    self._require_unused_keys(key.encode() for key in edit)
+                    await self._save(edit)
+            except (InvalidRequest, StoreError) as error:
+                _log.warning("cannot separate the external nodes named %a: %s", collision.node.node, error)
 
     def _tombstone_cutoff_ms(self) -> float:
         """Return the time before which tombstones have expired both by the wall clock and by this run's duration."""
@@ -249,10 +288,15 @@ class ExternalRegistry:
         """Return this node's entries that another member has replaced, and deregistrations older than thirty days."""
         oldest_ms = self._tombstone_cutoff_ms()
         found: dict[ExternalKey, None] = {}
+        collisions = self._collisions()
         for key, entry in self._own.items():
+            if (key.node, key.scope) in collisions:  # the newer entry may belong to another datacenter
+                continue
             newest = self._entries.newest(key)
             is_replaced = newest is not None and newest.written_at > entry.written_at
-            if is_replaced or (not entry.body and entry.written_at < oldest_ms):
+            if is_replaced and any(map(self._is_behind, self._entries.holders(key))):
+                self._entries.changed.set()  # check again: the missing facts may reveal a collision
+            elif is_replaced or (not entry.body and entry.written_at < oldest_ms):
                 found[key] = None
         return found
 

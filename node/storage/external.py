@@ -9,6 +9,7 @@ from shoal.node.storage.database import write_row
 from shoal.node.storage.store import Store
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey
 from shoal.protocol.error import InvalidRequest, MalformedMessage
+from shoal.protocol.ulid import MemberId
 
 
 class ExternalStore:
@@ -33,6 +34,22 @@ class ExternalStore:
     def put_datacenter(self, name: str) -> None:
         """Queue this node's datacenter for the next write."""
         self._store.put_meta("datacenter", msgspec.json.encode(name))
+
+    def load_peers(self) -> list[MemberId]:
+        """Read the members that have shared this node's datacenter."""
+        return [MemberId(id) for id in self._store._load_json("datacenter_peers", list[bytes]) or ()]
+
+    def put_peers(self, ids: list[MemberId]) -> None:
+        """Queue the members that have shared this node's datacenter for the next write."""
+        self._store.put_meta("datacenter_peers", msgspec.json.encode(ids))
+
+    def load_is_multi_site(self) -> bool:
+        """Read whether this node has ever listed several datacenters at once."""
+        return bool(self._store._load_json("multi_site", bool))
+
+    def put_is_multi_site(self) -> None:
+        """Queue for the next write that this node has listed several datacenters."""
+        self._store.put_meta("multi_site", b"true")
 
     async def save(self, edit: Mapping[ExternalKey, ExternalEntry | None]) -> None:
         """Atomically write entries, and delete those that are None."""

@@ -34,6 +34,7 @@ TRIM_EVERY = 1_024
 MetaKey = Literal[
     "reserve", "left", "joined_ms", "lone", "dismissed", "tags", "configured_tags", "display_name", "license",
     "inheritance", "member_clock", "address", "founder", "left_behind", "loss_marks", "datacenter",
+    "datacenter_peers", "multi_site",
 ]  # fmt: skip
 RunKey = tuple[MemberId, int]
 """A sender of user events, and one start of its process."""

@@ -10,6 +10,7 @@ from shoal.node.services.changes import pop_changes
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
+from shoal.protocol.wire.statement import CAPABILITIES, COUNTS_FACTS, SCOPES_EXTERNAL_NODES
 from tests.api.dns.client import Client
 from tests.api.http_client import fetch_consul
 from tests.api.observe import snapshot, status_of
@@ -211,3 +212,18 @@ async def test_events_and_history_name_the_datacenter(sites):
         ("check", "west"),
         ("service", "west"),
     ]
+
+
+async def test_service_is_kept_when_that_of_a_joining_cluster_arrives_before_its_node():
+    sites = Client(member_count=1, datacenter="east")
+    body = {"Node": "db1", "Address": ADDRESSES["east"], "Service": {"Service": "db"}}
+    assert (await fetch_consul(sites.node, "PUT", "/v1/catalog/register", body)).status == 200
+    # Like a real agent, it counts its facts, so this node can tell that some are missing.
+    sites.node.add_member(2, datacenter="west", capabilities=CAPABILITIES | COUNTS_FACTS | SCOPES_EXTERNAL_NODES)
+    service = ExternalEntry(2**42, Service("db", "db").encode())
+    sites.node.publish(2, ExternalKey("db1", Part.SERVICE, "db").encode(), service.encode())
+    await sites.node.node.external.reconcile()
+    publish_plain(sites, "west", 2**42)
+    await sites.node.node.external.reconcile()
+    for site, address in ADDRESSES.items():
+        assert await sites.lookup(f"db.service.{site}.consul") == [address]
