@@ -23,14 +23,26 @@ def commit_of(version: str) -> str:
     return commits[version]
 
 
+def is_in_history(version: str) -> bool:
+    """Return whether git has a release's commit. A shallow clone or a source archive does not."""
+    git = ["git", "-C", str(ROOT), "cat-file", "-e", commit_of(version)]
+    try:
+        return subprocess.run(git, capture_output=True, check=False, timeout=TIMEOUT_S).returncode == 0
+    except FileNotFoundError:
+        return False
+
+
+def unpack(version: str, directory: Path) -> Path:
+    """Unpack a release from the git history into `directory / version`, and return that path."""
+    git = ["git", "-C", str(ROOT), "archive", f"--prefix={version}/", commit_of(version)]
+    archive = subprocess.run(git, capture_output=True, check=True, timeout=TIMEOUT_S).stdout
+    subprocess.run(["tar", "-xf", "-"], input=archive, cwd=directory, check=True, timeout=TIMEOUT_S)
+    return directory / version
+
+
 def trees_with_release(version: str, directory: Path) -> dict[str, Path]:
     """Return this tree as "shoal", and a release unpacked below `directory` if the git history has it."""
-    trees = {"shoal": ROOT}
-    try:
-        git = ["git", "-C", str(ROOT), "archive", f"--prefix={version}/", commit_of(version)]
-        archive = subprocess.run(git, capture_output=True, check=True, timeout=TIMEOUT_S).stdout
-    except (FileNotFoundError, subprocess.CalledProcessError):
+    if not is_in_history(version):
         click.echo(f"Release {version} is not in the git history, so it is left out.", err=True)
-        return trees
-    subprocess.run(["tar", "-xf", "-"], input=archive, cwd=directory, check=True, timeout=TIMEOUT_S)
-    return trees | {version: directory / version}
+        return {"shoal": ROOT}
+    return {"shoal": ROOT, version: unpack(version, directory)}

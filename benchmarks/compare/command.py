@@ -18,15 +18,16 @@ from shoal.benchmarks.compare.plan import ComparisonOptions, make_plan
 from shoal.benchmarks.compare.products.bare import Bare
 from shoal.benchmarks.compare.products.kinship import Kinship
 from shoal.benchmarks.compare.products.product import Product
+from shoal.benchmarks.compare.products.released import ReleasedShoal
 from shoal.benchmarks.compare.products.serf import Serf
 from shoal.benchmarks.compare.products.shoal import Shoal
-from shoal.benchmarks.compare.row import EVENTS, FAULT_NODES, FAULTS, NO_GRACE, WATCH
+from shoal.benchmarks.compare.row import EVENTS, FAULT_NODES, FAULTS, NO_GRACE, RELEASE, WATCH
 from shoal.benchmarks.compare.table import format_table
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.processes.child import signals_interrupt
 from shoal.simulations.report.document import write_document
 
-PEERS: dict[str, Product] = {product.name: product for product in (Serf(), Kinship(), Bare())}
+PEERS: dict[str, Product] = {product.name: product for product in (Serf(), Kinship(), Bare(), ReleasedShoal())}
 USUAL_PEERS = "serf,kinship"
 NODES_MIN, NODES_MAX = 3, 160
 NODES, TINY_NODES = (5, 20, 50), (3,)
@@ -53,8 +54,8 @@ def read_peers(text: str) -> list[Product]:
 
 @click.command("compare")
 @click.option("--peers", type=read_peers, default=USUAL_PEERS, metavar="NAMES",
-              help="Comma-separated products to compare with: serf, kinship, or bare (a minimal Python ping loop). "
-                   "Use '' for none (default: serf,kinship).")  # fmt: skip
+              help="Comma-separated products to compare with: serf, kinship, bare (a minimal Python ping loop), "
+                   f"or {RELEASE} (that release of Shoal). Use '' for none (default: serf,kinship).")  # fmt: skip
 @click.option("--nodes", type=NodeCounts(NODES_MIN, NODES_MAX), metavar="COUNTS",
               help="Cluster sizes (default: 5,20,50).")  # fmt: skip
 @click.option("--repetitions", type=COUNT, metavar="R", help="Clusters per product and size (default: 3).")
@@ -87,10 +88,11 @@ def command(
     The events stage (user events and queries, Shoal and Serf) runs only with --only events. On its own it defaults to
     one cluster of 10 nodes per product.
 
-    The fault stages (Shoal and Serf) also run only when named, and need root, ip and nft. host cuts the power of one
-    node, rack cuts that of a quarter, and partition splits the cluster in halves and heals it. transient counts false
-    verdicts after short outages and pauses. They share one cluster per product, of 100 nodes if no other stage is
-    named. rack and partition run R times on it, host three times as often, and transient once.
+    The fault stages (Shoal, its release and Serf) also run only when named, and need root, ip and nft. host cuts the
+    power of one node, rack cuts that of a quarter, and partition splits the cluster in halves and heals it. transient
+    counts false verdicts after short outages and pauses. They share one cluster per product, of 100 nodes if no other
+    stage is named. rack and partition run R times on it, host three times as often, and transient once. If partition
+    is the only fault stage, all clusters stay up and the products alternate between rounds.
 
     Two more stages run only when named, and only for Shoal: no-grace times a crash with --restart-grace 0, and watch
     compares the idle cost with and without watch connections, for 120 seconds by default.

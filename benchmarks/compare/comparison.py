@@ -1,10 +1,12 @@
 """The state of one comparison: the machine, the products and the results so far."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import asdict
 from typing import Any, TextIO
 
-from shoal.benchmarks.compare.lifecycle import ComparisonScale
+from shoal.benchmarks.compare.faults import FaultClusters
+from shoal.benchmarks.compare.lifecycle import ComparisonScale, LifecycleResult
 from shoal.benchmarks.compare.log_reader import ClusterBroke
 from shoal.benchmarks.compare.plan import ComparisonOptions, ProductTurn
 from shoal.benchmarks.compare.products.product import Product
@@ -52,32 +54,35 @@ class Comparison:
     def carry_out(self, plan: Sequence[ProductTurn], out: TextIO) -> None:
         """Run each cluster and print its readings. A cluster that fails produces a note instead."""
         self._planned_count = len(plan)
-        for number, turn in enumerate(plan, 1):
-            try:
-                result = turn.carry_out(
-                    self._selection, self._scale, Progress(f"{number} of {len(plan)}, {turn.title}").report
-                )
-            except ClusterBroke as error:
-                self.notes.append(f"{turn.title} failed: {error}.")
-                print(self.notes[-1], file=out, flush=True)
-                continue
-            for readings in (result.readings, *result.rounds):
-                self.summary.add(turn.product.name, turn.node_count, readings)
-            self.notes += [f"{turn.title}: {note}." for note in result.notes]
-            self._turns.append(
-                {
-                    "kind": turn.kind,
-                    "product": turn.product.name,
-                    "node_count": turn.node_count,
-                    "number": turn.number,
-                    "readings": result.readings,
-                    "rounds": result.rounds,
-                    "notes": result.notes,
-                }
-            )
-            if not result.rounds:  # rounds are reported as they finish
-                print(format_turn(turn.title, result.readings, result.notes), file=out, flush=True)
+        with closing(FaultClusters(self._scale)) as clusters:
+            for number, turn in enumerate(plan, 1):
+                progress = Progress(f"{number} of {len(plan)}, {turn.title}")
+                try:
+                    self._record(turn, turn.carry_out(self._selection, self._scale, clusters, progress.report), out)
+                except ClusterBroke as error:
+                    self.notes.append(f"{turn.title} failed: {error}.")
+                    print(self.notes[-1], file=out, flush=True)
+                if not turn.keeps_clusters:
+                    clusters.close()
         self.is_complete = True
+
+    def _record(self, turn: ProductTurn, result: LifecycleResult, out: TextIO) -> None:
+        for readings in (result.readings, *result.rounds):
+            self.summary.add(turn.product.name, turn.node_count, readings)
+        self.notes += [f"{turn.title}: {note}." for note in result.notes]
+        self._turns.append(
+            {
+                "kind": turn.kind,
+                "product": turn.product.name,
+                "node_count": turn.node_count,
+                "number": turn.number,
+                "readings": result.readings,
+                "rounds": result.rounds,
+                "notes": result.notes,
+            }
+        )
+        if not result.rounds:  # rounds are reported as they finish
+            print(format_turn(turn.title, result.readings, result.notes), file=out, flush=True)
 
     def as_json(self) -> dict[str, Any]:
         summary = self.summary

@@ -6,7 +6,7 @@ Starting a large cluster takes longer than any one fault, so all rounds share a 
 import signal
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from math import ceil
 from random import Random
 from statistics import mean, median
@@ -17,9 +17,12 @@ from shoal.benchmarks.compare.lifecycle import ComparisonScale, LifecycleResult,
 from shoal.benchmarks.compare.log_reader import ClusterBroke
 from shoal.benchmarks.compare.network import SwitchedNetwork
 from shoal.benchmarks.compare.products.product import Product
+from shoal.benchmarks.compare.row import RELEASE
 from shoal.benchmarks.process_cost import read_cpu_s, read_sent
 
-FAULT_PRODUCTS = ("shoal", "serf")
+FAULT_PRODUCTS = ("shoal", "serf", RELEASE)
+FORMATION, STANDBY = "formation", "standby"
+"""The rounds that inject no fault."""
 BATCH = 10
 """Nodes that are started together."""
 BOOT_POLL_S = 0.1
@@ -36,27 +39,46 @@ QUIET_BYTES_PER_S = 1_500
 
 
 class FaultRounds:
-    """Each round injects a fault, repairs it, waits for the cluster to settle, and adds its figures to `result`."""
+    """Each round injects a fault, repairs it, waits for the cluster to settle, and records its figures."""
 
-    def __init__(
-        self, cluster: ProductCluster, network: SwitchedNetwork, scale: ComparisonScale, rng: Random, report: Report
-    ) -> None:
+    def __init__(self, cluster: ProductCluster, network: SwitchedNetwork, scale: ComparisonScale, rng: Random) -> None:
         self._cluster = cluster
         self._events = cluster.events
         self._reader = cluster.log_reader
         self._switch = network.namespaces
         self._scale = scale
         self._rng = rng
-        self._report = report
+        self._report: Report = print
         self._rack_size = max(1, len(cluster.names) // 4)
-        self.result = LifecycleResult()
+        self._result = LifecycleResult()
+
+    def run(self, rounds: Sequence[str], report: Report) -> LifecycleResult:
+        """Run the named rounds in order, and return their figures."""
+        methods = {
+            FORMATION: self.start,
+            STANDBY: self.standby,
+            "host": self.host,
+            "rack": self.rack,
+            "partition": self.partition,
+            "transient": self.transient,
+        }
+        self._report = report
+        self._result = LifecycleResult()
+        for name in rounds:
+            methods[name]()
+        return self._result
 
     def start(self) -> None:
         """Form the cluster."""
         first, *others = self._cluster.names
-        with self._round("formation", f"starting {len(self._cluster.names)}"):
+        with self._round(FORMATION, f"starting {len(self._cluster.names)}"):
             self._boot([first])
             self._boot(others)
+
+    def standby(self) -> None:
+        """Read what the cluster logged during the other products' turns, and let it recover from their load."""
+        with self._round(STANDBY, "resuming"):
+            self._reader.read_for(BOOT_POLL_S)
 
     def host(self) -> None:
         """Cut the power of one node."""
@@ -72,12 +94,16 @@ class FaultRounds:
         half = set(self._pick(len(names) // 2))
         unreachable = {name: {*names} - half if name in half else half for name in names}
         self._report("splitting in halves")
+        before = self._read_costs()
         split_at = self._disconnect(half)
-        self._time_detection("partition", unreachable, split_at)
+        at_verdicts = self._time_detection("partition", unreachable, split_at, before)
         self._switch.unsplit()
         healed_at = time.monotonic()
         self._converge("partition")
-        self._add(partition_heal=time.monotonic() - healed_at)
+        heal_s = time.monotonic() - healed_at
+        after = self._read_costs()
+        self._add(partition_heal=heal_s, **{f"partition_heal_{key}": after[key] - at_verdicts[key] for key in after})
+        self._add(**{f"partition_total_{key}": after[key] - before[key] for key in after})
         self._settle("partition")
         suspected, failed = partition_alarms(self._events.false_alarms, half, split_at, healed_at)
         self._add(partition_suspect=len(suspected))
@@ -114,16 +140,18 @@ class FaultRounds:
             lost_at = self._disconnect(victims)  # first, so that no FIN or RST reveals the kill
             for name in victims:
                 self._cluster.kill(name)
-            self._time_detection(stage, dict.fromkeys(self._cluster.up, victims), lost_at)
+            self._time_detection(stage, dict.fromkeys(self._cluster.up, victims), lost_at, self._read_costs())
             self._switch.unsplit()
             self._boot(victims)
 
-    def _time_detection(self, stage: str, unreachable: Mapping[str, Collection[str]], since: float) -> None:
-        """Measure until each observer has declared all of its unreachable members failed."""
+    def _time_detection(
+        self, stage: str, unreachable: Mapping[str, Collection[str]], since: float, before: Mapping[str, float]
+    ) -> dict[str, float]:
+        """Measure until each observer has declared all of its unreachable members failed. Return the costs by then."""
         limit_s = self._scale.fault_max_s
-        before = self._read_costs()
         self._reader.read_until(lambda: not any(self._events.lists_any(*item) for item in unreachable.items()), limit_s)
-        figures = {key: cost - before[key] for key, cost in self._read_costs().items()}
+        after = self._read_costs()
+        figures = {key: after[key] - before[key] for key in after}
         times = self._events.detection_times(unreachable, since)
         if missing := len(unreachable) - len(times):
             self._note(f"{stage}: {missing} of {len(unreachable)} did not log every failure within {limit_s:g} s")
@@ -135,6 +163,7 @@ class FaultRounds:
         if suspicions := self._events.delays(ObservedStatus.SUSPECT, unreachable, since):
             figures |= {f"suspect_{key}": delay for key, delay in summarize_delays(suspicions).items()}
         self._add(**{f"{stage}_{key}": value for key, value in figures.items()})
+        return after
 
     @contextmanager
     def _round(self, stage: str, title: str, at_least_s: float = 0.0) -> Iterator[None]:
@@ -209,11 +238,11 @@ class FaultRounds:
             )
 
     def _add(self, **readings: float) -> None:
-        self.result.rounds.append(readings)
+        self._result.rounds.append(readings)
         self._report(", ".join(f"{key} {round(value, 2):g}" for key, value in readings.items()))
 
     def _note(self, text: str) -> None:
-        self.result.notes.append(text)
+        self._result.notes.append(text)
         self._report(text)
 
 
@@ -239,35 +268,52 @@ def partition_alarms(
     return suspected, failed
 
 
-def run_faults(
-    product: Product,
-    node_count: int,
-    stages: Collection[str],
-    repetitions: int,
-    scale: ComparisonScale,
-    rng: Random,
-    report: Report,
-) -> LifecycleResult:
-    """Run every round of the selected stages on one cluster.
+def list_rounds(stages: Collection[str], repetitions: int) -> tuple[str, ...]:
+    """Return the rounds of the selected stages, in the order in which they run."""
+    counts = {"host": HOST_ROUNDS * repetitions, "rack": repetitions, "partition": repetitions, "transient": 1}
+    return tuple(stage for stage, count in counts.items() if stage in stages for _ in range(count))
 
-    Raises:
-        ClusterBroke: a node exited unexpectedly or never started listening, or the network could not be configured.
-    """
-    try:
-        with (
-            closing(SwitchedNetwork(node_count)) as network,
-            open_cluster(product.with_api(), node_count, network=network) as cluster,
-        ):
-            rounds = FaultRounds(cluster, network, scale, rng, report)
-            rounds.start()
-            for stage, run, count in (
-                ("host", rounds.host, HOST_ROUNDS * repetitions),
-                ("rack", rounds.rack, repetitions),
-                ("partition", rounds.partition, repetitions),
-                ("transient", rounds.transient, 1),
-            ):
-                for _ in range(count if stage in stages else 0):
-                    run()
-            return rounds.result
-    except OSError as error:
-        raise ClusterBroke(str(error)) from None
+
+class FaultClusters:
+    """The running clusters, at most one per product. They outlive a turn, so that products can alternate."""
+
+    def __init__(self, scale: ComparisonScale) -> None:
+        self._scale = scale
+        self._running: dict[str, tuple[FaultRounds, ExitStack]] = {}
+
+    def run(
+        self, product: Product, node_count: int, rounds: Sequence[str], rng: Random, report: Report
+    ) -> LifecycleResult:
+        """Run rounds on a product's cluster. A `FORMATION` round creates the cluster, which keeps `rng`.
+
+        Raises:
+            ClusterBroke: a node exited unexpectedly or never started listening, or the network could not be
+                configured. The cluster is stopped, and its later turns fail too.
+        """
+        try:
+            if FORMATION in rounds:
+                self._open(product, node_count, rng)
+            if product.name not in self._running:
+                raise ClusterBroke("its cluster failed in an earlier turn")
+            cluster, _ = self._running[product.name]
+            return cluster.run(rounds, report)
+        except (OSError, ClusterBroke) as error:
+            self._stop(product.name)
+            raise ClusterBroke(str(error)) from None
+
+    def _open(self, product: Product, node_count: int, rng: Random) -> None:
+        with ExitStack() as stack:
+            network = stack.enter_context(closing(SwitchedNetwork(node_count)))
+            cluster = stack.enter_context(open_cluster(product.with_api(), node_count, network=network))
+            self._running[product.name] = FaultRounds(cluster, network, self._scale, rng), stack.pop_all()
+
+    def _stop(self, name: str) -> None:
+        if name in self._running:
+            _, resources = self._running.pop(name)
+            resources.close()
+
+    def close(self) -> None:
+        """Stop every cluster and remove its network."""
+        with ExitStack() as stack:
+            for name in self._running:
+                stack.callback(self._stop, name)

@@ -1,11 +1,11 @@
 """Plan the order of a comparison. Products alternate, so that background load affects them equally."""
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 
 from shoal.benchmarks.compare.cpu_load import run_under_load
-from shoal.benchmarks.compare.faults import FAULT_PRODUCTS, run_faults
+from shoal.benchmarks.compare.faults import FAULT_PRODUCTS, FORMATION, STANDBY, FaultClusters, list_rounds
 from shoal.benchmarks.compare.lifecycle import (
     ComparisonScale,
     LifecycleResult,
@@ -39,7 +39,7 @@ class ComparisonOptions:
 
 @dataclass(frozen=True, slots=True)
 class ProductTurn:
-    """One cluster of one product."""
+    """One cluster of one product, or some of the fault rounds on it."""
 
     kind: str
     """`cycle`, `plain`, `events`, `faults`, `no-grace`, `watch`, `starts` or `hog`."""
@@ -49,6 +49,10 @@ class ProductTurn:
     """The repetition number, starting at 1."""
     duration_s: float = 0.0
     """The duration of the CPU load, for `hog` only."""
+    rounds: tuple[str, ...] = ()
+    """The rounds to run, for `faults` only."""
+    keeps_clusters: bool = False
+    """Whether the fault clusters that are running stay up after this turn."""
 
     @property
     def title(self) -> str:
@@ -56,7 +60,9 @@ class ProductTurn:
         what = "" if self.kind == "cycle" else f" {self.kind}"
         return f"{self.product.name}{what}, N = {self.node_count}, no. {self.number}"
 
-    def carry_out(self, selection: ComparisonOptions, scale: ComparisonScale, report: Report) -> LifecycleResult:
+    def carry_out(
+        self, selection: ComparisonOptions, scale: ComparisonScale, clusters: FaultClusters, report: Report
+    ) -> LifecycleResult:
         """Run the cluster. Raises ClusterBroke as `lifecycle.run_lifecycle`."""
         # the same nodes die in every product's cluster of this repetition
         rng = Random(f"{selection.seed}/{self.node_count}/{self.number}")
@@ -70,9 +76,7 @@ class ProductTurn:
             case "events":
                 return run_events(self.product, self.node_count, scale, report)
             case "faults":
-                return run_faults(
-                    self.product, self.node_count, selection.stages, selection.repetitions, scale, rng, report
-                )
+                return clusters.run(self.product, self.node_count, self.rounds, rng, report)
             case "starts":
                 return run_start(self.product, self.node_count, scale, report)
             case "hog":
@@ -83,7 +87,12 @@ class ProductTurn:
 
 def make_plan(products: Sequence[Product], selection: ComparisonOptions, scale: ComparisonScale) -> list[ProductTurn]:
     """Return the clusters to run. Each repetition covers every size and product, and rotates the product order."""
-    return [*_cycles(products, selection), *_starts(products, selection), *_hogs(products, selection, scale)]
+    return [
+        *_cycles(products, selection),
+        *_faults([product for product in products if product.name in FAULT_PRODUCTS], selection),
+        *_starts(products, selection),
+        *_hogs(products, selection, scale),
+    ]
 
 
 def _cycles(products: Sequence[Product], selection: ComparisonOptions) -> Iterator[ProductTurn]:
@@ -97,11 +106,32 @@ def _cycles(products: Sequence[Product], selection: ComparisonOptions) -> Iterat
                     yield ProductTurn("plain", product, node_count, number)
                 if EVENTS in selection.stages and product.name in CLIENTS:
                     yield ProductTurn(EVENTS, product, node_count, number)
-                if number == 1 and {*FAULTS} & {*selection.stages} and product.name in FAULT_PRODUCTS:
-                    yield ProductTurn("faults", product, node_count, number)
                 for kind in (NO_GRACE, WATCH):
                     if kind in selection.stages and product.name == OURS:
                         yield ProductTurn(kind, product, node_count, number)
+
+
+def _faults(products: Sequence[Product], selection: ComparisonOptions) -> Iterator[ProductTurn]:
+    rounds = list_rounds(selection.stages, selection.repetitions)
+    for node_count in selection.node_counts:
+        if {*rounds} == {"partition"}:
+            yield from _alternating_partitions(products, node_count, selection.repetitions)
+        elif rounds:
+            for product in products:
+                yield ProductTurn("faults", product, node_count, 1, rounds=(FORMATION, *rounds))
+
+
+def _alternating_partitions(products: Sequence[Product], node_count: int, repetitions: int) -> list[ProductTurn]:
+    """Form every cluster first and stop them together, so that each round has the others idle beside it."""
+    turns = [
+        ProductTurn("faults", product, node_count, 1, rounds=(FORMATION,), keeps_clusters=True) for product in products
+    ]
+    turns += [
+        ProductTurn("faults", product, node_count, number, rounds=(STANDBY, "partition"), keeps_clusters=True)
+        for number in range(1, repetitions + 1)
+        for product in _in_turn(products, number)
+    ]
+    return [*turns[:-1], replace(turns[-1], keeps_clusters=False)]
 
 
 def _starts(products: Sequence[Product], selection: ComparisonOptions) -> Iterator[ProductTurn]:

@@ -6,6 +6,8 @@ from dataclasses import dataclass, field
 NO_LIMITS: Mapping[str, float] = {}
 FAULT_NODES = (100,)
 """The default cluster size of the fault stages, for which their target ratios are set."""
+RELEASE = "0.5.0"
+"""The release of Shoal that can run as a peer. A partition's target ratios refer to it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +59,10 @@ def _against(serf: float, kinship: float) -> dict[str, float]:
 
 def _fault(key: str, title: str, unit: str, serf: float) -> Row:
     return Row(key, title, unit, key.partition("_")[0], at_most={"serf": serf}, node_counts=FAULT_NODES)
+
+
+def _partition(key: str, title: str, unit: str, at_most: Mapping[str, float], limit: float | None = None) -> Row:
+    return Row(key, f"partition: {title}", unit, "partition", at_most=at_most, limit=limit, node_counts=FAULT_NODES)
 
 
 def _delays(stage: str, title: str) -> list[Row]:
@@ -150,17 +156,25 @@ ROWS = (
     _fault("rack_bytes", "dead rack: bytes sent per survivor", "kB", 1.5),
     _fault("rack_cpu", "dead rack: CPU per survivor", "ms", 1.2),
     *_delays("partition", "partition"),
-    _fault("partition_last", "partition: until every node has declared the other half failed", "s", 0.7),
+    _partition("partition_last", "until every node has declared the other half failed", "s",
+               {"serf": 0.7, RELEASE: 0.75}),
     Row("partition_spread", "partition: first to last node, worst round", "s", "partition", is_worst=True),
-    Row("partition_packets", "partition: packets sent per node", "", "partition"),
-    Row("partition_bytes", "partition: bytes sent per node", "kB", "partition"),
-    Row("partition_cpu", "partition: CPU per node", "ms", "partition"),
-    Row("partition_heal", "partition: healing, until every node lists every other", "s", "partition", limit=8),
+    Row("partition_packets", "partition: packets sent per node until every verdict", "", "partition"),
+    Row("partition_bytes", "partition: bytes sent per node until every verdict", "kB", "partition"),
+    Row("partition_cpu", "partition: CPU per node until every verdict", "ms", "partition"),
+    _partition("partition_heal", "healing, until every node lists every other", "s", {RELEASE: 0.65}, limit=8),
+    Row("partition_heal_packets", "partition: packets sent per node while healing", "", "partition"),
+    Row("partition_heal_bytes", "partition: bytes sent per node while healing", "kB", "partition"),
+    Row("partition_heal_cpu", "partition: CPU per node while healing", "ms", "partition"),
+    Row("partition_total_packets", "partition: packets sent per node from the split until healed", "", "partition"),
+    _partition("partition_total_bytes", "bytes sent per node from the split until healed", "kB", {RELEASE: 0.65}),
+    _partition("partition_total_cpu", "CPU per node from the split until healed", "ms", {RELEASE: 0.75}),
     Row("partition_suspect", "partition: suspect events about a node's own half", "", "partition", limit=50),
     _false_verdicts("formation", "cluster formation", "host"),
     _false_verdicts("host", "dead host", "host"),
     _false_verdicts("rack", "dead rack", "rack"),
     _false_verdicts("partition", "partition", "partition"),
+    _false_verdicts("standby", "idle beside another product's partition", "partition"),
     _false_verdicts("outage", "3 s network outage", "transient"),
     _false_verdicts("sigstop", "6 s SIGSTOP", "transient"),
     _false_verdicts("freeze", "all frozen 90% of the time", "transient"),

@@ -16,7 +16,7 @@ class AimResult:
     """Our figure compared with a peer's."""
 
     ratio: float | None
-    """Shoal / peer; None for counts and absolute targets, and where the peer's is 0."""
+    """Shoal / peer; None for counts, and where the peer's is 0."""
     aim: str
     """The target, such as "<= 0.8", or empty if there is none."""
     is_met: bool | None
@@ -113,11 +113,12 @@ def compare(row: Row, node_count: int, peer: str, ours: Figure, theirs: Figure) 
             if row.is_to_be_no_more
             else AimResult(None, "", None)
         )
-    if row.limit is not None:
-        aim = f"Shoal {'>=' if row.is_percentage else '<='} {row.limit:g} {row.unit}".strip()
-        return AimResult(None, aim, row.is_within_limit(ours.median))
     ratio = ours.median / theirs.median if theirs.median else None
     at_most = row.at_most.get(peer)
-    if at_most is None or ratio is None or (row.node_counts and node_count not in row.node_counts):
-        return AimResult(ratio, "", None)
-    return AimResult(ratio, f"<= {at_most:g}", ratio <= at_most)
+    has_ratio_targets = not row.node_counts or node_count in row.node_counts
+    if at_most is not None and ratio is not None and has_ratio_targets:
+        return AimResult(ratio, f"<= {at_most:g}", ratio <= at_most)
+    if row.limit is not None:
+        aim = f"Shoal {'>=' if row.is_percentage else '<='} {row.limit:g} {row.unit}".strip()
+        return AimResult(ratio, aim, row.is_within_limit(ours.median))
+    return AimResult(ratio, "", None)

@@ -62,6 +62,8 @@ def format_aim(aim: AimResult | None) -> str:
     ratio = "" if aim.ratio is None else format_number(aim.ratio)
     if aim.is_met is None:
         return ratio
+    if ratio and not aim.aim.startswith("<="):
+        ratio += ";"  # the target is absolute, and does not bound the ratio
     return f"{ratio} {aim.aim}: {'met' if aim.is_met else 'MISSED'}".strip()
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from shoal.benchmarks.compare.command import USUAL_PEERS
+from shoal.benchmarks.compare.row import RELEASE
 from shoal.benchmarks.report.results import PartResult, Reading
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.machine import Machine
@@ -18,8 +19,9 @@ from shoal.simulations.processes.child import start_child
 Output = Mapping[str, Any]
 Readings = dict[str, Reading]
 PRODUCTS = {"shoal": "Shoal", "serf": "Serf", "kinship": "kinship"}
-TOOLS = PRODUCTS | {"consul": "Consul"}
+TOOLS = {"serf": "Serf", "kinship": "kinship", "consul": "Consul"}
 NODE_COUNT = 20
+FAULT_PEERS = f"serf,{RELEASE}"
 PROPAGATION_PARTS = {count: f"propagation{count}" for count in (5, 20, 60)}
 
 
@@ -55,7 +57,7 @@ class Part:
     def to_result(self, output: Output, machine: Machine, *, is_tiny: bool) -> PartResult:
         """Return what is saved of the benchmark's output."""
         versions = output.get("versions", {}).items()  # what follows a tilde is Debian's revision
-        tools = {TOOLS[name]: version.partition("~")[0] for name, version in versions if name != "shoal"}
+        tools = {TOOLS[name]: version.partition("~")[0] for name, version in versions if name in TOOLS}
         if "client" in output:
             tools["wrk" if output["client"] == "wrk" else "the built-in HTTP client"] = ""
         command = f"python -m benchmarks {' '.join(self._words(is_tiny=is_tiny))}"
@@ -173,7 +175,11 @@ PARTS = {
     ),
     **{
         f"heal{count}": Part(
-            "compare --only partition", f"--nodes {count} --repetitions 3", _read_comparison, "serf", is_optional=True
+            f"compare --only partition --peers {FAULT_PEERS}",
+            f"--nodes {count} --repetitions 3",
+            _read_comparison,
+            peers=FAULT_PEERS,
+            is_optional=True,
         )
         for count in (32, 100)
     },

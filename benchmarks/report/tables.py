@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from shoal.benchmarks import journal, startup
-from shoal.benchmarks.compare.row import FAULTS, ROWS, Row
+from shoal.benchmarks.compare.row import FAULTS, RELEASE, ROWS, Row
 from shoal.benchmarks.discovery import command as discovery
 from shoal.benchmarks.discovery.failover import FAILOVER_ROWS, SCENARIOS
 from shoal.benchmarks.dns import measure as dns
@@ -33,14 +33,23 @@ FAULT_DETAILS = ("_suspect_median", "_suspect_last", "_p99")
 """Saved, but not shown: suspicion times are not comparable with Serf's, and the last verdict bounds the p99."""
 HEAL_KEY = "partition_heal"
 """Healing waits for a random retry, so it has parts of its own with several rounds, and always shows their range."""
+HEALING_PREFIXES = (HEAL_KEY, "partition_total")
 HEALING = (
+    ("partition_last", "Until every node has declared the other half failed", "s"),
     (HEAL_KEY, "Healing, until every node lists every other", "s"),
+    ("partition_total_cpu", "CPU per node, from the split until it has healed", "ms"),
+    ("partition_cpu", "CPU per node, until every verdict", "ms"),
+    ("partition_heal_cpu", "CPU per node, while healing", "ms"),
+    ("partition_total_bytes", "Sent per node, from the split until it has healed", "kB"),
+    ("partition_bytes", "Sent per node, until every verdict", "kB"),
+    ("partition_heal_bytes", "Sent per node, while healing", "kB"),
     ("partition_failed", "Healthy nodes declared failed", ""),
+    ("standby_failed", "Healthy nodes declared failed during the other products' rounds", ""),
 )
 FAULT_ROWS = tuple(
     (row.key, row.title[0].upper() + row.title[1:], row.unit)
     for row in ROWS
-    if row.stage in FAULTS and not row.key.endswith(FAULT_DETAILS) and row.key != HEAL_KEY
+    if row.stage in FAULTS and not row.key.endswith(FAULT_DETAILS) and not row.key.startswith(HEALING_PREFIXES)
 )
 RACK_160 = (
     ("rack_last", "40 of 160 dead: until every survivor has declared all of them failed", "s"),
@@ -107,6 +116,7 @@ TARGETS = {
     "1,000 simulated: last-no-grace": 2.0,
 }
 """Upper bounds for readings whose benchmark has no absolute target of its own."""
+COLUMNS = {"shoal": "Shoal", RELEASE: f"Shoal {RELEASE}"} | PRODUCTS
 COMPARED = {row.our_key: row for row in ROWS}
 COMPARED_32 = {key: replace(row, at_most={}) for key, row in COMPARED.items()}
 """The target ratios of the faults are set for 100 nodes. Their absolute targets apply at any size."""
@@ -167,8 +177,10 @@ def markdown_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 
 def _comparison(part: PartResult, rows: Rows, compared: Mapping[str, Row] = COMPARED) -> Table:
-    products = {name: title for name, title in PRODUCTS.items() if name in part.groups()}
-    table = Table(part, ["", *products.values()])
+    """Tabulate each product's figures. If the release was measured, Shoal's ratios to the others follow."""
+    products = {name: title for name, title in COLUMNS.items() if name in part.groups()}
+    ratio_peers = [name for name in products if name != "shoal"] if RELEASE in products else []
+    table = Table(part, ["", *products.values(), *(f"Ratio to {PRODUCTS.get(name, name)}" for name in ratio_peers)])
     for key, label, unit in rows:
         if not any(f"{name}: {key}" in part.readings for name in products):
             continue
@@ -180,9 +192,16 @@ def _comparison(part: PartResult, rows: Rows, compared: Mapping[str, Row] = COMP
             theirs = part.readings.get(f"{peer}: {key}")
             if ours and theirs and ours.median > target * theirs.median > 0:
                 ratio = figure(ours.median / theirs.median)
-                table.misses.append(f"{label}: {ratio} times {PRODUCTS[peer]}'s; the target ratio is {target:g}.")
-        table.rows.append([label, *cells.values()])
+                table.misses.append(f"{label}: {ratio} times {COLUMNS[peer]}'s; the target ratio is {target:g}.")
+        ratios = [_format_ratio(row, ours, part.readings.get(f"{peer}: {key}")) for peer in ratio_peers]
+        table.rows.append([label, *cells.values(), *ratios])
     return table
+
+
+def _format_ratio(row: Row, ours: Reading | None, theirs: Reading | None) -> str:
+    if row.is_count or ours is None or theirs is None or not theirs.median:
+        return ABSENT
+    return f"{ours.median / theirs.median:.2f}"
 
 
 def _watch(part: PartResult) -> Table:

@@ -92,6 +92,16 @@ def test_detection_and_watch_targets(part, ours, theirs, is_missed):
     assert len(missed_targets({part: PartResult("command", "machine", "commit", {}, readings)})) == is_missed
 
 
+def test_partition_table_compares_shoal_with_its_release_and_serf():
+    costs = {"shoal": 80, "serf": 40, "0.5.0": 100}
+    readings = {f"{name}: partition_total_cpu": Reading(cost) for name, cost in costs.items()}
+    results = read_results(ROOT) | {"heal100": PartResult("command", "machine", "commit", {}, readings)}
+    table = render_blocks(results)["heal100"]
+    assert "| Shoal | Shoal 0.5.0 | Serf | Ratio to 0.5.0 | Ratio to Serf |" in table
+    assert "| 80.0 ms | 100 ms | 40.0 ms | 0.80 | 2.00 |" in table
+    assert ["target ratio is 0.75" in miss for miss in missed_targets(results) if "heal100" in miss] == [True]
+
+
 def test_headlines_show_a_dead_host_and_rack_once_measured():
     results = read_results(ROOT)
     results.pop("faults", None)

@@ -43,9 +43,14 @@ class Shoal(Product):
         """Write a key file with a newly generated key and cluster ID."""
         write_key_file(directory / KEY_FILE)
 
+    def program(self, node: NodeSpec) -> tuple[str, ...]:
+        """Return the words that run `shoal`."""
+        return (sys.executable, "-m", "shoal")
+
     def command(self, node: NodeSpec) -> list[str]:
         command = [
-            *(sys.executable, "-m", "shoal", "agent", "--name", node.name, "--bind", node.address, "--log-json"),
+            *self.program(node),
+            *("agent", "--name", node.name, "--bind", node.address, "--log-json"),
             *("--http", f"127.0.0.1:{node.side_port}" if self.has_http(node.number) else "off"),
             *("--data-dir", str(node.directory / node.name), "--key-file", str(node.directory / KEY_FILE)),
             *self._flags,
@@ -67,7 +72,7 @@ class Shoal(Product):
         return Observation(status, name, entry.get("incarnation"))
 
     def with_api(self) -> Product:
-        return Shoal(*self._flags, serves_http=True)
+        return type(self)(*self._flags, serves_http=True)
 
     def has_http(self, number: int) -> bool:
         return number % 2 == 1 if self._serves_http is None else self._serves_http

@@ -3,6 +3,7 @@
 import json
 import os
 import socket
+import subprocess
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -12,8 +13,10 @@ from shoal.benchmarks.command import main
 from shoal.benchmarks.compare.events import EventHistory, LoggedObservation, Observation, ObservedStatus
 from shoal.benchmarks.compare.faults import partition_alarms, summarize_delays
 from shoal.benchmarks.compare.network import SwitchedNetwork, why_no_switch
+from shoal.benchmarks.compare.products.product import NodeSpec
+from shoal.benchmarks.compare.products.released import ReleasedShoal
 from shoal.benchmarks.compare.products.shoal import Shoal
-from shoal.benchmarks.compare.row import FAULTS, ROWS
+from shoal.benchmarks.compare.row import FAULTS, RELEASE, ROWS
 
 ALIVE, SUSPECT, FAILED = ObservedStatus.ALIVE, ObservedStatus.SUSPECT, ObservedStatus.FAILED
 
@@ -117,3 +120,35 @@ def test_stage_reports_all_of_its_rows(stage, capsys):
         assert figures[f"{stage}_bytes"] > 0
         assert figures[f"{stage}_cpu"] > 0
         assert figures[f"{stage}_failed"] == 0
+
+
+@pytest.fixture
+def release():
+    if reason := ReleasedShoal().why_not():
+        pytest.skip(reason)
+    return ReleasedShoal().with_api()
+
+
+@pytest.mark.end_to_end
+@pytest.mark.long
+def test_released_peer_does_not_run_this_tree(release, tmp_path):
+    release.prepare(tmp_path, b"")
+    (tmp_path / RELEASE / "shoal/__main__.py").write_text("import shoal.node; print(shoal.node.__file__)")
+    command = release.command(NodeSpec(1, 0, 0, 0, tmp_path, b""))
+    assert subprocess.check_output(command, text=True, timeout=60).startswith(str(tmp_path / RELEASE))
+
+
+@pytest.mark.end_to_end
+@pytest.mark.long
+@pytest.mark.usefixtures("switch", "release")
+def test_partition_costs_of_both_phases_add_up_for_each_product(capsys):
+    assert main(["compare", "--tiny", "--json", "--peers", RELEASE, "--nodes", "4", "--only", "partition"]) == 0
+    lines = {line["key"]: line for line in json.loads(capsys.readouterr().out)["lines"]}
+    for cost in ("cpu", "bytes"):
+        for product in ("shoal", RELEASE):
+            split, heal, total = (
+                lines[f"partition_{phase}{cost}"]["figures"][product]["median"] for phase in ("", "heal_", "total_")
+            )
+            assert min(split, heal) > 0
+            assert total == pytest.approx(split + heal)
+    assert lines["partition_heal"]["against"][RELEASE]["ratio"] > 0

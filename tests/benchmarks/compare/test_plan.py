@@ -38,6 +38,20 @@ def test_fault_stages_and_repetitions_share_one_cluster() -> None:
     assert turns == [("faults", size, name) for size in (5, 20) for name in ("shoal", "serf")]
 
 
+def test_partition_alone_alternates_between_clusters_that_stay_up() -> None:
+    plan = _plan("partition", repetitions=2)
+    small = [(turn.product.name, turn.rounds[-1], turn.keeps_clusters) for turn in plan[:6]]
+    assert small == [
+        ("shoal", "formation", True),
+        ("serf", "formation", True),
+        ("shoal", "partition", True),
+        ("serf", "partition", True),
+        ("serf", "partition", True),
+        ("shoal", "partition", False),
+    ]
+    assert [turn.node_count for turn in plan] == [5] * 6 + [20] * 6
+
+
 def test_starts_and_load_can_run_without_lifecycles() -> None:
     """Starts use the largest cluster, and the products alternate under load."""
     plan = _plan(starts=2, hog_s=90.0)
