@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Contact
+from shoal.protocol.swim.members.live_set import ring_position
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.merge import MemberState
 from shoal.protocol.swim.members.shared_view import SharedView
@@ -12,6 +13,7 @@ from shoal.protocol.swim.members.view_hash import (
     ViewHash,
     entry_fingerprint,
 )
+from shoal.protocol.swim.relay.ring import position_of
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId, format_ulid
 from shoal.protocol.wire.statement import Record
@@ -36,12 +38,18 @@ def build_view(records: Sequence[Record], settings: Settings, *, since: float = 
         rows[record.id] = Member(MemberState(record), since=since, gone_at=since, first_seen=since, mark=mark)
         names.setdefault(record.name, []).append((False, record.id))
         hash.replace(record.id, NO_FINGERPRINT, mark)
+    holders: dict[int, MemberId] = {}
+    for record in records:
+        holders.setdefault(position_of(record), record.id)  # as in `Ring`, the first member keeps a position
     licenses = {record.license_id for record in records}
     shared_view = SharedView(
         tuple(rows),
         rows,
         {record.id: Contact.of(record) for record in records},
         {name: tuple(sorted(bearers)) for name, bearers in names.items()},
+        tuple(sorted(rows, key=ring_position)),
+        tuple(sorted(holders.items())),
+        {id: position for position, id in holders.items()},
         hash.share(),
         licenses.pop() if len(licenses) == 1 else None,
         OverlayDict if rows else dict,

@@ -16,11 +16,9 @@ only `WATCHED_COUNT` members.
 This is an extension to SWIM, controlled by `Settings.watch_connections`.
 """
 
-from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
-from operator import itemgetter
 
 from shoal.protocol.address import Address
 from shoal.protocol.bounded import back_off
@@ -28,8 +26,9 @@ from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.corroboration import Corroborator
 from shoal.protocol.swim.effects import Dial, StreamClose
+from shoal.protocol.swim.members.live_set import ring_position
 from shoal.protocol.swim.timers import Timer
-from shoal.protocol.ulid import TIME_SIZE, MemberId
+from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import CAN_WATCH
 
 WATCHED_COUNT = 2
@@ -40,15 +39,11 @@ BACKOFF_MAX_INTERVALS = 60
 """The delay before redialing starts at one probe interval and doubles up to this. A connection that lasted this long
 resets it."""
 
-_position = itemgetter(slice(TIME_SIZE, None))
-"""Returns a member's position on the ring, given its ID."""
-
 
 def ring_successors(context: Context) -> Iterator[MemberId]:
     """Return the other live members that are not restarting, in ring order from this node."""
-    ring = sorted(context.membership.live_ids(), key=_position)
-    after = bisect_right(ring, _position(context.own_id), key=_position)
-    return (id for id in ring[after:] + ring[:after] if id != context.own_id and context.membership.is_available(id))
+    ring = context.membership.live_after(context.own_id)
+    return (id for id in ring if id != context.own_id and context.membership.is_available(id))
 
 
 @dataclass(slots=True)
@@ -142,8 +137,8 @@ class Watches:
 
     def _distance(self, id: MemberId) -> tuple[bool, bytes]:
         """Return a sort key that puts this node's successor first and its predecessor last."""
-        position = _position(id)
-        return position <= _position(self._context.own_id), position
+        position = ring_position(id)
+        return position <= ring_position(self._context.own_id), position
 
     def _unwatch(self, id: MemberId) -> None:
         stream = self._watched.pop(id).stream

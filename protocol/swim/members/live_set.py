@@ -3,25 +3,32 @@
 Ids from a shared view are not copied. The set stores only which of them are absent.
 """
 
-from collections.abc import Iterator, Mapping
+from bisect import bisect_right
+from collections.abc import Iterator, Mapping, Sequence
+from heapq import merge
 from itertools import chain
+from operator import itemgetter
 from random import Random
 
-from shoal.protocol.ulid import MemberId
+from shoal.protocol.ulid import TIME_SIZE, MemberId
 
 ABSENT_SHARE_MAX = 0.5
 """Above this fraction of absent shared ids most samples would miss, so the remaining ids are copied."""
+
+ring_position = itemgetter(slice(TIME_SIZE, None))
+"""Returns a member's position on the ring of watch connections: the hashed part of its ID."""
 
 
 class LiveSet:
     """A set of ids whose order depends only on the operations applied, which keeps simulations deterministic."""
 
-    __slots__ = ("_absent", "_base", "_ids", "_index", "_own", "count")
+    __slots__ = ("_absent", "_base", "_ids", "_index", "_own", "_ring", "count")
 
-    def __init__(self, base: Mapping[MemberId, object], ids: tuple[MemberId, ...]) -> None:
-        """Start with `ids`, which are the keys of `base`. Neither is modified."""
+    def __init__(self, base: Mapping[MemberId, object], ids: tuple[MemberId, ...], ring: tuple[MemberId, ...]) -> None:
+        """Start with `ids`, which are the keys of `base`. `ring` has them in ring order. None of these is modified."""
         self._base = base
         self._ids = ids
+        self._ring = ring
         self._absent: set[MemberId] = set()
         """Ids of the base that were removed."""
         self._own: list[MemberId] = []
@@ -39,6 +46,20 @@ class LiveSet:
         if not self._absent:
             return chain(self._ids, self._own)
         return chain((id for id in self._ids if id not in self._absent), self._own)
+
+    def after(self, start: MemberId) -> Iterator[MemberId]:
+        """Return all ids in ring order, beginning after `start`. Later changes do not affect the result."""
+        origin = ring_position(start)
+        own = _rotate(sorted(self._own, key=ring_position), origin)
+        if not self._ring:
+            return own
+
+        def distance(id: MemberId) -> tuple[bool, bytes]:
+            return ring_position(id) <= origin, ring_position(id)
+
+        absent = frozenset(self._absent)
+        shared = (id for id in _rotate(self._ring, origin) if id not in absent)
+        return merge(shared, own, key=distance)
 
     def add(self, id: MemberId) -> None:
         """Add an id."""
@@ -68,6 +89,7 @@ class LiveSet:
         self._index = {id: index for index, id in enumerate(self._own)}
         self._base = {}
         self._ids = ()
+        self._ring = ()
         self._absent.clear()
 
     def sample(self, rng: Random, count: int, without: frozenset[MemberId]) -> list[MemberId]:
@@ -85,3 +107,9 @@ class LiveSet:
     def _at(self, index: int) -> MemberId:
         shared = len(self._ids)
         return self._ids[index] if index < shared else self._own[index - shared]
+
+
+def _rotate(ring: Sequence[MemberId], origin: bytes) -> Iterator[MemberId]:
+    """Go once around a sorted ring, beginning after a position, without copying it."""
+    first = bisect_right(ring, origin, key=ring_position)
+    return map(ring.__getitem__, chain(range(first, len(ring)), range(first)))

@@ -89,7 +89,7 @@ class Membership:
         self.names = NameIndex(shared_view.overlay(shared_view.names))
         self._shared_rows = shared_view.rows
         self._members: MutableMapping[MemberId, Member] = shared_view.overlay(shared_view.rows)
-        self._live = LiveSet(shared_view.rows, shared_view.ids)
+        self._live = LiveSet(shared_view.rows, shared_view.ids, shared_view.watch_ring)
         self.get: Callable[[MemberId], Member | None] = self._members.get
         """Look up a member by id. The mapping's own method, because this is the engine's most frequent call."""
         self.is_live: Callable[[MemberId], bool] = self._live.__contains__
@@ -138,6 +138,10 @@ class Membership:
     def live_ids(self) -> tuple[MemberId, ...]:
         """Return the IDs of all alive and suspect members, including this node."""
         return tuple(self._live)
+
+    def live_after(self, id: MemberId) -> Iterator[MemberId]:
+        """Return the members that are live now, in the order of the watch ring, beginning after `id`."""
+        return self._live.after(id)
 
     def is_available(self, id: MemberId) -> bool:
         """Return whether a member is expected to respond: it is live, and not restarting."""

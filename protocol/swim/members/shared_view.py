@@ -21,7 +21,7 @@ from shoal.protocol.ulid import MemberId
 
 @dataclass(frozen=True, slots=True, eq=False)
 class SharedView:
-    """A set of records, with the indexes that Membership would derive from them."""
+    """A set of records, with the indexes that an engine would derive from them."""
 
     ids: tuple[MemberId, ...]
     """In the order in which the records were given."""
@@ -29,6 +29,11 @@ class SharedView:
     contacts: Mapping[MemberId, Contact]
     names: Mapping[str, tuple[tuple[bool, MemberId], ...]]
     """Ranked ids by name, in NameIndex's format."""
+    watch_ring: tuple[MemberId, ...]
+    """The ids, sorted by `live_set.ring_position`."""
+    relay_ring: tuple[tuple[int, MemberId], ...]
+    """The ids with their positions on the relay ring, sorted."""
+    relay_positions: Mapping[MemberId, int]
     view: SharedFingerprints
     """The initial state of the view hash."""
     license_id: str | None
@@ -49,5 +54,5 @@ class SharedView:
             )
 
 
-EMPTY_VIEW = SharedView((), {}, {}, {}, EMPTY_FINGERPRINTS, None)
+EMPTY_VIEW = SharedView((), {}, {}, {}, (), (), {}, EMPTY_FINGERPRINTS, None)
 """The view that a real node starts with."""

@@ -2,7 +2,7 @@
 
 Read in this order:
 
-    ring        the order of the members, and how an arc of them is cut into smaller ones
+    ring        the order of the members, and how an arc of them is cut into smaller ones; sorted_overlay stores it
     tree        who passes facts to whom, and what happens when a member is silent or slow
     link        acknowledged delivery to one member; parcels packs its datagrams, and round_trip sets its timeout
     congestion  what is normal for a datacenter, which tells a sick member from overload

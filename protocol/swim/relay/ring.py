@@ -6,8 +6,7 @@ An arc travels as two positions, not as a list of members. Arcs that are cut fro
 that the sender has not heard of yet is still served by whoever knows it.
 """
 
-from bisect import bisect_left, insort
-from collections.abc import Iterator
+from collections.abc import Iterator, MutableMapping
 from functools import lru_cache
 from hashlib import blake2b
 from itertools import chain, pairwise
@@ -15,6 +14,8 @@ from math import ceil
 from typing import NamedTuple
 
 from shoal.protocol.swim.members.membership import Membership
+from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
+from shoal.protocol.swim.relay.sorted_overlay import SortedOverlay
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.field import U64_MAX
 from shoal.protocol.wire.statement import Record
@@ -61,11 +62,12 @@ def _first_position(datacenter: str) -> int:
 class Ring:
     """The members that are expected to respond, including this node. It follows the member list on demand."""
 
-    def __init__(self, membership: Membership) -> None:
+    def __init__(self, membership: Membership, shared_view: SharedView = EMPTY_VIEW) -> None:
+        """Start from the shared view that `membership` started from, which is its generation 0."""
         self._membership = membership
-        self._generation: int | None = None
-        self._sorted: list[tuple[int, MemberId]] = []
-        self._positions: dict[MemberId, int] = {}
+        self._generation = 0 if shared_view.ids else None
+        self._sorted = SortedOverlay(shared_view.relay_ring)
+        self._positions: MutableMapping[MemberId, int] = shared_view.overlay(shared_view.relay_positions)
 
     def __getitem__(self, index: int) -> MemberId:
         return self._sorted[index][1]
@@ -73,7 +75,7 @@ class Ring:
     def indexes(self, arc: Arc) -> range:
         """Return the indexes of an arc's members. They are valid until the member list changes."""
         self._refresh()
-        return range(bisect_left(self._sorted, (arc.first,)), bisect_left(self._sorted, (arc.last + 1,)))
+        return range(self._sorted.count_before(arc.first), self._sorted.count_before(arc.last + 1))
 
     def includes(self, arc: Arc, id: MemberId) -> bool:
         """Return whether a member is in an arc."""
@@ -131,20 +133,22 @@ class Ring:
         changed = None if self._generation is None else membership.changed_since(self._generation)
         self._generation = membership.generation
         for id in (*self._positions, *membership.live_ids()) if changed is None else changed:
-            if id in self._positions:
-                del self._sorted[bisect_left(self._sorted, (self._positions.pop(id), id))]
-            member = membership.get(id)
-            if member is not None and membership.is_available(id):
-                self._add(member.record)
+            member = membership.get(id) if membership.is_available(id) else None
+            self._move(id, None if member is None else position_of(member.record))
 
-    def _add(self, record: Record) -> None:
-        position = position_of(record)
-        index = bisect_left(self._sorted, (position,))
+    def _move(self, id: MemberId, position: int | None) -> None:
+        """Put a member at a position, or with None, take it off the ring."""
+        if position == self._positions.get(id):
+            return
+        if id in self._positions:
+            self._sorted.remove((self._positions.pop(id), id))
         # No cut could separate two members with one position. The second is left to syncs.
-        is_taken = index < len(self._sorted) and self._sorted[index][0] == position
-        if not is_taken:
-            self._positions[record.id] = position
-            insort(self._sorted, (position, record.id))
+        if position is not None and not self._is_taken(position):
+            self._positions[id] = position
+            self._sorted.add((position, id))
+
+    def _is_taken(self, position: int) -> bool:
+        return self._sorted.count_before(position) < self._sorted.count_before(position + 1)
 
 
 def _cut_at(arc: Arc, starts: list[int]) -> list[Arc]:

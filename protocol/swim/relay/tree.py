@@ -50,7 +50,7 @@ class FactTree:
     """This node's part of the tree. No timer runs while nothing changes."""
 
     def __init__(self, context: Context, gossip: Gossiper, tunnels: Tunnels) -> None:
-        self.ring = Ring(context.membership)
+        self.ring = Ring(context.membership, context.shared_view)
         self.receipts = Receipts()
         self.links: dict[MemberId, Link] = {}
         self.outbox: dict[tuple[MemberId, bytes], Fact] = {}
