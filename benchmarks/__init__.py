@@ -3,6 +3,7 @@
     python -m benchmarks report    run the benchmarks behind docs/performance.md and regenerate its tables
     python -m benchmarks compare   Shoal, Serf and kinship in the same run
     python -m benchmarks scale     CPU, memory, traffic and detection time by cluster size
+    python -m benchmarks largest   catalog changes and a dead host among 10,000 simulated members
     python -m benchmarks http      HTTP throughput, and failure detection under HTTP load
     python -m benchmarks dns       CPU time per DNS query beside Consul, and failure detection during a flood
     python -m benchmarks status    the time to check a whole cluster

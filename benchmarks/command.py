@@ -12,6 +12,7 @@ INTERRUPTED = 130
 COMMANDS = {
     "report": ("shoal.benchmarks.report.command:command", "Measure the published figures and regenerate their pages."),
     "compare": ("shoal.benchmarks.compare.command:command", "Compare Shoal with Serf and kinship in real clusters."),
+    "largest": ("shoal.benchmarks.scale.largest_command:command", "Simulate a cluster of 10,000 members."),
     "scale": ("shoal.benchmarks.scale.command:command", "Measure how cost and detection time grow with cluster size."),
     "http": ("shoal.benchmarks.http.command:command", "Measure HTTP throughput and failure detection under load."),
     "discovery": ("shoal.benchmarks.discovery.command:command", "Measure changes to the catalog, and loading it."),
