@@ -9,6 +9,7 @@ from shoal.protocol.swim.effects import Send
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.wire.relay import FactBatch
 from shoal.protocol.wire.statement import CAPABILITIES, RELAYS_FACTS
+from shoal.simulations.world.cpu import Cpu
 from tests.simulations.workloads import Fleet
 from tests.support.effort import long_cases
 
@@ -57,6 +58,14 @@ def test_bursts_and_dead_heads(size):
     assert deploy.syncs < 1
     assert deploy.sent_bytes <= 2e6 * size / 300
     assert measure(fleet, Fleet.lose_hosts).longest_s <= 1.5
+
+
+@pytest.mark.parametrize("size", [30, *long_cases(300, 600)])
+def test_flip_on_every_member_with_a_core_each(size):
+    """Every member handles every change, so the time grows with the cluster. docs/limits.md quotes it."""
+    fleet = Fleet(size, 0)
+    fleet.world.cpu = Cpu(fleet.world, cores=size)
+    assert measure(fleet, Fleet.flip_everywhere).longest_s <= 2.5
 
 
 @pytest.mark.parametrize("index", [0, 3, 6])
