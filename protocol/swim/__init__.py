@@ -13,7 +13,8 @@ Read in this order:
     standing            whether this node is a newcomer, is a member or has left
     lifecycle, leave    what it does when it starts, rejoins and leaves
     stop                announcing a restart
-    reconnect           retrying failed members, which heals partitions
+    reconnect           retrying failed members, which finds the end of a partition
+    heal                asking the other failed members once one has returned
     peer_table          whether this node's view of the cluster is complete
     duplicate_identity  two processes with one identity
     seat_conflict       two new members competing for a license's last seat

@@ -28,6 +28,7 @@ from shoal.protocol.swim.facts.pacer import FactPacer
 from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.gossip.gossiper import Gossiper, Room, default_capacity
+from shoal.protocol.swim.heal import Heal
 from shoal.protocol.swim.keys.repair import KeyRepair
 from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.leave import LeaveSequence
@@ -106,6 +107,7 @@ class Components:
         self.anti_entropy = streams.anti_entropy
         self.fact_inbox = FactInbox(context, tree, facts, updates)
         self.reconnector = Reconnector(context, gossip, pinger, self.syncs)
+        self.heal = Heal(context, gossip, pinger, self.syncs)
         self.leave_sequence = LeaveSequence(context, gossip, local, pinger, prober, suspicions, self.watches)
         self.duplicates = DuplicateCheck(context, pinger)
         self.join_check = JoinCheck(context, gossip, pinger, suspicions, self.duplicates, updates, keys)

@@ -130,6 +130,8 @@ class Context:
         self.answered_by: MemberId | None = None
         self.facts_moved_at = float("-inf")
         """When facts last passed through this node. While they are in flight, views differ."""
+        self.mass_return_until = float("-inf")
+        """Until when many failed members are taken to be returning, as after a split (`heal`)."""
         self._last_stream = 0
         self._outbox: list[Effect] = []
 

@@ -90,6 +90,7 @@ class Engine(Components):
                 self.fact_tree.handle_alive,
                 self.fact_fallback.track,
             ),
+            MemberEvent.RETURNED: (self.heal.handle_returned,),
             MemberEvent.SUSPECTED: (
                 self.prober.handle_suspected,
                 self.corroborator.begin,
@@ -145,6 +146,7 @@ class Engine(Components):
             Timer.SYNC: self.anti_entropy.handle_sync_timer,
             Timer.SYNC_PENDING: self.syncs.begin_pending,
             Timer.RETRY: self.reconnector.handle_timer,
+            Timer.HEAL: self.heal.handle_timer,
             Timer.CHECK: self.late_accusations.handle_timer,
             Timer.REFUTATION: self.local.handle_timer,
             Timer.WATERMARK: self.facts.handle_timer,

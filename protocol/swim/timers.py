@@ -81,6 +81,8 @@ class Timer(IntEnum):
     """Ask an owner for its facts that are known to be missing."""
     FACT_PACE = auto()
     """Publish the facts that the rate limit held back."""
+    HEAL = auto()
+    """Ping the members that failed together with one that has returned."""
 
 
 TimerKey = tuple[Timer, MemberId | int | None]

@@ -52,6 +52,8 @@ BULK_FACTS_MIN = 32
 
 CORRECTIONS_BURST = 1
 """Corrections per sender and subject in a burst; after that, one per probe interval."""
+OWN_CORRECTIONS_BURST = 5
+"""The same for this node's own record. A peer repeats its accusation in quick succession if the ack gets lost."""
 
 
 class UpdateHandler:
@@ -81,6 +83,7 @@ class UpdateHandler:
         self._accusations = Budget(context.settings.probe_interval_s, ACCUSATIONS_BURST)
         self._records = Budget(context.settings.probe_interval_s * RECORDS_PERIOD, RECORDS_BURST)
         self._corrections = Budget(context.settings.probe_interval_s, CORRECTIONS_BURST)
+        self._own_corrections = Budget(context.settings.probe_interval_s, OWN_CORRECTIONS_BURST)
         self._replies: list[Claim] = []
         self._accused: dict[tuple[MemberId, int], int] = {}
         """The subjects and incarnations that the current message accuses, with the age of the accusation."""
@@ -345,7 +348,7 @@ class UpdateHandler:
             self._context.record_evidence(now, self._own_member(), "refuted", by=by)
             self._context.trace("refute", by, incarnation=self._local.incarnation)
             self._replies.append(Claim(self._local.record))
-        elif statement.raw != self._local.record.raw and self._may_correct(now, sender, self._context.own_id):
+        elif statement.raw != self._local.record.raw and self._own_corrections.take(now, sender):
             self._replies.append(Claim(self._local.record))
 
     def _may_correct(self, now: float, sender: MemberId, subject: MemberId) -> bool:
@@ -410,7 +413,10 @@ class UpdateHandler:
 
         # An old failure is no news. If its record arrived without the accusation, the member would seem alive again.
         is_old_failure = is_new_member and self._accused.get((member.id, record.incarnation))
-        if not is_old_failure:
+        is_refutation = before is not None and _is_refutation(before, record)
+        if is_refutation and now < context.mass_return_until and applied.status_before is not Status.SUSPECT:
+            self._gossip.forgo(now, member.id)
+        elif not is_old_failure:
             self._gossip.broadcast(now, claim)
 
         # Equivocation: the member signed two records with one incarnation, and the larger digest won.
@@ -434,6 +440,8 @@ class UpdateHandler:
             return
 
         context.timers.disarm(Timer.REAP, member.id)
+        if is_refutation and applied.status_before is Status.FAILED:  # first, because it holds back syncs
+            context.publish(now, MemberEvent.RETURNED, member.id)
         context.publish(now, MemberEvent.ALIVE, member.id)
         is_joining = before is None or before.has_left
         # A member that was declared gone without having left was probably on the far side of a partition.
@@ -512,6 +520,13 @@ def _record_changes(before: Record | None, record: Record, status: Status | None
     if _content(before) != _content(record):
         changes.append(ChangeKind.UPDATE)
     return changes
+
+
+def _is_refutation(before: Record, record: Record) -> bool:
+    """Return whether a record changes nothing but the incarnation."""
+    is_running = not (before.has_left or record.has_left or before.stop_grace_s or record.stop_grace_s)
+    is_same = (before.start, before.capabilities) == (record.start, record.capabilities)
+    return is_running and is_same and _content(before) == _content(record)
 
 
 def _content(record: Record) -> tuple[object, ...]:

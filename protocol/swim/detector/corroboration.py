@@ -12,7 +12,8 @@ restart grace period. An accepted connection ends it without a handshake, which 
 If every relay is silent, others are tried. While a silent host is the expected result, pings are plain.
 
 In a mass failure the dial and the relays would show the same for every suspect: that this node's own network works.
-One full probe therefore stands for the group, and the other corroborations end after their first step.
+One full probe therefore stands for the group, and the other corroborations end after their first step. Most nodes
+skip even that step, and leave the suspect to their final probe.
 
 A member that nobody has accused yet gets the same probe from its second step (`Reason`).
 
@@ -53,6 +54,9 @@ CHECKS_RESERVED = 4
 """Slots kept for members that nobody has accused yet, since the whole cluster waits for those results."""
 ATTEMPTS_MAX = 4
 """Corroborations per suspicion of a silent host, while they are inconclusive."""
+INFORMERS = 12
+"""Average number of members that ping a suspect of a mass failure before its final probe. If it is alive, its
+refutation then spreads in time. Half of them may be on the far side of a split."""
 WITNESSES_MAX = 2
 """Concurrent full probes of the suspects of a mass failure. The other suspects wait for their result."""
 
@@ -135,6 +139,9 @@ class Corroborator:
         if not context.settings.corroborate or context.silent or suspicion is None or id in self:
             return
         if suspicion.finding in (Finding.SILENT, Finding.GONE):
+            return
+        if self._suspicions.is_covered(now, id) and context.rng.random() * context.membership.live_count >= INFORMERS:
+            self._suspicions.join_group(now, id)
             return
         if not self._awaits_witness(now, id) and (attempt := self._register(id, Reason.ACCUSED)):
             attempt.short_s = max(attempt.short_s, grace_margin_s(context.settings))

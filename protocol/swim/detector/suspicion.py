@@ -133,6 +133,8 @@ class Suspicion:
     load: int = 0
     """The highest awareness floor that this node had when it set the timer or ended a final probe."""
     corroboration_count: int = 0
+    was_probed: bool = False
+    """Whether a whole final probe went unanswered, but this node stalled during it."""
 
     @classmethod
     def begin(

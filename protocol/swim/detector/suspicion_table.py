@@ -27,6 +27,7 @@ from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.swim.values.evidence import (
     Cause,
+    PathKind,
     PathResult,
     PathTried,
     dial_result,
@@ -56,6 +57,8 @@ WITNESS_INTERVALS = 4
 """Probe intervals for which one full probe stands for the other suspects of a mass failure."""
 GROUP_MIN = 4
 """Silent suspects from which one full probe stands for all. Packet loss alone rarely produces so many at once."""
+BRIEF_GROUP_MIN = 10
+"""Silent suspects from which their accusations no longer fit in one datagram, and are relayed only briefly."""
 
 
 class SuspicionTable:
@@ -104,6 +107,15 @@ class SuspicionTable:
     def has_witness(self, now: float) -> bool:
         """Return whether a recent full probe showed that hosts are silent although this node's network works."""
         return now - self._witnessed_at < WITNESS_INTERVALS * self._context.settings.probe_interval_s
+
+    def is_covered(self, now: float, id: MemberId) -> bool:
+        """Return whether the witness stands for a suspect, so that the final probe is the only one that it needs."""
+        is_witnessed = self.has_witness(now) and self.shares_evidence(id)
+        return is_witnessed and self._context.settings.final_probe and not self._may_be_up(now, id)
+
+    def join_group(self, now: float, id: MemberId) -> None:
+        """Give the host timeout to a suspect that `is_covered`."""
+        self.raise_finding(now, id, Finding.SILENT, (PathTried(PathKind.DIRECT, PathResult.SILENCE),))
 
     # --- accusing -------------------------------------------------------------------------------
 
@@ -259,7 +271,10 @@ class SuspicionTable:
         # The host timeout needs no confirmations: they do not move its timer, and in a mass failure are not gossiped.
         if suspicion.finding is not Finding.SILENT:
             self._arm(now, member.id, suspicion)
-        if opened or not self.is_in_mass_failure(member.id):
+        is_own_accusation = accusation.accuser == context.own_id
+        if opened and not is_own_accusation and self.is_in_mass_failure(member.id, BRIEF_GROUP_MIN):
+            self._gossip.broadcast_briefly(now, claim)
+        elif opened or not self.is_in_mass_failure(member.id):
             self._gossip.broadcast(now, claim)
 
         is_confirmation = not opened and status_before is not Status.ALIVE
@@ -278,8 +293,7 @@ class SuspicionTable:
         had_time_to_refute = is_newly_listed and not arrives_suspect and claim.age_s >= suspicion.longest_s
         if had_time_to_refute or member.listed_accused:
             self._late.check(now, member.id, partial(self._shorten_if_old, member.id))
-        is_own_accusation = accusation.accuser == context.own_id  # `accuse` decides whether to publish those
-        if not had_time_to_refute and not is_own_accusation:
+        if not had_time_to_refute and not is_own_accusation:  # `accuse` decides whether to publish those
             context.publish(now, MemberEvent.SUSPECTED, member.id)
 
     def handle_evicted(self, now: float, id: MemberId) -> None:
@@ -407,6 +421,7 @@ class SuspicionTable:
                 self._gossip.request_refutation(at, id)
                 context.timers.arm(at + context.settings.probe_interval_s, Timer.SUSPICION, id)
             elif is_extended or may_be_unread:
+                suspicion.was_probed = not is_extended
                 self._arm(at, id, suspicion)
             else:
                 self.declare_failed(at, id)
@@ -422,6 +437,8 @@ class SuspicionTable:
                 # The acks of a process that restarted below this incarnation look like replays until it learns of it.
                 claims = (Claim(member.record), *claims)
             times = SILENT_FINAL_PINGS if is_host_silent(suspicion.paths) and is_plain else FINAL_PINGS
+            if is_plain and suspicion.was_probed:  # more would cause the next stall
+                times = 1
             self._pinger.ask(
                 now, id, wait_s, done, claims=claims, introduce=True, is_brief=True, is_plain=is_plain, times=times
             )

@@ -71,11 +71,11 @@ class BroadcastQueue:
     def __len__(self) -> int:
         return len(self._sent)
 
-    def add(self, claim: Claim) -> None:
-        """Queue a claim. A record replaces all queued claims about its subject."""
+    def add(self, claim: Claim, sent: int = 0) -> None:
+        """Queue a claim as if it had been sent that often. A record replaces all queued claims about its subject."""
         if isinstance(claim.statement, Record):
             self.drop(claim.statement.id)
-        self._put(_key_of(claim.statement), claim, encoded_claim_size(claim))
+        self._put(_key_of(claim.statement), claim, encoded_claim_size(claim), sent)
 
     def record_heard(self, statement: Statement, limit: int) -> None:
         """Count a claim received from another member as one transmission, since that member is spreading it too.
@@ -131,13 +131,12 @@ class BroadcastQueue:
         """Yield the queued claims, optionally only those with fewer than `below` transmissions."""
         return chain.from_iterable(map(dict.items, self._classes[:below]))
 
-    def _put(self, key: BroadcastKey, broadcast: Claim, size: int) -> None:
+    def _put(self, key: BroadcastKey, broadcast: Claim, size: int, sent: int) -> None:
         self._remove(key)
         if len(self._sent) >= self._broadcasts_max:
             fullest = next(group for group in reversed(self._classes) if group)
             self._remove(next(iter(fullest)))
-        self._sent[key] = 0
-        self._classes[0][key] = (broadcast, size)
+        self._file(key, (broadcast, size), sent)
         self._resize(key, size)
         self._by_subject.setdefault(key[0], set()).add(key)
 
@@ -161,8 +160,10 @@ class BroadcastQueue:
         if sent + 1 >= limit:
             self._remove(key)
             return
-        broadcast = self._classes[sent].pop(key)
-        while len(self._classes) <= sent + 1:
+        self._file(key, self._classes[sent].pop(key), sent + 1)
+
+    def _file(self, key: BroadcastKey, broadcast: tuple[Claim, int], sent: int) -> None:
+        while len(self._classes) <= sent:
             self._classes.append({})
-        self._classes[sent + 1][key] = broadcast
-        self._sent[key] = sent + 1
+        self._classes[sent][key] = broadcast
+        self._sent[key] = sent

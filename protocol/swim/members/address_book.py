@@ -67,6 +67,10 @@ class AddressBook:
         """Return the ids of all contacts, the least recent first."""
         return list(self._contacts)
 
+    def retried_ids(self) -> list[MemberId]:
+        """Return the ids of the contacts that are being retried."""
+        return list(self._attempts)
+
     def put(self, contact: Contact) -> MemberId | None:
         """Store a contact as the most recent. Return the id of the contact evicted for it, if any."""
         self._contacts.pop(contact.id, None)

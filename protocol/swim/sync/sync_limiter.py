@@ -65,6 +65,8 @@ class SyncLimiter:
         """When the last syncs ended, by peer."""
         self.last_took_s = 0.0
         self.load = Load()
+        self.held_until = float("-inf")
+        """Limited syncs wait until then for a heal, which fetches the same records."""
         self.backoffs: OrderedDict[MemberId, tuple[int, float]] = OrderedDict()
         """Slow or failing peers: consecutive failures, and until when their view hash is ignored."""
 
@@ -75,7 +77,7 @@ class SyncLimiter:
             return False
         if not policy.is_limited:
             return True
-        if self.load.is_running(now):
+        if self.load.is_running(now) or now < self.held_until:
             return False
         pause_s = SYNC_PAUSE_S * self._context.slowdown
         if now - self.began_at[policy.pool] < pause_s and self._context.membership.live_count > 1:

@@ -10,6 +10,7 @@ TABLE = {
         "Engine._meet_peer, Reconnector.handle_alive, Prober.watch, Watches.handle_alive, AntiEntropy.handle_alive, "
         "Tunnels.handle_alive, FactTree.handle_alive, Fallback.track"
     ),
+    "RETURNED": "Heal.handle_returned",
     "SUSPECTED": (
         "Prober.handle_suspected, Corroborator.begin, RingCheck.handle_suspected, SyncScheduler.handle_suspected"
     ),

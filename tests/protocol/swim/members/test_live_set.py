@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.protocol.swim.members.live_set import LiveSet
+from shoal.protocol.swim.members.live_set import LiveSet, ring_position
 from shoal.protocol.ulid import MemberId
 from tests.protocol.wire.sample import author
 
@@ -16,7 +16,7 @@ people = st.sampled_from(IDS)
 
 def over(base: list[MemberId]) -> LiveSet:
     """Return a set over a shared base."""
-    return LiveSet(dict.fromkeys(base), tuple(base))
+    return LiveSet(dict.fromkeys(base), tuple(base), tuple(sorted(base, key=ring_position)))
 
 
 @pytest.mark.slow
