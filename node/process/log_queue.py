@@ -13,12 +13,17 @@ queue and thread, and one blocked handler does not hold up the others:
 While a handler keeps up, the caller waits for it briefly, so a record is normally written by the time the logging call
 returns, and survives a crash. When a queue is full, new records are dropped and counted, and the handler gets a warning
 with the count at the position of the gap.
+
+Waking the thread and waiting for it costs more than the rest of a record. The agent's own handler therefore writes
+directly while its queue is empty, if the output is a pipe or the journal and the kernel can promise not to block.
 """
 
 import atexit
+import errno
 import logging
 import os
 import select
+import stat
 import sys
 import threading
 import time
@@ -59,6 +64,8 @@ class StandardStreamHandler(logging.StreamHandler[TextIO]):
     def __init__(self, stream: TextIO) -> None:
         super().__init__(stream)
         self._is_journal = is_journal(stream)
+        self._may_write_directly = hasattr(os, "RWF_NOWAIT") and (self._is_journal or _is_pipe(self))
+        """Both take a line of up to PIPE_BUF bytes whole or not at all."""
 
     def format(self, record: logging.LogRecord) -> str:
         """Format a record, with its priority if the stream is the journal."""
@@ -66,12 +73,33 @@ class StandardStreamHandler(logging.StreamHandler[TextIO]):
         return add_priority(text, record.levelno) if self._is_journal else text
 
     def handle(self, record: logging.LogRecord) -> bool:
-        """Queue a record."""
+        """Write a record if that cannot block, and otherwise queue it."""
         if _writes_to_memory(self):
             self.emit(record)
-        else:
-            _queues.of(self).put(self, record)
+            return True
+        queue = _queues.of(self)
+        if not (self._may_write_directly and queue.is_empty and self._write_directly(record)):
+            queue.put(self, record)
         return True
+
+    def _write_directly(self, record: logging.LogRecord) -> bool:
+        """Write a record without blocking. Return False to leave it to the thread, which also reports any error."""
+        if sys.platform != "linux":
+            return False
+        try:
+            line = self._encode(record)
+            if len(line) > select.PIPE_BUF:
+                return False
+            return os.pwritev(self.stream.fileno(), [line], -1, os.RWF_NOWAIT) == len(line)
+        except OSError as error:
+            if error.errno != errno.EAGAIN:  # pipes support the flag since Linux 6.4
+                self._may_write_directly = False
+            return False
+        except Exception:  # the arguments do not fit the message, or the stream is closed
+            return False
+
+    def _encode(self, record: logging.LogRecord) -> bytes:
+        return f"{self.format(record)}\n".encode(self.stream.encoding, "backslashreplace")
 
     def flush(self) -> None:
         """Do nothing: no output is buffered here."""
@@ -86,7 +114,7 @@ class StandardStreamHandler(logging.StreamHandler[TextIO]):
         chunks = [bytearray()]
         for record in records:
             try:
-                line = f"{self.format(record)}\n".encode(self.stream.encoding, "backslashreplace")
+                line = self._encode(record)
             except Exception:  # the arguments do not fit the message
                 self.handleError(record)
                 continue
@@ -117,6 +145,11 @@ class _Queue:
         self._has_thread = False
         self._wait_budget_s = WAIT_MAX_S
         self._refilled_at = time.monotonic()
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether every earlier record has been written, or reported as dropped."""
+        return self.busy_handler is None and not self._unreported_count
 
     def put(self, handler: logging.Handler, record: logging.LogRecord) -> None:
         """Queue or drop a record; if the handler was idle, give it a moment to write it."""
@@ -296,6 +329,13 @@ def _descriptor_of(handler: logging.Handler) -> int | None:
         if isinstance(handler, logging.StreamHandler) and (descriptor := handler.stream.fileno()) >= 0:
             return int(descriptor)
     return None
+
+
+def _is_pipe(handler: logging.Handler) -> bool:
+    with suppress(OSError):
+        descriptor = _descriptor_of(handler)
+        return descriptor is not None and stat.S_ISFIFO(os.fstat(descriptor).st_mode)
+    return False
 
 
 def _wait_writable(descriptor: int) -> None:

@@ -166,6 +166,35 @@ def test_unread_pipe_loses_only_what_is_reported(monkeypatch: pytest.MonkeyPatch
     assert reported
 
 
+def test_pipe_with_capacity_needs_no_thread(monkeypatch: pytest.MonkeyPatch) -> None:
+    reading, writing = os.pipe()
+    with os.fdopen(reading) as reader, os.fdopen(writing, "w") as writer:
+        try:
+            os.pwritev(writing, [b" "], -1, os.RWF_NOWAIT)
+        except (OSError, AttributeError, NotImplementedError):
+            pytest.skip("this system has no non-blocking write to a blocking pipe")
+        monkeypatch.setattr(sys, "stdout", writer)
+        log.configure("info", as_json=True)
+        threads = set(threading.enumerate())
+        _log.info("direct")
+        assert set(threading.enumerate()) <= threads
+        assert json.loads(reader.readline())["message"] == "direct"
+
+
+def test_records_that_a_pipe_cannot_take_directly_keep_their_order(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A line above PIPE_BUF goes through the thread, and the short ones must not overtake it."""
+    monkeypatch.setattr(log_queue, "WAIT_MAX_S", 0.0)
+    messages = ["first", "x" * 5_000, "short", "y" * 5_000, "last"]
+    reading, writing = os.pipe()
+    with os.fdopen(reading) as reader, os.fdopen(writing, "w") as writer:
+        monkeypatch.setattr(sys, "stdout", writer)
+        log.configure("info", as_json=True)
+        for message in messages:
+            _log.info("%s", message)
+        assert [json.loads(reader.readline())["message"] for _ in messages] == messages
+        log_queue.flush(WITHIN_S)
+
+
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs a device that is always full")
 def test_failed_writes_are_reported_after_recovery(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Records that a full disk rejected count as dropped."""
