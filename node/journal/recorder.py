@@ -79,6 +79,8 @@ class Recorder:
         self._following = trio.CancelScope()
         self._gone: set[MemberId] = set()
         self._has_gone = trio.Event()
+        self._recorded: dict[MemberId, tuple[Status, int]] = {}
+        """The status and incarnation with which each failed or departed member has been observed."""
         self._unreachable: set[MemberId] = set()
         """The members whose latest entry is a failure that this node could not confirm."""
         self._conditions: set[str] = set()
@@ -136,12 +138,20 @@ class Recorder:
     def _start_over(self, _: OthersDropped) -> None:
         """Begin a new epoch, because this node has left and emptied its member list."""
         self._epoch += 1
+        self._recorded.clear()
         self._following.cancel()
 
     def _on_members_changed(self, effect: MembersChanged) -> None:
         self._check_condition()
-        ids = self._list.ids() if effect.ids is None else effect.ids
-        self._gone.update(id for id in ids if not self._engine.membership.is_live(id))
+        if effect.ids is None:
+            self._recorded.clear()
+        for id in self._list.ids() if effect.ids is None else effect.ids:
+            member = self._engine.membership.get(id)
+            if member is not None and self._recorded.get(id) == (member.status, member.incarnation):
+                continue
+            self._recorded.pop(id, None)
+            if not self._engine.membership.is_live(id):
+                self._gone.add(id)
         if self._gone:
             self._has_gone.set()
 
@@ -208,6 +218,11 @@ class Recorder:
         is_verifying = member is not None and member.listed_accused_incarnation == change.incarnation
         if is_verifying and kind is ChangeKind.SUSPECT:
             return
+
+        if member is not None and kind in _GONE.values():
+            self._recorded[change.id] = (change.status, change.incarnation)
+        else:
+            self._recorded.pop(change.id, None)
 
         was_unreachable = change.id in self._unreachable
         if kind is ChangeKind.FAILED:

@@ -1,6 +1,7 @@
 """What real nodes record when they restart or rejoin."""
 
 import time
+from unittest import mock
 
 import pytest
 import trio
@@ -8,8 +9,10 @@ import trio
 from shoal.node.config.config import Config
 from shoal.node.journal import recorder
 from shoal.node.journal.entry import Search
+from shoal.node.journal.journal import Journal
 from shoal.node.startup import open_node
 from shoal.protocol.catalog.service import Service
+from shoal.simulations.operations import simulated
 
 
 @pytest.fixture
@@ -68,6 +71,19 @@ async def test_a_peer_that_died_unseen_is_recorded_as_failed(member, tmp_path):
         await node.join([str(peer.address)])
     async with member("n1") as node:
         assert await recorded(node, ("member-failed", "n2")) == [("member-failed", "n2"), ("member-join", "n2")]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("event", ["member-failed", "member-leave"])
+@simulated(nodes=3)
+async def test_a_verdict_reaches_the_journal_once(cluster, event):
+    n1, n3 = cluster["n1"], cluster["n3"]
+    with mock.patch.object(Journal, "record", autospec=True, side_effect=Journal.record) as record:
+        await (n3.crash() if event == "member-failed" else n3.node.leave(stay=True))
+        await cluster.until(lambda: n1.statuses().get("n3") in ("failed", "left"))
+        await trio.sleep(5)
+    observed = [call.args[1].entry.event for call in record.call_args_list if call.args[0] is n1.node.history]
+    assert observed.count(event) == 1
 
 
 async def test_a_node_runs_without_its_journal(member, tmp_path):
