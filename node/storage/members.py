@@ -1,7 +1,8 @@
 """The stored form of the member list: rows of `meta` under `member:<id>`, which older versions ignore.
 
-Times are seconds on a clock that continues from one run to the next. A single `ClockReading`, stored with every write,
-ties it to the machine's clocks. Setting the wall clock therefore never leaves some rows wrong and others right.
+Times are seconds on the clock of the run that wrote them, and each start rewrites all rows in one transaction. A single
+`ClockReading`, stored with every write, ties that clock to the machine's. Setting the wall clock therefore never leaves
+some rows wrong and others right.
 """
 
 from collections.abc import Container, Mapping

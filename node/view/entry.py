@@ -76,24 +76,27 @@ class ListEntry:
         log = (*self.evidence, evidence)
         return replace(self, member=member, status=evidence.status, since=evidence.at, evidence=log)
 
-    def to_stored(self, offset_s: float, state: PeerState) -> StoredMember:
-        """Return the stored form, whose clock is `offset_s` ahead of the engine's."""
+    def to_stored(self, state: PeerState) -> StoredMember:
+        """Return the stored form, whose times are on the engine's clock."""
         return StoredMember(
             record=self.member.record.raw,
             tags=self.member.record.tags,
             status=self.status,
-            since=self.since + offset_s,
-            gone_at=self.member.gone_at + offset_s,
-            process_seen_at=self.process_seen_at + offset_s,
-            listed_until=None if self.listed_until is None else self.listed_until + offset_s,
-            evidence=_shift(self.evidence, offset_s),
+            since=self.since,
+            gone_at=self.member.gone_at,
+            process_seen_at=self.process_seen_at,
+            listed_until=self.listed_until,
+            evidence=self.evidence,
             dropped=self.dropped,
             state=state,
         )
 
     @classmethod
     def from_stored(cls, stored: StoredMember, offset_s: float, stopped_at: float, now: float) -> Self | None:
-        """Invert `to_stored`, or return None if the record is damaged. `stopped_at` is on the stored clock."""
+        """Invert `to_stored`, or return None if the record is damaged.
+
+        The stored clock is `offset_s` ahead of the engine's, and `stopped_at` is on the stored clock.
+        """
         try:
             if not isinstance(record := decode_statement(stored.record), Record):
                 return None

@@ -55,8 +55,6 @@ class MemberList:
         self._unsaved: set[MemberId] = set()
         self.is_restored = False
         """Whether this node was a member of a cluster when it last stopped."""
-        self._offset_s = 0.0
-        """How far the clock of the stored members is ahead of the engine's."""
         self._respond_by = self._save_at = self._expire_at = inf
         self._remote_respond_by = -inf
         """Replaces `_respond_by` for the members of other datacenters, if it is later."""
@@ -141,13 +139,13 @@ class MemberList:
         clock, rows = self._state.pop_members()
         stopped_at = 0.0 if clock is None else clock.at
         down_s = 0.0 if clock is None else clock.age_s()
-        self._offset_s = stopped_at + down_s - now
+        offset_s = stopped_at + down_s - now
         self._expire_at = now
 
         is_member = not (self._state.left or self._context.silent)
         states: dict[MemberId, PeerState] = {}
         for id, row in rows.items():
-            entry = None if row is None else ListEntry.from_stored(row, self._offset_s, stopped_at, now)
+            entry = None if row is None else ListEntry.from_stored(row, offset_s, stopped_at, now)
             if row is None or entry is None or entry.member.id != id:
                 _log.warning("the stored history of member %s is damaged and was discarded", format_ulid(id))
             else:
@@ -163,7 +161,7 @@ class MemberList:
         self.is_restored = is_member and clock is not None
         if self.is_restored:
             self._peers.start(now, states, FirstSync.RESTARTED)
-        self._unsaved.update(rows)
+        self._unsaved.update(rows)  # one transaction moves every row, and the stored clock, to this run's clock
         self.flush()
         self._driver.perform([])
 
@@ -244,13 +242,13 @@ class MemberList:
             entry = self.get(id) or self._past.get(id)
             summary = self._summarize(id)
             if self._saved.pop(id, None) or entry:
-                rows[id] = entry.to_stored(self._offset_s, summary[1]) if entry and summary else None
+                rows[id] = entry.to_stored(summary[1]) if entry and summary else None
             if summary:
                 self._saved[id] = summary
         self._unsaved = set()
         if rows or self._saved:
             is_member = self._saved or not self._driver.engine.local.has_left  # a stored clock marks a former member
-            self._state.put_members(ClockReading.take(self._driver.now + self._offset_s) if is_member else None, rows)
+            self._state.put_members(ClockReading.take(self._driver.now) if is_member else None, rows)
 
     # --- inputs ---------------------------------------------------------------------------------
 
