@@ -2,6 +2,7 @@
 
 import selectors
 import socket
+import sys
 import time
 from collections.abc import Callable
 
@@ -80,6 +81,7 @@ class LogReader:
                 self._selector.unregister(key.fd)
                 if not node.is_ending:
                     last = node.last_lines[-1].strip() if node.last_lines else "nothing"
+                    print(*node.last_lines, sep="\n", file=sys.stderr)  # a traceback does not end with its cause
                     raise ClusterBroke(f"{node.name} exited unexpectedly; its last output: {last[:300]}")
                 continue
             for line in lines:

@@ -107,7 +107,7 @@ class Components:
         self.anti_entropy = streams.anti_entropy
         self.fact_inbox = FactInbox(context, tree, facts, updates)
         self.reconnector = Reconnector(context, gossip, pinger, self.syncs)
-        self.heal = Heal(context, gossip, pinger, self.syncs)
+        self.heal = Heal(context, gossip, pinger, self.reconnector, self.syncs.limiter)
         self.leave_sequence = LeaveSequence(context, gossip, local, pinger, prober, suspicions, self.watches)
         self.duplicates = DuplicateCheck(context, pinger)
         self.join_check = JoinCheck(context, gossip, pinger, suspicions, self.duplicates, updates, keys)

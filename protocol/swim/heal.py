@@ -10,7 +10,8 @@ Each return pays for `PINGS_PER_RETURN` pings, so the search dies out among host
 wait until it ends. An earlier one would fetch the same records, together with accusations that are about to be refuted.
 
 Once several members have returned, this node stops relaying refutations, except those of its suspects. Whoever has
-declared those members failed is asking them directly, and a sync brings the others up to date.
+declared those members failed is asking them directly. Since gossip brings the others nothing, a different view hash
+then starts a sync at once.
 """
 
 from collections import deque
@@ -21,8 +22,8 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.gossip.gossiper import Gossiper
-from shoal.protocol.swim.sync.reasons import SyncReason
-from shoal.protocol.swim.sync.scheduler import SyncScheduler
+from shoal.protocol.swim.reconnect import Reconnector
+from shoal.protocol.swim.sync.sync_limiter import SyncLimiter
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
@@ -43,14 +44,16 @@ MASS_RETURN_INTERVALS = 5
 class Heal:
     """Runs one search at a time. The `Reconnector` keeps retrying whoever it misses."""
 
-    def __init__(self, context: Context, gossip: Gossiper, pinger: Pinger, syncs: SyncScheduler) -> None:
+    def __init__(
+        self, context: Context, gossip: Gossiper, pinger: Pinger, reconnector: Reconnector, limiter: SyncLimiter
+    ) -> None:
         self._context = context
         self._gossip = gossip
         self._pinger = pinger
-        self._syncs = syncs
+        self._reconnector = reconnector
+        self._limiter = limiter
         self._returned_at = deque([-inf], MASS_RETURN_MIN)
-        self._last_returned: MemberId | None = None
-        """Set while a search is running."""
+        self._is_searching = False
         self._waiting: deque[tuple[MemberId, int]] = deque()
         """The members to ping, with the number of pings that each has had."""
         self._pings_left = 0
@@ -64,13 +67,13 @@ class Heal:
         if now - self._returned_at[0] < window_s:
             context.mass_return_until = now + window_s
 
-        if self._last_returned is None:
+        if not self._is_searching:
             self._waiting = deque((other, 0) for other in self._failed_with(id))
             if not self._waiting:
                 return
+            self._is_searching = True
             self._pings_left = 0
-            self._syncs.limiter.held_until = now + window_s
-        self._last_returned = id
+            self._limiter.held_until = now + window_s
         self._pings_left += PINGS_PER_RETURN
         context.timers.arm(now, Timer.HEAL)  # the rest of the message may bring more returns
 
@@ -80,7 +83,8 @@ class Heal:
         gone_at = context.membership.writable(id).gone_at
         span_s = TOGETHER_INTERVALS * context.settings.probe_interval_s
         failed = filter(None, map(context.membership.get, context.book.retried_ids()))
-        ids = [one.id for one in failed if one.status is Status.FAILED and abs(one.gone_at - gone_at) < span_s]
+        together = (one for one in failed if one.status is Status.FAILED and abs(one.gone_at - gone_at) < span_s)
+        ids = [one.id for one in together if not self._reconnector.is_reused(one.address)]
         context.rng.shuffle(ids)
         return ids
 
@@ -90,11 +94,10 @@ class Heal:
             id, attempts = self._waiting.popleft()
             if attempts < ATTEMPTS_MAX and self._is_failed(id):
                 self._ping(now, id, attempts + 1)
-        if not self._in_flight_count and (peer := self._last_returned) is not None:
-            self._last_returned = None
+        if not self._in_flight_count:
+            self._is_searching = False
             self._waiting.clear()
-            self._syncs.limiter.held_until = -inf
-            self._syncs.request(now, peer, SyncReason.RECONNECTED)
+            self._limiter.held_until = -inf
 
     @property
     def _may_ping(self) -> bool:

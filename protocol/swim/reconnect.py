@@ -120,7 +120,7 @@ class Reconnector:
             return
         on_list = context.membership.get(contact.id) is not None or context.peers.is_doubted(contact.id)
         self._book.try_again(contact.id, now, context.settings.probe_interval_s, on_list=on_list)
-        if self._is_reused(contact.address):
+        if self.is_reused(contact.address):
             return
         context.counters.retries += 1
         context.trace("reconnect", contact.id, address=contact.address, attempt=attempts + 1)
@@ -154,13 +154,13 @@ class Reconnector:
     def is_worth_dialing(self, address: Address) -> bool:
         """Return whether a missing contact could be at an address."""
         is_any_missing = self._book.next_due_at() is not None
-        return is_any_missing and self._is_seeking and not self._is_reused(address)
+        return is_any_missing and self._is_seeking and not self.is_reused(address)
 
     @property
     def _is_seeking(self) -> bool:
         return not (self._context.silent or self._context.standing.is_waiting)
 
-    def _is_reused(self, address: Address) -> bool:
+    def is_reused(self, address: Address) -> bool:
         """Return whether an address belongs to this node, or to a live member that has responded there."""
         context = self._context
         ids = filter(None, (context.own_id, self._gossip.proofs.occupant(address)))

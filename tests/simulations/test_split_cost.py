@@ -137,3 +137,22 @@ def test_heal_sends_only_bare_pings_to_unproven_addresses():
     searches = [send for send in to_silent if not send.introduce]  # the others are the retries of any failed member
     assert searches
     assert not any(send.packet.claims for send in searches)
+
+
+def test_heal_reaches_the_members_whose_links_stay_broken():
+    world, nodes = settled(24)
+    split(world, nodes)
+    world.network.heal()
+    world.network.cut(nodes[:8], nodes[12:])
+    run_until_all_list(world, nodes, 24, 10)
+
+
+def test_lone_return_beside_a_dead_host_starts_no_wave_of_syncs():
+    world, (returning, dead, *survivors) = settled(24)
+    world.network.cut([returning], [dead, *survivors])
+    world.crash(dead, host=True)
+    run_until_all_list(world, survivors, 22, 60)
+    world.network.heal()
+    run_until_all_list(world, survivors, 23, 15)
+    world.run(3)
+    assert sum(node.engine.counters.syncs_by_reason["reconnected"] for node in survivors) <= 4

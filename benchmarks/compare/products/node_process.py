@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 from shoal.benchmarks.process import Process
 
-LAST_LINES_MAX = 5
+LAST_LINES_MAX = 60
 LINE_SIZE_MAX = 64 * 1024
 """Unterminated output longer than this is discarded."""
 

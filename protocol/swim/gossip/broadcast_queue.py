@@ -89,6 +89,10 @@ class BroadcastQueue:
             if held.raw == statement.raw:
                 self._count_sent(key, limit)
 
+    def has_record(self, id: MemberId) -> bool:
+        """Return whether a record of a member is queued."""
+        return (id, 1, None) in self._sent
+
     def forget(self, statement: Record) -> None:
         """Remove any queued record of the same member."""
         self._remove(_key_of(statement))

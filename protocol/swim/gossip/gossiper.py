@@ -265,11 +265,6 @@ class Gossiper:
         self.queue.add(claim, sent=limit - RETRANSMITS_MIN)
         self.arm(now)
 
-    def forgo(self, now: float, id: MemberId) -> None:
-        """Gossip nothing about a member whose news spreads by other means. Syncs wait as they would for gossip."""
-        self.queue.drop(id)
-        self.quiet_since = now
-
     def record_heard(self, statement: Statement) -> None:
         """Record that another member is spreading a claim that this node already has."""
         if self.has_broadcasts:

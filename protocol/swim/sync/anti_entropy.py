@@ -110,7 +110,8 @@ class AntiEntropy:
         """Return whether to stop waiting for gossip and the relay tree to reconcile a different view."""
         queue = self._gossip.queue
         is_congested = queue.size - queue.accusations_size > CONGESTED_SIZE  # ring checks repair accusations
-        if is_congested or self._misses_awaited_facts(now):
+        is_not_gossiped = now < self._context.mass_return_until
+        if is_congested or is_not_gossiped or self._misses_awaited_facts(now):
             return True
         if self._is_gossip_quiet(now):
             return self._has_waited_for_tree(now, self._differs_since)
