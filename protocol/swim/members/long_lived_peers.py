@@ -76,7 +76,7 @@ class LongLivedPeers:
         membership = self._membership
         self._ids = [id for id in self._ids if self._may_return(id)]
         free = LONG_LIVED_MAX - len(self._live())
-        if free:
+        if free > 0:  # it is negative once failed peers have returned, besides those that took their slots
             known = frozenset((membership.own_id, *self._ids))
             others = (id for id in membership.live_ids() if id not in known)
             old = [id for id in others if (self._member_s(now, id) or 0.0) >= LONG_LIVED_MIN_S]
