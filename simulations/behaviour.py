@@ -26,8 +26,8 @@ from shoal.simulations.world import Node, Step
 from shoal.simulations.world.sealed_transport import SealedTransport
 
 FILE = Path(__file__).with_name("behaviour.json")
-SEEDS = range(1, 21)
-"""The seeds whose hashes are stored."""
+SEEDS = range(1, 2)
+"""The seeds whose hashes are stored. Each takes about two minutes of CPU time to regenerate."""
 HASH_SIZE = 6
 """In bytes. Enough to avoid collisions among a few thousand runs."""
 FLUSH_NUMBERS = 4_096

@@ -25,6 +25,6 @@ def test_every_scenario_profile_and_mode_has_hashes() -> None:
 
 @pytest.mark.parametrize("name", [*QUICK, *slow_cases(*OTHERS), *long_cases(*EXPENSIVE)])
 def test_behaviour_is_unchanged(name: str) -> None:
-    """Checks one seed. `python -m shoal.simulations behaviour` checks 20 in each profile."""
+    """Checks one profile. `python -m shoal.simulations behaviour` checks all, with both transports."""
     case = BehaviourCase(name, "local", encode=True, seed=1)
     assert hash_run(case) == read_kept()[case.row][case.seed]

@@ -86,3 +86,18 @@ def test_load_is_even_when_all_members_are_long_lived(size: int) -> None:
         drawn.update(known._ids)
     assert len(drawn) == size
     assert max(drawn.values()) < 2 * LONG_LIVED_MAX
+
+
+@pytest.mark.slow
+def test_peers_may_return_after_their_slots_were_refilled() -> None:
+    crowd = CROWD[: 2 * LONG_LIVED_MAX]
+    engine = started(ME, None, *(who.record(FIRST) for who in crowd))
+    known = engine.context.long_lived_peers
+    lost = known.refresh(LATE)[:10]
+    for id in lost:
+        engine.membership.mark_failed(LATE, engine.membership.get(id))
+    known.refresh(LATE)
+    for who in crowd:
+        if who.id in lost:
+            deliver_claim(engine, LATE, who.record(FIRST + 1))
+    assert len(known.refresh(LATE)) == LONG_LIVED_MAX + len(lost)
