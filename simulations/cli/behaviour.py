@@ -10,9 +10,7 @@ from shoal.simulations.cli.root import EXIT_VIOLATED
 
 @click.command("behaviour", short_help="Check that the engine's behavior is unchanged.")
 @scenarios_option
-@click.option(
-    "--seeds", "seeds_text", metavar="A..B", default="1..1", show_default=True, help="Seed range, inclusive."
-)
+@click.option("--seeds", "seeds_text", metavar="A..B", default="1..1", show_default=True, help="Seed range, inclusive.")
 @click.option("--write", is_flag=True, help="Save the current hashes, for all seeds.")
 @click.pass_context
 def command(ctx: click.Context, names: str, seeds_text: str, write: bool) -> None:

@@ -148,7 +148,10 @@ class Datacenters:
     def _misses_only_remote_members(self, node: Observer, view: View) -> bool:
         remote = {member.id for member in node.others if member.datacenter != node.member.datacenter}
         # A node that is still starting or joining, or whose catalog is full, cannot tell what it lacks.
-        has_joined = node.has_had_peer and view.serves(node.member.service)
+        # It serves its own services early, but a member that it has yet to hear from may hold its external nodes.
+        is_starting = self._truth.now < node.member.started_at + bounds.RESTARTED_NODE_S
+        has_heard_all = view.missing.keys() <= {member.id for member in node.run.was_live}
+        has_joined = node.has_had_peer and view.serves(node.member.service) and (has_heard_all or not is_starting)
         may_be_full = self._truth.now <= node.run.full_at + self._truth.seconds(bounds.RECOVERY)
         return has_joined and not may_be_full and bool(view.missing) and view.missing.keys() <= remote
 

@@ -27,8 +27,8 @@ def _same_bucket(self: ViewHash, id: MemberId, old_mark: bytes, new_mark: bytes)
     replace(self, MemberId(bytes(16)), old_mark, new_mark)
 
 
-def _put_and_count_again(self: BroadcastQueue, key: BroadcastKey, broadcast: Claim, size: int) -> None:
-    put(self, key, broadcast, size)
+def _put_and_count_again(self: BroadcastQueue, key: BroadcastKey, broadcast: Claim, size: int, sent: int) -> None:
+    put(self, key, broadcast, size, sent)
     self.size += size
 
 
