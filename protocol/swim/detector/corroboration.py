@@ -140,7 +140,7 @@ class Corroborator:
             return
         if suspicion.finding in (Finding.SILENT, Finding.GONE):
             return
-        if self._suspicions.is_covered(now, id) and context.rng.random() * context.membership.live_count >= INFORMERS:
+        if self._suspicions.is_covered(now, id) and not self._is_chosen_as_informer():
             self._suspicions.join_group(now, id)
             return
         if not self._awaits_witness(now, id) and (attempt := self._register(id, Reason.ACCUSED)):
@@ -149,6 +149,10 @@ class Corroborator:
             self._ping(now, attempt, attempt.short_s, self._end_first_step)
         else:
             self._retry(now, id)
+
+    def _is_chosen_as_informer(self) -> bool:
+        """Decide at random whether this node is one of the `INFORMERS` of a suspect."""
+        return self._context.rng.random() * self._context.membership.live_count < INFORMERS
 
     def _retry(self, now: float, id: MemberId) -> None:
         self._context.timers.arm(now + self._context.settings.probe_timeout_s, Timer.CORROBORATION, id)

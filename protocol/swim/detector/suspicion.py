@@ -169,9 +169,10 @@ class Suspicion:
     @property
     def may_be_link(self) -> bool:
         """Whether the link timeout applies. A refused connection has crossed the link."""
-        return (
-            bool(self.link_s) and self.finding < Finding.REFUSED and not self.is_evicted and self.link_s > self.member_s
-        )
+        is_known_to_be_gone = self.finding >= Finding.REFUSED or self.is_evicted
+        if not self.link_s or is_known_to_be_gone:
+            return False
+        return self.link_s > self.member_s
 
     @property
     def member_s(self) -> float:
