@@ -18,8 +18,8 @@ from shoal.client.error import ClientError
 from shoal.client.http import Client
 
 KEY_SIZE = 32
-LISTEN_MAX_S = 60.0
-"""The startup timeout for a whole cluster. Fifty interpreters on two busy cores take ten seconds."""
+LISTEN_MAX_S = 180.0
+"""The startup timeout for a whole cluster. Beside 100 joining agents, ten more can take over a minute on two cores."""
 LISTEN_POLL_S = 0.003
 
 
