@@ -57,8 +57,7 @@ class Cluster(BaseCluster):
 
     async def close(self) -> None:
         """Stop the node. Unless it has left, other members declare it failed. Calling this twice is safe."""
-        await asyncio.to_thread(self._engine.stop)
-        self._engine.stop()  # returns at once; only the main thread can remove the handler of SIGTERM
+        await self._engine.stop_from_asyncio()
 
     async def __aenter__(self) -> Self:
         return await self.start()

@@ -6,6 +6,7 @@ from types import TracebackType
 from typing import TypeVar
 
 from shoal.api.facade import Facade
+from shoal.embedding.bridge import Bridge
 from shoal.embedding.engine_thread import EngineThread, configure_temporary
 from shoal.embedding.feed import Feed
 from shoal.embedding.instance import Instance, InstanceWatch
@@ -47,7 +48,8 @@ class BaseCluster:
     def __init__(self, config: Config, *, is_temporary: bool = False, serve_http: bool = False) -> None:
         check_config(config)
         self._config = config
-        self._engine = EngineThread(config, configure_temporary if is_temporary else None, serve_http=serve_http)
+        configure = configure_temporary if is_temporary else None
+        self._engine: Bridge = EngineThread(config, configure, serve_http=serve_http)
         self._inbox: Feed[Message] | None = None
         self._inbox_lock = threading.Lock()
 

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Generic, Self, TypeVar
 
-from shoal.embedding.engine_thread import EngineThread
+from shoal.embedding.bridge import Bridge
 from shoal.node.node import Node, NodeEnded
 
 T = TypeVar("T")
@@ -35,7 +35,7 @@ class Source(Generic[T]):
 class Feed(Generic[T]):
     """A thread-safe queue that is filled on demand."""
 
-    def __init__(self, engine: EngineThread, open_source: Callable[[], Source[T]], *, is_finite: bool = False) -> None:
+    def __init__(self, engine: Bridge, open_source: Callable[[], Source[T]], *, is_finite: bool = False) -> None:
         """`open_source` runs in the node's thread. A feed that `is_finite` fails if the node stops before its end."""
         self._engine = engine
         self._open_source = open_source
@@ -44,9 +44,9 @@ class Feed(Generic[T]):
         self._is_closed = False
         self._lock = threading.Lock()
         self._batch: deque[T] = deque()
-        self._wakers: set[Callable[[], None]] = set()
+        self._wakers: dict[Callable[[], None], None] = {}
         self._pending: Future[Sequence[T]] | None = None
-        self._opened = self._submit()
+        self._opened = self._expect(engine.submit_sync(self._open))
 
     def wait_open(self) -> Self:
         """Block until the source is open, and raise what opening it raised."""
@@ -71,11 +71,11 @@ class Feed(Generic[T]):
     @contextmanager
     def notifying(self, wake: Callable[[], None]) -> Iterator[None]:
         """Call `wake`, from any thread, whenever `take` should be tried again."""
-        self._wakers.add(wake)
+        self._wakers[wake] = None
         try:
             yield
         finally:
-            self._wakers.discard(wake)
+            self._wakers.pop(wake, None)
 
     def take(self) -> T | None:
         """Pop the next item, or return None if it has not arrived yet.
@@ -91,7 +91,7 @@ class Feed(Generic[T]):
                     while self._source and self._batch:
                         if self._source.claim(item := self._batch.popleft()):
                             return item
-                    pending = self._pending or self._submit()
+                    pending = self._pending or self._expect(self._engine.submit(self._pull))
                     if not pending.done() or pending.cancelled():
                         return None
                     self._pending = None
@@ -102,16 +102,18 @@ class Feed(Generic[T]):
                     raise
         raise StopAsyncIteration
 
-    def _submit(self) -> Future[Sequence[T]]:
-        self._pending = future = self._engine.submit(self._step)
-        future.add_done_callback(self.wake)
-        return future
+    def _expect(self, batch: Future[Sequence[T]]) -> Future[Sequence[T]]:
+        self._pending = batch
+        batch.add_done_callback(self.wake)
+        return batch
 
-    async def _step(self, _: Node) -> Sequence[T]:
-        if self._is_closed:
-            return ()
-        if self._source is None:
+    def _open(self, _: Node) -> Sequence[T]:
+        if not self._is_closed:
             self._source = self._open_source()
+        return ()
+
+    async def _pull(self, _: Node) -> Sequence[T]:
+        if self._is_closed or self._source is None:
             return ()
         return await self._source.pull()
 

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import TypeVar
 
-from shoal.embedding.engine_thread import EngineThread
+from shoal.embedding.bridge import Bridge
 from shoal.embedding.feed import Feed, Source
 from shoal.node.messaging.responding import PendingQuery
 from shoal.node.messaging.values import (
@@ -21,7 +21,7 @@ Q = TypeVar("Q", bound="BaseQuery")
 class BaseQuery:
     """A query that another member, or this one, has sent."""
 
-    def __init__(self, engine: EngineThread, query: PendingQuery) -> None:
+    def __init__(self, engine: Bridge, query: PendingQuery) -> None:
         self._engine = engine
         self._query = query
         self.name: str = query.name
@@ -36,12 +36,12 @@ class BaseQuery:
         return f"<Query {self.name!r} from {self.sender}, {len(self.payload)} bytes>"
 
 
-def open_events(engine: EngineThread, name: str | None, replay: bool) -> Feed[UserEvent | EventsLost]:
+def open_events(engine: Bridge, name: str | None, replay: bool) -> Feed[UserEvent | EventsLost]:
     """Subscribe to user events."""
     return Feed(engine, lambda: Source(engine.facade.messaging.subscribe(name, replay=replay).next_batch)).wait_open()
 
 
-def open_inbox(engine: EngineThread) -> Feed[Message]:
+def open_inbox(engine: Bridge) -> Feed[Message]:
     """Read the node's direct messages. Each stays in the inbox, for any reader, until the feed returns it."""
 
     def open_source() -> Source[Message]:
@@ -58,7 +58,7 @@ def open_inbox(engine: EngineThread) -> Feed[Message]:
     return Feed(engine, open_source)
 
 
-def open_responder(engine: EngineThread, name: str | None, wrap: Callable[[EngineThread, PendingQuery], Q]) -> Feed[Q]:
+def open_responder(engine: Bridge, name: str | None, wrap: Callable[[Bridge, PendingQuery], Q]) -> Feed[Q]:
     """Register a responder."""
 
     def open_source() -> Source[Q]:
@@ -69,7 +69,7 @@ def open_responder(engine: EngineThread, name: str | None, wrap: Callable[[Engin
 
 
 def open_query(
-    engine: EngineThread,
+    engine: Bridge,
     name: str,
     payload: bytes,
     nodes: Sequence[str] | None,

@@ -3,7 +3,7 @@
 import threading
 from collections.abc import Callable
 from dataclasses import replace
-from weakref import WeakSet
+from weakref import WeakKeyDictionary
 
 from shoal.api.facade import Facade
 from shoal.api.facade.members import Members
@@ -28,8 +28,8 @@ class MembersView:
         """The version of the member list that the copy reflects."""
         self._member_index = self._catalog_index = 0
         """The last member event, and the last service or check event, that were passed on."""
-        self._subscriptions: WeakSet[Subscription] = WeakSet()
-        """Weak, so that a reader unsubscribes by being garbage collected."""
+        self._subscriptions: WeakKeyDictionary[Subscription, None] = WeakKeyDictionary()
+        """Weak, so that a reader unsubscribes by being garbage collected, and ordered, so that simulations replay."""
         self._is_over = False
         self.held_max = HELD_MAX
         """How many changes each new subscription buffers."""
@@ -49,7 +49,7 @@ class MembersView:
         subscription = Subscription(wake, self.held_max, kinds)
         with self._lock:
             subscription.is_over = self._is_over
-            self._subscriptions.add(subscription)
+            self._subscriptions[subscription] = None
         return subscription
 
     # --- in the node's thread -------------------------------------------------------------------
