@@ -172,9 +172,10 @@ class DefinitionReader:
                 raise ConfigError(f"{where} runs a program: allow that with enable_script_checks, as a flag or in TOML")
         services = tuple(self._services.values())
         checks = tuple(self._checks.values())
-        return Definitions(services, checks, self._all_warnings(), frozenset(self.files.values()), tuple(self._skipped))
+        return Definitions(services, checks, self.warnings(), frozenset(self.files.values()), tuple(self._skipped))
 
-    def _all_warnings(self) -> tuple[str, ...]:
+    def warnings(self) -> tuple[str, ...]:
+        """Return the warnings about the files that have been read."""
         warnings = self._warnings[:WARNINGS_MAX]
         if len(self._warnings) > WARNINGS_MAX:
             warnings.append(f"{len(self._warnings) - WARNINGS_MAX} more warnings about definitions are not shown")

@@ -52,7 +52,9 @@ class SerfFile(ConfigError):
 class ConfigFiles:
     """The merged contents of a configuration file and of the files in some directories."""
 
-    def __init__(self, file: str | None, directories: Iterable[str]) -> None:
+    def __init__(self, file: str | None, directories: Iterable[str], *, is_for_this_host: bool = True) -> None:
+        """In another host's files, `bind` and `advertise` are skipped, because they may name its network interfaces."""
+        self._skipped_keys = () if is_for_this_host else ("bind", "advertise")
         self.settings: dict[str, Any] = {}
         """Validated values, by key."""
         self.sources: dict[str, str] = {}
@@ -117,6 +119,8 @@ class ConfigFiles:
             self.handlers += read_tables(values.pop("handler"), file)
         if isinstance(tags := values.get("tags"), dict) and _TAGS_HEADER.search(text):
             self._check_tags_table(tags, values, file)
+        for key in self._skipped_keys:
+            values.pop(key, None)
         for key, value in read_file_settings(values, f"in {file}").items():
             self._put(key, value, file)
 

@@ -111,7 +111,7 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
     if files is not None:
         definitions = files.definitions.finish(scripts_enabled=config.enable_script_checks)
         config = replace(config, definitions=definitions, handlers=files.handlers, files=files.files)
-    doubts = _doubt_tags(config.tags, sources["tags"]) + _doubt_failover(config, sources["failover_datacenters"])
+    doubts = _doubt_tags(config.tags, sources["tags"]) + failover_warnings(config, sources["failover_datacenters"])
     if doubts:
         definitions = replace(config.definitions, warnings=(*doubts, *config.definitions.warnings))
         config = replace(config, definitions=definitions)
@@ -160,7 +160,7 @@ def _doubt_tags(tags: Mapping[str, str], source: Source) -> list[str]:
     return [f"{source.name}: {doubt}; for several tags, {advice}" for doubt in doubts]
 
 
-def _doubt_failover(config: Config, source: Source) -> list[str]:
+def failover_warnings(config: Config, source: Source) -> list[str]:
     """Return a warning for an empty list of failover datacenters, which was probably meant as none."""
     if config.failover_datacenters or source.kind == "default":
         return []

@@ -36,6 +36,7 @@ from queue import SimpleQueue
 from typing import Final, TextIO
 
 from shoal.node.process.systemd import add_priority, is_journal
+from shoal.node.runtime.host import current_host
 
 RECORDS_MAX: Final = 4096
 """Records waiting for one handler, besides the batch that its thread is writing."""
@@ -268,7 +269,7 @@ class Handoff(logging.Handler):
         for handler in handlers or filter(None, [logging.lastResort]):
             if record.levelno < handler.level:
                 continue
-            if _never_blocks(handler):
+            if _never_blocks(handler) or current_host().is_simulated:
                 handler.handle(record)
             else:
                 _queues.of(handler).put(handler, record)

@@ -16,7 +16,7 @@ from __future__ import annotations
 import os
 import socket
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cached_property
@@ -37,8 +37,10 @@ _UPTIME_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 class Host:
     """The real machine."""
 
-    runs_checks = True
-    """Whether health checks may dial and start programs. If not, they pass."""
+    is_simulated = False
+    """If true, blocking takes no time, and health checks neither dial nor start programs."""
+    broken_services: Collection[str] = ()
+    """The IDs of the instances whose checks fail on a simulated host. All other checks pass there."""
 
     def wall_time(self) -> float:
         """Return the Unix time in seconds."""

@@ -16,7 +16,8 @@
     print(shoal.testing.simulate(script, 20))
 """
 
-from shoal.simulations.scripting.result import Fault, Result
+from shoal.simulations.scripting.fault import Fault
+from shoal.simulations.scripting.result import Result
 from shoal.simulations.scripting.run import simulate
 from shoal.simulations.scripting.simulation import Machine, Simulation
 from shoal.testing.clusters import SIZE_MAX as SIZE_MAX

@@ -26,6 +26,7 @@ T = TypeVar("T")
 
 LATENCY_S = {"local": 0.0001, "lan": 0.001, "wan": 0.04}
 """The mean one-way delay in each profile."""
+SCRIPT_HOST = "script"
 POLL_S = 0.1
 TIMEOUT_S = 120.0
 RAM_DISK = "/dev/shm"
@@ -108,7 +109,7 @@ def simulate(
         rng = Random(seed)
         network = Network(Random(rng.getrandbits(64)), LATENCY_S[profile])
         # The script has a host too, so that its direct calls on a node see the virtual wall clock.
-        with running_on(VirtualHost(network, Interface("script", []), Random(rng.getrandbits(64)), 0.0, directory)):
+        with running_on(VirtualHost(network, Interface(SCRIPT_HOST, []), Random(rng.getrandbits(64)), 0.0, directory)):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(network.run)
                 cluster = Cluster(network, nursery, directory, rng, {"profile": profile, **settings})

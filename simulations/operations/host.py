@@ -25,9 +25,10 @@ EPOCH = 1_780_000_000.0
 class VirtualHost(Host):
     """Virtual sockets and clocks, seeded randomness, and worker threads that run inline."""
 
-    runs_checks = False
+    is_simulated = True
 
     def __init__(self, network: Network, interface: Interface, rng: Random, booted_at: float, data_dir: Path) -> None:
+        self.name = interface.name
         self.boot_id = f"{interface.name}@{booted_at}"
         self.clock_offset_s = 0.0
         """How far the wall clock is ahead."""

@@ -1,4 +1,4 @@
-"""A repeatable task order, and pausing a process. Trio has no public interface for either."""
+"""A repeatable task order, pausing a process, and hiding the current task. Trio has no public interface for these."""
 
 import gc
 from collections.abc import Awaitable, Callable
@@ -36,6 +36,15 @@ def run_virtually(main: Callable[[], Awaitable[T]], seed: int) -> T:
         _internals._ALLOW_DETERMINISTIC_SCHEDULING = was_allowed
         _internals._r.setstate(state)
     raise only
+
+
+def swap_current_task(task: trio.lowlevel.Task | None) -> trio.lowlevel.Task | None:
+    """Set the task that Trio believes is running, and return the previous one. With None, awaiting Trio is an error."""
+    context = vars(_internals.GLOBAL_RUN_CONTEXT)
+    previous: trio.lowlevel.Task | None = context.pop("task", None)
+    if task is not None:
+        context["task"] = task
+    return previous
 
 
 class _HostInheritance(trio.abc.Instrument):

@@ -3,7 +3,7 @@
 import shutil
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import count
 from pathlib import Path
@@ -16,7 +16,7 @@ import trio.testing
 from shoal.embedding.ring import Ring
 from shoal.embedding.trio_node import Node, open_ignoring_signals
 from shoal.node.cluster.seeds import JoinRefused
-from shoal.node.config.config import Config
+from shoal.node.config.config import Config, Definitions
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.node import NodeEnded
 from shoal.node.runtime.host import running_on
@@ -78,6 +78,8 @@ class Machine:
     Attributes:
         settings: The arguments of `Config` for the next start.
         services: The services that are registered at the first start.
+        definitions: The services and checks of its configuration file, for the next start.
+        broken_services: The IDs of the instances whose checks fail.
         addresses: Its IP addresses, of which the first has the default route. Only 10.0.0.x is reachable.
         data_dir: The data directory, which moves at a crash or a wipe.
         clock_offset_s: How far the wall clock is ahead at the next start.
@@ -91,6 +93,8 @@ class Machine:
         self.name = name
         self.settings = {"name": name, "bind": f"0.0.0.0:{DEFAULT_GOSSIP_PORT}", **settings}
         self.services = [SHARED_SERVICE, own_service(name)]
+        self.definitions = Definitions()
+        self.broken_services: set[str] = set()
         self.addresses = [network.new_address()]
         self.clock_offset_s = 0.0
         self.exit_error: BaseException | None = None
@@ -142,6 +146,10 @@ class Machine:
         """The running node's host."""
         return self._running.host
 
+    def runs(self, node: Node) -> bool:
+        """Return whether a node is that of the current process. A crashed one lingers while its tasks unwind."""
+        return self._process is not None and self._process.node is node
+
     # --- operating ------------------------------------------------------------------------------
 
     async def start(self, join: Iterable[Seed] = ()) -> None:
@@ -153,12 +161,14 @@ class Machine:
         await trio.sleep(START_S * self._rng.uniform(0.9, 1.1))
         settings = {"join": [seed.address for seed in join], "data_dir": self.data_dir, **self.settings}
         self.exit_error = None
-        await self._nursery.start(self._run, getattr(Config, settings.pop("profile"))(**settings))
+        config = getattr(Config, settings.pop("profile"))(**settings)
+        await self._nursery.start(self._run, replace(config, definitions=self.definitions))
 
     async def _run(self, config: Config, task_status: trio.TaskStatus[None]) -> None:
         rng, exited = Random(self._rng.getrandbits(64)), trio.Event()
         host = VirtualHost(self._network, self.interface, rng, self._booted_at, self.data_dir)
         host.clock_offset_s = self.clock_offset_s
+        host.broken_services = self.broken_services
         services = [] if self.data_dir.exists() else self.services
         try:
             with running_on(host), trio.CancelScope() as scope:

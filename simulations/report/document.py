@@ -19,6 +19,7 @@ _TEMPLATES = Environment(
 )
 _TEMPLATES.globals |= {
     "style": Markup(files("shoal.api.ui").joinpath("files/style.css").read_text()),
+    "chart_style": Markup(files("shoal.api.ui").joinpath("files/charts.css").read_text()),
     "thousands": "{:,}".format,
     **{write.__name__: write for write in (clock, count, duration, figure, moment, shorten)},
 }

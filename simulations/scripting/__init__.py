@@ -1,5 +1,10 @@
 """`shoal.testing.simulate`: users' scripts on the whole nodes of `simulations.operations`.
 
-Reading order: `run` (the entry point), `simulation` (what a script can do), `arguments` (settings, zones and links) and
-`progress`. `observer` measures each fault against the `truth`, with the help of `lookups`, and produces a `result`.
+Reading order:
+
+* `run` is the entry point. It uses `arguments`, `config_file`, `progress` and `log_labels`.
+* `simulation` is what a script can do, through `steps`, `topology` and `checks`.
+* `programs` runs users' code. An `asyncio_process` has an `asyncio_loop` and an `asyncio_bridge` to its node.
+* `observer` compares the nodes' `lookups` with the `truth`. It keeps a `tally` of each `fault`, and a `timeline`.
+* `result` and `page` present them.
 """

@@ -1,18 +1,13 @@
 """Validates the arguments of `simulate` before any node starts."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from math import isfinite
-from os import PathLike
-from pathlib import Path
 from typing import Any
 
 from shoal.node.arguments import invalid
 from shoal.node.config.config import Config, read_values
-from shoal.node.config.definitions import KEYS as DEFINITION_KEYS
-from shoal.node.config.files import read_config_text, read_file_settings
 from shoal.node.config.parse import ConfigError, parse_duration
-from shoal.node.config.toml import read_toml
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.operations.network import PathQuality
 
@@ -35,20 +30,6 @@ SIMULATED_SETTINGS = frozenset({
     "revocation_operator_key",
 })  # fmt: skip
 """The others concern a real host: its name, files, listeners, seeds, logs and programs."""
-UNREAD_KEYS = frozenset({"bind", "advertise", "handler", *DEFINITION_KEYS})
-"""A file is not checked for these, which may be valid only with its own host's network interfaces and flags."""
-
-
-def read_config_file(path: str | PathLike[str] | None) -> dict[str, Any]:
-    """Return the simulated settings of an agent's configuration file."""
-    if path is None:
-        return {}
-    if not isinstance(path, str | PathLike):
-        raise invalid("config", "the path of a shoal.toml", path)
-    file = Path(path).expanduser()
-    values = read_toml(read_config_text(file), file)
-    settings = read_file_settings({key: value for key, value in values.items() if key not in UNREAD_KEYS}, f"in {file}")
-    return {key: value for key, value in settings.items() if key in SIMULATED_SETTINGS}
 
 
 def read_settings(base: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
@@ -66,21 +47,36 @@ def name_machines(machines: int | Mapping[str, int]) -> dict[str, str]:
     for zone, size in sizes.items():
         if not (isinstance(zone, str) and ZONE_NAME.fullmatch(zone)):
             raise invalid("a zone's name", "a lowercase letter followed by up to 39 letters, digits and hyphens", zone)
-        if type(size) is not int or size < 1:
-            raise invalid("a number of machines", "a positive integer", size)
-    total = sum(sizes.values())
-    if not 1 <= total <= MACHINES_MAX:
-        raise InvalidRequest(f"a simulation has 1 to {MACHINES_MAX} machines, not {total}")
+        _check_count(size)
+    _check_total(sum(sizes.values()))
 
     zones: dict[str, str] = {}
     for zone, size in sizes.items():
-        prefix = f"{zone}-" if zone[-1].isdigit() else zone
-        for number in range(1, size + 1):
-            name = f"{prefix}{number}"
-            if name in zones or name in sizes:
-                raise InvalidRequest(f"the name {name!r} would be ambiguous: rename the zone {zone!r}")
-            zones[name] = zone
+        zones |= dict.fromkeys(next_names(zone, size, zones, sizes), zone)
     return zones
+
+
+def next_names(zone: str, count: int, zones: Mapping[str, str], zone_names: Collection[str]) -> list[str]:
+    """Return the names of more machines in a zone. `zones` has the zone of each existing machine."""
+    _check_count(count)
+    _check_total(len(zones) + count)
+    prefix = f"{zone}-" if zone[-1].isdigit() else zone
+    first = list(zones.values()).count(zone) + 1
+    names = [f"{prefix}{number}" for number in range(first, first + count)]
+    for name in names:
+        if name in zones or name in zone_names:
+            raise InvalidRequest(f"the name {name!r} would be ambiguous: rename the zone {zone!r}")
+    return names
+
+
+def _check_count(count: int) -> None:
+    if type(count) is not int or count < 1:
+        raise invalid("a number of machines", "a positive integer", count)
+
+
+def _check_total(total: int) -> None:
+    if not 1 <= total <= MACHINES_MAX:
+        raise InvalidRequest(f"a simulation has 1 to {MACHINES_MAX} machines, not {total}")
 
 
 def read_seconds(what: str, value: Duration) -> float:

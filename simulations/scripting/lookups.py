@@ -1,19 +1,20 @@
-"""Compares the instances that each node would return with those that really work.
+"""Compares what each node would tell its clients with the truth.
 
-Looking up every service on every node ten times a second would cost more than the simulation. This reads the catalog
-behind those lookups instead, and only when it has changed. A test compares the result with DNS queries.
+Looking up every service on every node twenty times a second would cost more than the simulation. This reads the catalog
+behind those lookups instead, and only when it has changed. Tests compare the result with DNS queries.
 """
 
-from collections.abc import Mapping
+from collections.abc import Generator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, TypeVar
 
+from shoal.api.facade.service_health import read_instances
 from shoal.embedding.trio_node import Node
 from shoal.protocol.catalog.check import CheckStatus
-from shoal.simulations.scripting.truth import Reach
+from shoal.simulations.scripting.truth import NONE, Instance, Offers, Reach
 
-Instances = frozenset[tuple[str, str]]
-"""The service names and IDs of one machine's healthy instances."""
-NONE: Instances = frozenset()
+T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -22,75 +23,101 @@ class Answers:
 
     node: Node
     index: int
-    listed: dict[str, Instances]
-    """By machine."""
-    wrong_about: set[str] = field(default_factory=set)
-    """The machines whose instances it lists or omits by mistake."""
-    is_failing: bool = False
+    live: set[str] = field(default_factory=set)
+    """The machines that it lists as alive or suspect."""
+    listed: set[tuple[str, str, str]] = field(default_factory=set)
+    """The fields of the instances that it lists as healthy."""
+    local_services: set[str] = field(default_factory=set)
+    """The services with such an instance in its own datacenter."""
+    misjudged: set[str] = field(default_factory=set)
+    """The machines that it lists as live although it cannot reach them, or the reverse."""
+    stale: set[Instance] = field(default_factory=set)
+    """The instances that it lists or omits by mistake."""
+    failing: set[str] = field(default_factory=set)
+    """The services whose lookup waits or returns an error."""
+    empty: set[str] = field(default_factory=set)
+    """The services whose lookup returns no instance, even with failover."""
 
 
 class Lookups:
     """The `Answers` of the working nodes."""
 
-    def __init__(self) -> None:
+    def __init__(self, offers: Offers) -> None:
         self.answers: dict[str, Answers] = {}
-        self._offered: dict[str, Instances] = {}
-        """What each machine listed for itself when it last ran."""
+        self._offers = offers
         self._reach: Reach = {}
 
     def update(self, nodes: Mapping[str, Node], reach: Reach) -> bool:
-        """Bring `answers` up to date, and return whether they may have changed."""
+        """Bring `answers` up to date, and return whether they may have changed. Each fault has a new `reach`."""
         has_truth_changed = reach is not self._reach or nodes.keys() != self.answers.keys()
         changed = [name for name, node in nodes.items() if not self._is_current(name, node)]
         if not (changed or has_truth_changed):
             return False
         self._reach = reach
         self.answers = {name: answers for name, answers in self.answers.items() if name in nodes}
-        for name in changed:
-            node = nodes[name]
-            answers = self.answers[name] = Answers(node, node.catalog.topics.newest, _read_catalog(node))
-            own = answers.listed.get(name, NONE)
-            has_truth_changed |= own != self._offered.get(name)
-            self._offered[name] = own
-
-        services = _service_names(self._offered)
+        self.answers |= {name: _read_catalog(nodes[name]) for name in changed}
         for name in nodes if has_truth_changed else changed:
-            self._compare(self.answers[name], reach[name].intersection(nodes), services)
+            has_truth_changed |= self._offers.read(name, nodes[name])
+        for name in nodes if has_truth_changed else changed:
+            self._compare(self.answers[name], reach[name].intersection(nodes))
         return True
 
     def _is_current(self, name: str, node: Node) -> bool:
         answers = self.answers.get(name)
         return answers is not None and answers.node is node and answers.index == node.catalog.topics.newest
 
-    def _compare(self, answers: Answers, reachable: frozenset[str], services: set[str]) -> None:
-        view = answers.node.completeness
-        if not view.is_readable:
-            answers.wrong_about = set()
-            answers.is_failing = bool(services)
-            return
-        failing = services - _service_names(answers.listed) if view.cut_off_reason else set()
-        answers.is_failing = bool(failing)
-        answers.wrong_about = answers.listed.keys() - reachable
-        for name in reachable:
-            differences = answers.listed.get(name, NONE) ^ self._offered[name]
-            if differences and any(service not in failing for service, _ in differences):
-                answers.wrong_about.add(name)
+    def _compare(self, answers: Answers, reachable: frozenset[str]) -> None:
+        services = self._offers.providers.keys()
+        answers.misjudged = answers.live ^ reachable
+        answers.failing = set()
+        answers.empty = set()
+        if answers.node.completeness.is_readable:
+            for service in sorted(services - answers.local_services):
+                _fail_over(answers, service)
+        else:
+            answers.failing.update(services)
+        working = NONE.union(*(self._offers.healthy[name] for name in reachable))
+        differences = map(Instance._make, answers.listed ^ working)
+        answers.stale = {one for one in differences if one.service not in answers.failing}
 
 
-def _service_names(instances: Mapping[str, Instances]) -> set[str]:
-    return {service for own in instances.values() for service, _ in own}
+def _fail_over(answers: Answers, service: str) -> None:
+    """Look for a service as SERVICE.query.consul does, and record an error or an empty result."""
+    facade = answers.node.facade
+    checks_of = partial(facade.catalog.checks_of, service=service)
+    candidates = _finish(read_instances(facade.catalog.instances(service), checks_of))
+    selection = _finish(facade.failover.select(candidates))
+    if not selection.instances:
+        (answers.failing if selection.cut_off_reason else answers.empty).add(service)
 
 
-def _read_catalog(node: Node) -> dict[str, Instances]:
+def _finish(steps: Generator[Any, None, T]) -> T:
+    """Run a job at once. The node's scheduler would take turns with its tasks, and so change the run."""
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+
+
+def _read_catalog(node: Node) -> Answers:
+    answers = Answers(node, node.catalog.topics.newest)
     listings = node.catalog.listings
-    listed = {}
+    datacenter = node.config.datacenter.lower()
     for id, name in listings.names.items():
         facts = listings.nodes[id]
-        if facts.is_failed or facts.is_external or not facts.services:
+        if facts.is_failed or facts.is_external:
             continue
+        answers.live.add(name)
         critical = {one.value.service_id for one in facts.checks.values() if one.value.status is CheckStatus.CRITICAL}
         has_critical_node_check = "" in critical
-        healthy = [(one.value.name, key) for key, one in facts.services.items() if key not in critical]
-        if healthy and not has_critical_node_check:
-            listed[name] = frozenset(healthy)
-    return listed
+        if has_critical_node_check:
+            continue
+        for key, one in facts.services.items():
+            if key not in critical:
+                service = one.value.name.lower()
+                answers.listed.add((name, service, key))
+                if facts.datacenter == datacenter:
+                    answers.local_services.add(service)
+    return answers

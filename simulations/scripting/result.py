@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Generic, TypeVar
 
 from shoal.simulations.report.document import render_document, write_document
-from shoal.simulations.report.time_axis import gather_times
-from shoal.simulations.report.timeline import lay_out_timeline
 from shoal.simulations.report.wording import count, shorten
-from shoal.simulations.result import Result as Recording
+from shoal.simulations.scripting.fault import LOOKUP_FIELDS, Fault
+from shoal.simulations.scripting.page import lay_out
+from shoal.simulations.scripting.timeline import Timeline
 
 T = TypeVar("T")
 
@@ -22,38 +22,23 @@ HEADINGS = (
     ("false", "verdicts"),
     ("stale", "lookups"),
     ("failed", "lookups"),
+    ("empty", "lookups"),
     ("sent per", "node"),
 )
 DESCRIPTION_COLUMN = 1
 DESCRIPTION_LENGTH_MAX = 40
+ONGOING_LEGEND = "+ and 'not yet': the script ended while this was still going on."
+UNMEASURED_LEGEND = "n/a: not measured, because there was no healthy service to look up, or no node to ask."
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
-    """The effects of one step of a script, such as a crash or a heal. Times are in simulated seconds.
+class Recording:
+    """What the table and the page show besides the figures."""
 
-    A machine is *reachable* from another if it runs, is not paused, and can exchange packets with it, directly or
-    through a third. Packet loss leaves it reachable.
-    """
-
-    at: float
-    """When it happened, counted from the start of the script."""
-    description: str
-    """What happened, such as "crash a1"."""
-    first_noticed: float | None
-    """How long until some node listed an affected machine as failed, left or alive again. None if none did."""
-    last_noticed: float | None
-    """How long until every node had, for every affected machine. None if the fault or the script ended first."""
-    declared_failed: int
-    """How many machines were declared failed, by any node."""
-    false_verdicts: int
-    """How often a node declared a machine failed that had been reachable since the node began to suspect it."""
-    stale_lookups: float
-    """For how long some node's lookups listed an unreachable instance, or omitted a healthy one that it could reach."""
-    failed_lookups: float
-    """For how long some node's lookups of a registered service returned an error, or waited for its first sync."""
-    traffic: float | None
-    """Bytes per second that the average running node sent until the next step. None if that came very soon."""
+    script_name: str
+    options: dict[str, str]
+    duration_s: float
+    timeline: Timeline
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,16 +50,20 @@ class Result(Generic[T]):
     value: T
     """What the script returned."""
     faults: tuple[Fault, ...]
-    """One for each step that acted on machines or the network."""
+    """One for each step that acted on machines, checks or the network."""
     false_verdicts: int
     """The total, which includes those before the first fault."""
     traffic: float
     """Bytes per second that the average running node sent during the script, without packet headers."""
+    outages: dict[str, float]
+    """For each service that has had a healthy instance, for how long some machine could not look one up."""
+    notes: tuple[str, ...]
+    """What the rows do not show, such as warnings about the file. They are printed below the table."""
     _recording: Recording = field(repr=False)
 
     def __str__(self) -> str:
         if not self.faults:
-            return self._summary
+            return "\n".join([self._summary, *self._footnotes])
         rows = [*zip(*HEADINGS, strict=True), *map(_cells, self.faults)]
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         lines = []
@@ -82,10 +71,10 @@ class Result(Generic[T]):
             cells = list(map(str.rjust, row, widths))
             cells[DESCRIPTION_COLUMN] = row[DESCRIPTION_COLUMN].ljust(widths[DESCRIPTION_COLUMN])
             lines.append("  ".join(cells))
-        return "\n".join([self._summary, *lines])
+        return "\n".join([self._summary, *lines, *self._footnotes])
 
     def save_html(self, path: str | PathLike[str]) -> None:
-        """Write a self-contained page with the table and a timeline of what each node saw.
+        """Write a self-contained page with the table and a timeline of each machine and service.
 
         Raises:
             InvalidRequest: if the file cannot be written.
@@ -93,40 +82,54 @@ class Result(Generic[T]):
         run = self._recording
         document = render_document(
             "simulations/report/script.html",
-            title=f"Simulation: {run.scenario}",
+            title=f"Simulation: {run.script_name}",
             about=run.options,
             contents={},
             summary=self._summary,
             headings=[" ".join(words).strip() for words in HEADINGS],
             rows=list(map(_cells, self.faults)),
             description_column=DESCRIPTION_COLUMN,
-            timeline=lay_out_timeline(run, gather_times(run)) if run.timeline else None,
-            changes_left=run.events - len(run.timeline),
+            notes=self._footnotes,
+            **lay_out(run.timeline, self.faults, run.duration_s),
         )
         write_document(Path(path), document)
 
     @property
     def _summary(self) -> str:
         run = self._recording
-        setup = f"{count(run.nodes, 'machine')}, seed {self.seed}, {run.virtual_s:.0f} s simulated"
-        return f"{setup}: {count(self.false_verdicts, 'false verdict')}, {_rate(self.traffic)} sent per node"
+        setup = f"{count(len(run.timeline.machines), 'machine')}, seed {self.seed}, {run.duration_s:.0f} s simulated"
+        traffic = f"{_rate(self.traffic)} sent per node" if run.duration_s else "traffic not measured"
+        return f"{setup}: {count(self.false_verdicts, 'false verdict')}, {traffic}"
+
+    @property
+    def _footnotes(self) -> list[str]:
+        lines = []
+        if any(fault.ongoing for fault in self.faults):
+            lines.append(ONGOING_LEGEND)
+        if any(fault.unmeasured for fault in self.faults):
+            lines.append(UNMEASURED_LEGEND)
+        return [*lines, *self.notes]
 
 
 def _cells(fault: Fault) -> tuple[str, ...]:
     return (
-        _seconds(fault.at),
+        _seconds(fault, "at"),
         shorten(fault.description, DESCRIPTION_LENGTH_MAX),
-        _seconds(fault.first_noticed),
-        _seconds(fault.last_noticed),
-        str(fault.declared_failed),
+        _seconds(fault, "first_noticed"),
+        _seconds(fault, "last_noticed"),
+        f"{fault.declared_failed}{'+' if 'declared_failed' in fault.ongoing else ''}",
         str(fault.false_verdicts),
-        _seconds(fault.stale_lookups),
-        _seconds(fault.failed_lookups),
+        *(_seconds(fault, name) for name in LOOKUP_FIELDS),
         _rate(fault.traffic),
     )
 
 
-def _seconds(value: float | None) -> str:
+def _seconds(fault: Fault, name: str) -> str:
+    value = getattr(fault, name)
+    if name in fault.unmeasured:
+        return "n/a"
+    if name in fault.ongoing:
+        return "not yet" if value is None else f"{value:.1f}+ s"
     return "-" if value is None else f"{value:.1f} s"
 
 

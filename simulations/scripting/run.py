@@ -1,10 +1,10 @@
 """The entry point: builds a cluster from its description, and runs a script on it."""
 
 import random
-import resource
+import warnings
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AsyncExitStack
 from dataclasses import dataclass
-from itertools import product
 from os import PathLike
 from random import Random
 from typing import Any, Generic, TypeVar, Unpack
@@ -14,24 +14,35 @@ import trio
 from shoal.node.arguments import invalid
 from shoal.node.config.config import Config, Given
 from shoal.node.config.suggestion import describe_unknown
-from shoal.protocol.error import InvalidRequest
+from shoal.protocol.error import InvalidRequest, first_error
 from shoal.simulations import operations
 from shoal.simulations.operations.formation import form
 from shoal.simulations.operations.network import PathQuality
-from shoal.simulations.result import Result as Recording
-from shoal.simulations.scripting.arguments import Duration, change_path, name_machines, read_config_file, read_settings
+from shoal.simulations.scripting.arguments import Duration, change_path, name_machines, read_settings
+from shoal.simulations.scripting.config_file import ConfigFile
+from shoal.simulations.scripting.log_labels import label_records
 from shoal.simulations.scripting.observer import Observer
+from shoal.simulations.scripting.programs import Programs
 from shoal.simulations.scripting.progress import show_progress
-from shoal.simulations.scripting.result import Result
+from shoal.simulations.scripting.result import Recording, Result
 from shoal.simulations.scripting.simulation import Simulation, require_async
 from shoal.simulations.scripting.steps import Steps
+from shoal.simulations.scripting.topology import WITHIN_ZONE, Topology
 
 T = TypeVar("T")
 
-WITHIN_ZONE = PathQuality(latency_s=0.0005, jitter_s=0.0002, loss=0.0)
-FILES_PER_MACHINE = 8
-"""A lock and three database files, twice while a crashed process unwinds."""
-FILES_SPARE = 256
+HINTS = {
+    "no running event loop": (
+        "A script runs under Trio, so pass time with trio.sleep. Start an asyncio program with sim.run_asyncio."
+    ),
+    "must be called from async context": (
+        "An asyncio program cannot await Trio, or the methods of sim. Start a Trio program with sim.run."
+    ),
+    "bound to a different event loop": (
+        "Each start of a program has its own event loop. Share plain lists and dicts, not asyncio's queues and locks."
+    ),
+}
+"""For the errors that result from mixing up libraries or event loops."""
 
 
 def simulate(
@@ -52,7 +63,7 @@ def simulate(
     note that gives the seed.
 
     Args:
-        script: An async function that takes a `Simulation`. The run ends when it returns.
+        script: A Trio async function that takes a `Simulation`. The run ends when it returns.
         machines: How many there are, up to 250, or how many in each zone. They are named n1, n2 and so on, or after
             their zone: a1 in "a", and dc2-1 in "dc2".
         seed: Selects all random choices, including the order of tasks.
@@ -60,7 +71,8 @@ def simulate(
             string such as "40ms". The default is 0.5 ms, as within a zone.
         jitter: How far that delay varies in each direction. The default is a tenth of `latency`.
         loss: The share of packets that is lost on those paths, such as 0.02.
-        config: An agent's `shoal.toml`. Its services, handlers and whatever concerns a real host are ignored.
+        config: An agent's `shoal.toml`. It gives the same errors and warnings as in the agent. Its handlers and
+            whatever concerns a real host have no effect, and its services wait for `Simulation.run_services`.
         zone_settings: Settings for the machines of one zone, such as `{"b": {"datacenter": "dc2"}}`.
         **settings: Settings for every node, as in `Config.lan`. They override those in `config`.
 
@@ -74,7 +86,8 @@ def simulate(
     if trio.lowlevel.in_trio_run():
         raise InvalidRequest("simulate runs its own Trio loop: call it from a function that is not async")
     zones = name_machines(machines)
-    shared = read_settings(read_config_file(config), settings)
+    file = ConfigFile(config)
+    shared = read_settings(file.settings, settings)
     by_zone = dict.fromkeys(zones.values(), shared)
     if not isinstance(zone_settings, Mapping | None):
         raise invalid("zone_settings", "a dict with the settings of each zone", zone_settings)
@@ -87,19 +100,23 @@ def simulate(
     between_zones = change_path(WITHIN_ZONE, latency, jitter, loss)
     given = {"latency": latency, "jitter": jitter, "loss": loss or None, "config": config, **settings}
     options = {key: str(value) for key, value in given.items() if value is not None}
-    _allow_open_files(FILES_PER_MACHINE * len(zones) + FILES_SPARE)
+    file_warnings = file.warnings(shared)
+    for warning in file_warnings:
+        warnings.warn(warning, stacklevel=2)
 
-    run = _Run(script, seed, zones, by_zone, between_zones, options)
+    run = _Run(script, seed, zones, by_zone, between_zones, file, file_warnings, options)
     state = random.getstate()
     random.seed(f"shared {seed}")  # DNS shuffles its records with this generator, and programs may use it too
     try:
-        return operations.simulate(run.main, seed=seed)
+        with label_records(run.now):
+            return operations.simulate(run.main, seed=seed)
     except BaseException as raised:
-        error = raised
+        error = first_error(raised)  # a program tends to fail on all machines at once
     finally:
         random.setstate(state)
-    while isinstance(error, BaseExceptionGroup):  # a program tends to fail on all machines at once
-        error = error.exceptions[0]
+    for symptom, hint in HINTS.items():
+        if isinstance(error, RuntimeError) and symptom in str(error):
+            error.add_note(hint)
     error.add_note(f"To replay this simulation, pass seed={seed}.")
     raise error
 
@@ -111,58 +128,53 @@ class _Run(Generic[T]):
     zones: Mapping[str, str]
     settings_by_zone: Mapping[str, dict[str, Any]]
     between_zones: PathQuality
+    file: ConfigFile
+    warnings: list[str]
     options: dict[str, str]
     """The arguments as the page shows them."""
     observer: Observer | None = None
 
     async def main(self, cluster: operations.Cluster) -> Result[T]:
-        self._create_machines(cluster)
+        topology = Topology(cluster, self.settings_by_zone, self.between_zones)
+        topology.create(self.zones)
         configs = map(Config.from_read, self.settings_by_zone.values())
         probe_interval_s = max(config.engine_settings().probe_interval_s for config in configs)
-        async with trio.open_nursery() as nursery:
+        async with AsyncExitStack() as cleanup, trio.open_nursery() as nursery:
             nursery.start_soon(show_progress, self._describe_progress)
             await form(cluster, Random(f"formation {self.seed}"), probe_interval_s)
             observer = self.observer = Observer(cluster)
             nursery.start_soon(observer.run)
-            value = await self.script(Simulation(cluster, self.zones, observer, Steps(nursery), Random(self.seed)))
+            steps = Steps(nursery)
+            programs = Programs(steps, observer)
+            cleanup.push_async_callback(programs.aclose)
+            value = await self.script(Simulation(topology, self.file, observer, steps, programs, Random(self.seed)))
+            result = self._summarize(value, observer, programs)
             nursery.cancel_scope.cancel()
-        recording = self._record(observer)
-        return Result(self.seed, value, observer.faults(), observer.false_verdicts(), observer.traffic(), recording)
+        return result
 
-    def _create_machines(self, cluster: operations.Cluster) -> None:
-        for name, zone in self.zones.items():
-            cluster.create_named(name, self.settings_by_zone[zone]).services = []
-        has_zones = len(self.settings_by_zone) > 1
-        for source, target in product(cluster.machines, repeat=2):
-            is_near = has_zones and self.zones[source.name] == self.zones[target.name]
-            source.interface.paths[target.address] = WITHIN_ZONE if is_near else self.between_zones
+    def now(self) -> float | None:
+        """Return the script's time, or None before it begins."""
+        return None if self.observer is None else self.observer.now
+
+    def _summarize(self, value: T, observer: Observer, programs: Programs) -> Result[T]:
+        script_name = getattr(self.script, "__name__", "script")
+        return Result(
+            seed=self.seed,
+            value=value,
+            faults=observer.faults(),
+            false_verdicts=observer.false_verdicts(),
+            traffic=observer.traffic(),
+            outages=observer.outages(),
+            notes=(
+                *observer.notes(),
+                *programs.notes(),
+                *self.file.describe_unused(),
+                *(f"Warning: {one}" for one in self.warnings),
+            ),
+            _recording=Recording(script_name, self.options, observer.now, observer.timeline),
+        )
 
     def _describe_progress(self) -> str:
         if self.observer is None:
             return f"starting {len(self.zones)} simulated machines"
         return f"simulated {self.observer.now:.0f} s with seed {self.seed}"
-
-    def _record(self, observer: Observer) -> Recording:
-        """Return the run in the form that the report draws. Fields that it does not draw stay empty."""
-        return Recording(
-            scenario=getattr(self.script, "__name__", "script"),
-            seed=self.seed,
-            nodes=len(self.zones),
-            profile="",
-            digest="",
-            violations=(),
-            counts={},
-            virtual_s=observer.now,
-            wall_s=0.0,
-            events=observer.moment_count,
-            command="",
-            options=self.options,
-            timeline=tuple(observer.moments),
-        )
-
-
-def _allow_open_files(count: int) -> None:
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft != resource.RLIM_INFINITY and soft < count:
-        wanted = count if hard == resource.RLIM_INFINITY else min(count, hard)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))

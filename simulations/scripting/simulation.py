@@ -1,29 +1,31 @@
 """What a script can do to its machines and their network."""
 
 import inspect
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
-from itertools import product
-from math import inf
 from random import Random
 
 import trio
 
+from shoal.embedding import aio
 from shoal.embedding.trio_node import Node
-from shoal.node.arguments import invalid
-from shoal.node.cluster.seeds import JoinRefused
+from shoal.node.arguments import as_text, invalid
 from shoal.node.config.suggestion import describe_unknown
-from shoal.node.node import NodeEnded
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations import operations
 from shoal.simulations.operations.front_ends import DnsReply
-from shoal.simulations.scripting.arguments import Duration, change_path, read_seconds
-from shoal.simulations.scripting.observer import Observer
+from shoal.simulations.scripting import checks
+from shoal.simulations.scripting.arguments import Duration, change_path, next_names, read_seconds
+from shoal.simulations.scripting.config_file import ConfigFile
+from shoal.simulations.scripting.observer import IN_FLIGHT_S, Observer
+from shoal.simulations.scripting.programs import Ending, Programs
 from shoal.simulations.scripting.steps import Steps
+from shoal.simulations.scripting.topology import Topology
 
 POLL_S = 0.1
 SEED_COUNT = 3
 """A machine that starts again has this many running ones as seeds."""
+STATES = {"crash": "crashed", "power off": "powered off", "stop": "stopped", "leave": "left", "pause": "paused"}
 
 
 class Machine:
@@ -80,13 +82,18 @@ class Simulation:
     """
 
     def __init__(
-        self, cluster: operations.Cluster, zones: Mapping[str, str], observer: Observer, steps: Steps, rng: Random
+        self, topology: Topology, file: ConfigFile, observer: Observer, steps: Steps, programs: Programs, rng: Random
     ) -> None:
         self.random: Random = rng
-        self._machines = {host.name: Machine(host, zones[host.name]) for host in cluster.machines}
-        self._cluster = cluster
+        self._machines = {host.name: Machine(host, topology.zones[host.name]) for host in topology.machines()}
+        self._topology = topology
+        self._file = file
         self._observer = observer
         self._steps = steps
+        self._programs = programs
+        self._deployments: list[tuple[tuple[Target, ...], Callable[[operations.Machine], None]]] = []
+        """What has been installed on which targets, for the machines that are added to them."""
+        self._deploy((), checks.install)
 
     def __getitem__(self, name: str) -> Machine:
         """Return a machine by name."""
@@ -101,38 +108,61 @@ class Simulation:
 
     def machines(self, *targets: Target) -> list[Machine]:
         """Return the machines of some targets, or all of them."""
-        everyone = list(self._machines.values())
         names = list(map(_name_of, targets))
-        known = {*self._machines, *(machine.zone for machine in everyone)}
+        known = {*self._machines, *self._topology.settings_by_zone}
         for name in names:
             if name not in known:
                 raise self._unknown("machine or zone", name, known)
-        return [one for one in everyone if not names or one.name in names or one.zone in names]
+        return [self._machines[host.name] for host in self._topology.machines(*names)]
+
+    def run_asyncio(self, program: Callable[[aio.Cluster], Awaitable[object]], *targets: Target) -> None:
+        """Run `await program(cluster)` under asyncio on some machines, or on all, now and after each start.
+
+        Each call gets an event loop on the simulated clock, and a `shoal.aio.Cluster` that has been started. The
+        program is paused with its machine, canceled by `stop` and `leave`, and killed by `crash` and `power_off`.
+
+        An exception in it ends the run. So does a socket, a thread, a subprocess or a signal
+        handler, with `InvalidRequest`.
+        """
+        require_async("program", program)
+        self._deploy(targets, partial(self._programs.start_asyncio, program))
 
     def run(self, program: Callable[[Node], Awaitable[object]], *targets: Target) -> None:
-        """Run `await program(node)` on some machines, or on all, now and after each start.
+        """Run `await program(node)` under Trio on some machines, or on all, now and after each start.
 
         The program is paused with its machine, and canceled when the node stops. An exception in it ends the run.
         """
         require_async("program", program)
-        for host in self._hosts(*targets):
-            spawn = partial(host.spawn, partial(self._run_program, program, host))
-            host.on_start.append(spawn)
-            if host.is_running:
-                spawn()
+        self._deploy(targets, partial(self._programs.start, program))
 
-    async def _run_program(
-        self, program: Callable[[Node], Awaitable[object]], host: operations.Machine, node: Node
-    ) -> None:
-        try:
-            await program(node)
-        except Exception as error:
-            error.add_note(f"This happened in the program on {host.name}.")
-            if not isinstance(error, NodeEnded | JoinRefused):
-                raise
-            is_stopping = trio.current_effective_deadline() == -inf or node.ending.is_set()
-            if not is_stopping:
-                self._steps.fail(error)
+    async def run_services(self, *targets: Target) -> None:
+        """Run the services and checks of the `config` file on some machines, or on all, now and after each start.
+
+        It takes about two simulated seconds, in which the checks run once and the other nodes learn the results.
+
+        Raises:
+            InvalidRequest: if the file defines no service, the agent would reject one, or a machine is paused.
+        """
+        await self._step(self._run_services, targets)
+
+    async def _run_services(self, targets: tuple[Target, ...]) -> None:
+        hosts = self._hosts(*targets)
+        for host in hosts:
+            if host.is_paused:
+                raise InvalidRequest(f"cannot run services: {host.name} is paused")
+            definitions = self._file.definitions(host.settings)
+
+        def install(host: operations.Machine) -> None:
+            host.definitions = definitions
+
+        self._deploy(targets, install)
+        await _each(list(filter(_is_running, hosts)), checks.load_definitions)
+        await trio.sleep(IN_FLIGHT_S)
+
+    def _deploy(self, targets: tuple[Target, ...], install: Callable[[operations.Machine], None]) -> None:
+        for host in self._hosts(*targets):
+            install(host)
+        self._deployments.append((targets, install))
 
     async def wait_until(self, condition: Callable[[], object], timeout: Duration = 120) -> float:  # noqa: ASYNC109
         """Wait until a function, which may be async, returns a true value. Return the seconds that it took.
@@ -163,7 +193,10 @@ class Simulation:
         await self._step(self._power_off, targets)
 
     async def stop(self, *targets: Target) -> None:
-        """Stop the nodes, as SIGTERM does. They announce a restart, or leave if they have `leave_on_terminate`."""
+        """Stop the nodes, as SIGTERM does. They announce a restart, or leave if they have `leave_on_terminate`.
+
+        A node with an asyncio program leaves, unless the program's cleanup calls `close` or `close_for_restart`.
+        """
         await self._step(self._stop, targets)
 
     async def leave(self, *targets: Target) -> None:
@@ -174,9 +207,34 @@ class Simulation:
         """Start the nodes again, with their disks and programs, and with three running machines as seeds."""
         await self._step(self._start, targets)
 
-    async def restart(self, *targets: Target) -> None:
-        """Stop the running nodes and start them again. The result has a row for each half."""
-        await self._step(self._restart, targets)
+    async def restart(self, *targets: Target, downtime: Duration = 0) -> None:
+        """Stop the running nodes, wait for `downtime`, and start them again. The result has a row for each half."""
+        await self._step(partial(self._restart, read_seconds("downtime", downtime)), targets)
+
+    async def add(self, count: int = 1, zone: str | None = None) -> list[Machine]:
+        """Start new machines, which join through three that they can reach, and return them.
+
+        They get the settings, programs, services and network faults of their zone.
+
+        Args:
+            count: How many to add. A simulation has at most 250 machines.
+            zone: An existing zone. It can be omitted if there is only one.
+        """
+        await trio.lowlevel.checkpoint()
+        zones = list(self._topology.settings_by_zone)
+        if zone is None and len(zones) == 1:
+            zone = zones[0]
+        if zone is None or zone not in zones:
+            raise invalid("zone", f"one of {', '.join(zones)}", zone)
+        names = next_names(zone, count, self._topology.zones, zones)
+        for host in self._topology.create(dict.fromkeys(names, zone)):
+            self._machines[host.name] = Machine(host, zone)
+            self._observer.watch(host)
+            for targets, install in self._deployments:
+                if not targets or zone in targets:
+                    install(host)
+        await self._step(self._add, tuple(names))
+        return self.machines(*names)
 
     async def pause(self, *targets: Target) -> None:
         """Freeze the nodes and their programs, as SIGSTOP does. Their machines still accept connections."""
@@ -191,30 +249,44 @@ class Simulation:
 
     async def _crash(self, targets: tuple[Target, ...]) -> None:
         hosts = self._take_down("crash", targets, lambda host: host.is_running)
+        self._programs.kill(hosts)
         await _each(hosts, operations.Machine.crash)
 
     async def _power_off(self, targets: tuple[Target, ...]) -> None:
         hosts = self._take_down("power off", targets, lambda host: host.interface.is_up)
+        self._programs.kill(hosts)
         await _each(hosts, operations.Machine.lose)
 
     async def _stop(self, targets: tuple[Target, ...]) -> None:
-        await _each(self._take_down("stop", targets, _is_running), _terminate)
+        await self._shut_down("stop", targets, _terminate)
 
     async def _leave(self, targets: tuple[Target, ...]) -> None:
-        await _each(self._take_down("leave", targets, _is_running), operations.Machine.leave)
+        await self._shut_down("leave", targets, operations.Machine.leave)
+
+    async def _shut_down(self, verb: str, targets: tuple[Target, ...], default: Ending) -> None:
+        endings = await self._programs.interrupt(self._select(verb, targets, _is_running))
+        await _each(self._take_down(verb, targets, _is_running), lambda host: endings.get(host, default)(host))
 
     async def _start(self, targets: tuple[Target, ...]) -> None:
         await self._start_those(targets, lambda host: not host.is_running)
 
     async def _start_those(self, targets: tuple[Target, ...], applies: "_Filter") -> None:
         hosts = self._bring_up("start", targets, applies)
-        seeds = list(filter(_is_running, self._cluster.machines)) or hosts
-        with trio.CancelScope(shield=True):  # the result already counts the machines as up
-            await _each(hosts, lambda host: host.start(seeds[:SEED_COUNT]))
+        self._programs.kill(hosts)
+        seeds = list(filter(_is_running, self._hosts())) or hosts
+        await _start_all(hosts, seeds)
 
-    async def _restart(self, targets: tuple[Target, ...]) -> None:
+    async def _add(self, targets: tuple[Target, ...]) -> None:
+        others = [host for host in self._hosts() if host.name not in targets]
+        hosts = self._bring_up("add", targets, lambda host: not host.is_running)
+        reachable = [one for one in others if _is_running(one) and self._topology.are_linked(one, hosts[0])]
+        await _start_all(hosts, reachable or others)
+
+    async def _restart(self, downtime_s: float, targets: tuple[Target, ...]) -> None:
         hosts = self._select("restart", targets, _is_running)
         await self._stop(targets)
+        if downtime_s:
+            await trio.sleep(downtime_s)
         await self._start_those(targets, hosts.__contains__)
 
     async def _pause(self, targets: tuple[Target, ...]) -> None:
@@ -225,6 +297,41 @@ class Simulation:
         for host in self._bring_up("resume", targets, lambda host: host.is_paused):
             host.resume()
 
+    # --- checks ---------------------------------------------------------------------------------
+
+    async def fail_check(self, service: str, *targets: Target) -> None:
+        """Break the instances with this name or ID on some machines, or on all, until `pass_check`.
+
+        Their checks fail from their next run, so intervals and thresholds apply. A TTL check turns critical at once,
+        and ignores heartbeats.
+
+        Raises:
+            InvalidRequest: if no running target has such an instance that works, or if one has no check.
+        """
+        await self._step(partial(self._set_broken, service, is_broken=True), targets)
+
+    async def pass_check(self, service: str, *targets: Target) -> None:
+        """Repair the instances that `fail_check` broke. Their checks pass from their next run."""
+        await self._step(partial(self._set_broken, service, is_broken=False), targets)
+
+    async def _set_broken(self, service: str, targets: tuple[Target, ...], *, is_broken: bool) -> None:
+        verb = f"{'fail' if is_broken else 'pass'} check {as_text('service', service)}"
+        description = _describe(f"{verb} on", targets) if targets else verb
+        hosts = {host.name: host for host in self._hosts(*targets) if _is_running(host)}
+        broken = self._observer.offers.broken
+        if is_broken:
+            found = [one for host in hosts.values() for one in checks.find_instances(host, service)]
+            instances = [one for one in found if one not in broken]
+        else:
+            instances = [one for one in sorted(broken) if one.machine in hosts and one.matches(service)]
+        if not instances:
+            wanted = "a working" if is_broken else "a broken"
+            raise InvalidRequest(f"cannot {description}: no running target has {wanted} instance with that name or ID")
+        self._observer.record_checks(description, instances, is_broken=is_broken)
+        with trio.CancelScope(shield=True):  # the result already counts the change
+            for instance in instances:
+                await checks.set_broken(hosts[instance.machine], instance.id, is_broken=is_broken)
+
     # --- the network ----------------------------------------------------------------------------
 
     async def split(self, *targets: Target) -> None:
@@ -232,16 +339,15 @@ class Simulation:
         side = [host.name for host in self._hosts(*targets)]
         if len(side) == len(self._machines):
             raise InvalidRequest("split takes the machines or zones of one side, which cannot be all of them")
-        self._cluster.links.split(*side)
+        self._topology.split(list(map(_name_of, targets)))
         self._observer.record(_describe("split", targets))
 
     async def cut(self, source: Target, destination: Target, *, one_way: bool = False) -> None:
         """Drop the packets between two targets, or only those from the source. Either way, TCP stalls."""
-        sources = [host.name for host in self._hosts(source)]
-        destinations = [host.name for host in self._hosts(destination)]
-        self._cluster.links.cut_one_way(sources, destinations)
+        self.machines(source, destination)  # rejects unknown names
+        self._topology.cut_one_way(_name_of(source), _name_of(destination))
         if not one_way:
-            self._cluster.links.cut_one_way(destinations, sources)
+            self._topology.cut_one_way(_name_of(destination), _name_of(source))
         self._observer.record(f"cut {_name_of(source)} {'->' if one_way else '<->'} {_name_of(destination)}")
 
     async def link(
@@ -258,19 +364,14 @@ class Simulation:
         changes = [f"{key} {value}" for key, value in given.items() if value is not None]
         if not changes:
             raise InvalidRequest("link needs a latency, a jitter or a loss")
-        paths = [
-            (source, target, change_path(source.interface.paths[target.address], latency, jitter, loss))
-            for source, target in product(self._hosts(one), self._hosts(other))
-        ]
-        for source, target, path in paths:
-            source.interface.paths[target.address] = path
-            target.interface.paths[source.address] = path
         linked = [host.name for host in self._hosts(one, other)]
+        change = partial(change_path, latency=latency, jitter=jitter, loss=loss)
+        self._topology.change_paths(_name_of(one), _name_of(other), change)
         self._observer.record(f"{_name_of(one)} <-> {_name_of(other)}: {', '.join(changes)}", linked=linked)
 
     async def heal(self) -> None:
         """End all splits and cuts. What `link` has set stays."""
-        self._cluster.links.heal()
+        self._topology.heal()
         self._observer.record("heal")
 
     # --- targets --------------------------------------------------------------------------------
@@ -280,7 +381,7 @@ class Simulation:
 
     def _take_down(self, verb: str, targets: tuple[Target, ...], applies: "_Filter") -> list[operations.Machine]:
         hosts = self._select(verb, targets, applies)
-        self._observer.record(_describe(verb, targets), down=[host.name for host in hosts])
+        self._observer.record(_describe(verb, targets), down=[host.name for host in hosts], state=STATES[verb])
         return hosts
 
     def _bring_up(self, verb: str, targets: tuple[Target, ...], applies: "_Filter") -> list[operations.Machine]:
@@ -320,6 +421,11 @@ async def _each(hosts: list[operations.Machine], action: Callable[[operations.Ma
     async with trio.open_nursery() as nursery:
         for host in hosts:
             nursery.start_soon(action, host)
+
+
+async def _start_all(hosts: list[operations.Machine], seeds: list[operations.Machine]) -> None:
+    with trio.CancelScope(shield=True):  # the result already counts the machines as up
+        await _each(hosts, lambda host: host.start(seeds[:SEED_COUNT]))
 
 
 async def _terminate(host: operations.Machine) -> None:

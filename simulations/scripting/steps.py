@@ -19,6 +19,11 @@ class Steps:
         self._busy: dict[str, trio.Event] = {}
         """The end of the current step, by machine."""
 
+    @property
+    def has_ended(self) -> bool:
+        """Whether the script has returned or failed."""
+        return self._nursery.cancel_scope.cancel_called
+
     async def run(self, names: Collection[str], step: Step) -> None:
         """Run a step on some machines. That of a program runs outside its process, which the step may end or pause."""
         if HOST.get() is self._script_host:
@@ -40,13 +45,19 @@ class Steps:
         if refusals:
             raise refusals[0]
 
+    def start_soon(self, names: Collection[str], step: Step) -> None:
+        """Like `run`, without waiting. It does nothing once the script has ended."""
+        if not self.has_ended:
+            self._nursery.start_soon(self._run_in_turn, names, step)
+
     def fail(self, error: Exception) -> None:
         """End the run with an error that a machine would take for the exit of its node."""
 
         async def raise_outside() -> None:
             raise error
 
-        self._nursery.start_soon(raise_outside)
+        if not self.has_ended:
+            self._nursery.start_soon(raise_outside)
 
     async def _run_in_turn(self, names: Collection[str], step: Step) -> None:
         while earlier := [self._busy[name] for name in names if name in self._busy]:

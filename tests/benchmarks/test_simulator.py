@@ -16,3 +16,4 @@ def test_tiny_run_measures_speed_and_accuracy(capsys):
     assert main(["simulator", "--tiny", "--json"]) == 0
     names = {one["name"] for one in json.loads(capsys.readouterr().out)["figures"]}
     assert {"3 nodes, CPU", "6 nodes, peak RSS", "real agents: last verdict", "simulated, 40ms: last verdict"} <= names
+    assert "3 workers, 1 Hz, CPU of asyncio relative to Trio" in names

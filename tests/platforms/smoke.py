@@ -3,6 +3,7 @@
 Usage: python smoke.py DIRECTORY [STEP...]. It starts an agent and runs the named steps against it, or all of them.
 """
 
+import asyncio
 import os
 import pkgutil
 import socket
@@ -141,7 +142,24 @@ def bad_key(agent):
     raise AssertionError("a key outside the main subgroup was accepted")
 
 
-STEPS = {step.__name__: step for step in (http, checks, embedding, cluster, up, imports, bad_chunk, bad_key)}
+def simulation(agent):
+    """The simulated event loop builds on both asyncio and Trio."""
+    from shoal.testing import simulate
+
+    async def program(cluster):
+        await asyncio.sleep(60)
+        await cluster.register("web", 80)
+
+    async def script(sim):
+        sim.run_asyncio(program, "n1")
+        return await sim.wait_until(lambda: sim["n2"].node.instances("web"))
+
+    assert round(simulate(script, 2).value) == 60
+
+
+STEPS = {
+    step.__name__: step for step in (http, checks, embedding, cluster, up, imports, bad_chunk, bad_key, simulation)
+}
 
 
 def main(directory, *names):

@@ -22,6 +22,7 @@ PYTHONS = re.findall(r"Python :: (3\.\d+)", " ".join(PROJECT["classifiers"]))
 TIMEOUT_S = 900
 APP_TESTS = [f"tests/api/http/test_{name}.py" for name in ("quart_app", "pipeline", "body")]
 """The tests that depend most on how Quart dispatches a request."""
+ASYNCIO_TESTS = "tests/simulations/scripting/test_asyncio.py"
 
 distributions = cache(packages_distributions)
 
@@ -106,3 +107,4 @@ def test_wheel_works_with_the_newest_releases(tmp_path):
 
     install("pytest", "pytest-trio", "hypothesis")
     run_in(ROOT, python, "-m", "pytest", "-q", "-m", "not long", "--basetemp", tmp_path / "tests", *APP_TESTS)
+    run_in(ROOT, python, "-m", "pytest", "-q", "--basetemp", tmp_path / "asyncio", ASYNCIO_TESTS)

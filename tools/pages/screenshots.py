@@ -2,9 +2,13 @@
 
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 
+import trio
+
 from shoal.simulations.processes.cluster import Cluster
+from shoal.testing import Simulation, simulate
 from tests.support.browser import Page, open_browser
 from tests.support.polling import wait_until
 from tests.support.sample_services import cluster_with_services, report
@@ -43,6 +47,24 @@ def capture(page: Page, url: str, ready: str, name: str, height: int) -> None:
     page.screenshot(PICTURES / f"{name}.png")
 
 
+def capture_simulation(page: Page, directory: Path) -> None:
+    """Save the page of a small simulation."""
+
+    async def bad_day(sim: Simulation) -> None:
+        for machine in sim.machines():
+            await machine.node.register("web", 80)
+        await sim["a1"].node.register("db", 5432, check={"tcp": "127.0.0.1:5432", "interval": "5s"})
+        await trio.sleep(10)
+        steps = (partial(sim.split, "b"), sim.heal, partial(sim.power_off, "a3"), partial(sim.fail_check, "db"))
+        for step in steps:
+            await step()
+            await trio.sleep(20)
+
+    file = directory / "simulation.html"
+    simulate(bad_day, {"a": 4, "b": 2}, latency="40ms").save_html(file)
+    capture(page, file.as_uri(), ".run", "simulation", 1050)
+
+
 def main() -> None:
     """Write the screenshots."""
     with tempfile.TemporaryDirectory() as root, cluster_with_services(Path(root), 8) as cluster, open_browser() as page:
@@ -53,6 +75,7 @@ def main() -> None:
         capture(page, f"{url}#members/n4", "#details .story", "members", 700)
         capture(page, f"{url}#services", "[data-service]", "services", 420)
         capture(page, f"{url}#services/web", ".instance", "service", 600)
+        capture_simulation(page, Path(root))
 
 
 if __name__ == "__main__":

@@ -38,7 +38,10 @@ async def perform(definition: CheckDefinition) -> CheckResult:
 
     A check of kind K is run by `check_K` in the module K. That is imported on first use: h11 alone takes 1 MiB.
     """
-    if not current_host().runs_checks:
+    host = current_host()
+    if host.is_simulated:
+        if definition.service_id in host.broken_services:
+            return critical("failed by the simulation")
         return CheckResult(CheckStatus.PASSING, "not run, because this machine is simulated")
     kind = definition.kind.value
     try:

@@ -123,6 +123,22 @@ def test_quart_app_is_a_member(seed: blocking.Cluster, tmp_path: Path) -> None:
         wait_until("it knows both", lambda: len(ask(port, "/members") or ()) == 2, 30.0)
 
 
+def test_simulated_asyncio_worker_runs_as_real_processes(seed: blocking.Cluster, tmp_path: Path) -> None:
+    def shares() -> list[int]:
+        latest = dict(re.findall(r"^(worker-\w+): (.*)\n", (tmp_path / "output.txt").read_text(), re.MULTILINE))
+        return [jobs.count("job") for jobs in latest.values()]
+
+    program = str(EXAMPLES / "asyncio_pool.py")
+    port = free_port()
+    with (
+        running_example(tmp_path, program, str(port)) as first,
+        running_example(tmp_path, program, str(free_port()), f"127.0.0.1:{port}"),
+    ):
+        wait_until("two workers share the jobs", lambda: len(shares()) == 2 and sum(shares()) == 12, 30.0)
+        first.kill()
+        wait_until("the survivor has them all", lambda: 12 in shares(), 30.0)
+
+
 def test_jobs_of_a_killed_worker_move_to_the_survivors(seed: blocking.Cluster, tmp_path: Path) -> None:
     """Three workers divide the jobs. One is killed and one leaves, and only their jobs move."""
     program, jobs = str(EXAMPLES / "worker_pool.py"), sorted(f"job {number}" for number in range(12))

@@ -124,6 +124,13 @@ def test_simulation_example_runs(installed: Path, name: str, arguments: list[str
     assert re.search(printed, done.stdout, re.DOTALL), done.stdout
 
 
+def test_asyncio_example_passes_under_pytest(installed: Path, tmp_path: Path) -> None:
+    for name in ("asyncio_pool.py", "test_asyncio_pool.py"):
+        shutil.copy(ROOT / "examples" / name, tmp_path)
+    done = run(installed / "environment" / "bin" / "python", "-m", "pytest", "-W", "error", cwd=tmp_path)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
 def test_manual_pages_are_installed(installed: Path) -> None:
     pages = installed / "environment" / "share" / "man" / "man1"
     assert {"shoal.1", "shoal-agent.1", "shoal-keys.1"} <= {page.name for page in pages.iterdir()}

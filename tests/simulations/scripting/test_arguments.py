@@ -6,6 +6,7 @@ import pytest
 import trio
 
 import shoal
+from shoal.node.config.load import load
 from shoal.testing import simulate
 from tests.support.programs import run
 
@@ -84,9 +85,10 @@ def test_production_file_gives_its_settings_and_nothing_of_its_host(tmp_path):
         return await configs(sim)
 
     zone_settings = {"dc2": {"datacenter": "dc2"}}
-    found = simulate(
-        script, {"a": 1, "dc2": 1}, config=tmp_path / "shoal.toml", restart_grace=1, zone_settings=zone_settings
-    ).value
+    with pytest.warns(UserWarning, match="enable_script_checks"):  # the agent may have it as a flag
+        found = simulate(
+            script, {"a": 1, "dc2": 1}, config=tmp_path / "shoal.toml", restart_grace=1, zone_settings=zone_settings
+        ).value
     assert {name: config.datacenter for name, config in found.items()} == {"a1": "dc1", "dc2-1": "dc2"}
     for config in found.values():
         assert (config.profile, config.host_timeout, config.restart_grace) == ("wan", 12, 1)
@@ -135,3 +137,29 @@ def test_misuse_in_a_script_is_explained_and_changes_nothing():
                 await sim.wait_until(never, "5s")
 
     assert [fault.description for fault in simulate(script).faults] == ["crash n3"]
+
+
+@pytest.mark.parametrize(
+    "table",
+    ['[[service]]\nname = "web"', '[[check]]\nname = "disk"\nttl = "5s"', '[[handler]]\nscript = "true"', "[dns]"],
+)
+def test_setting_below_a_table_gets_the_error_of_the_agent(tmp_path, table):
+    file = tmp_path / "shoal.toml"
+    file.write_text(f'{table}\nhost_timeout = "30s"')
+    with pytest.raises(shoal.ConfigError) as from_agent:
+        load({"config": str(file)}, {})
+    with pytest.raises(shoal.ConfigError) as from_simulation:
+        simulate(configs, config=file)
+    assert str(from_simulation.value) == str(from_agent.value)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("above", ["[tags]", '[[service]]\nname = "web"\n[service.meta]', "failover_datacenters = []"])
+def test_file_gets_the_warnings_of_the_agent(tmp_path, above):
+    file = tmp_path / "shoal.toml"
+    file.write_text(f'{above}\nhost_timeout = "30s"')
+    (expected,) = load({"config": str(file)}, {}).config.definitions.warnings
+    with pytest.warns(UserWarning, match="shoal.toml") as caught:
+        result = simulate(configs, 1, config=file)
+    assert [str(one.message) for one in caught] == [expected]
+    assert expected in str(result)

@@ -1,5 +1,10 @@
 """The figures of a result agree with what a script sees for itself."""
 
+import logging
+import re
+from collections import Counter
+from dataclasses import asdict
+
 import pytest
 import trio
 
@@ -155,13 +160,150 @@ def test_table_and_page_show_each_fault(tmp_path):
 
     result = simulate(script, 4)
     first = f"{result.faults[0].first_noticed:.1f} s"
-    assert first in str(result).splitlines()[-1]
+    assert first in str(result).splitlines()[3]
     result.save_html(tmp_path / "page.html")
     page = (tmp_path / "page.html").read_text()
-    assert all(text in page for text in ("cut n1 -&gt; n", first, "at n2, member-failed n1"))
+    assert all(text in page for text in ("cut n1 -&gt; n", first, "reaches 1 of 4 machines"))
 
 
 def test_run_without_faults_prints_and_saves(tmp_path):
     result = simulate(lambda _: trio.sleep(0))
     result.save_html(tmp_path / "page.html")
     assert str(result) in (tmp_path / "page.html").read_text()
+
+
+WEB = """
+[[service]]
+name = "web"
+port = 80
+check = { http = "http://127.0.0.1/", interval = "30s" }
+"""
+
+
+def test_lookups_without_a_service_are_marked_as_unmeasured(tmp_path):
+    async def script(sim):
+        await sim.power_off("b")
+        await trio.sleep(20)
+
+    (tmp_path / "shoal.toml").write_text(WEB)
+    result = simulate(script, {"a": 3, "b": 1}, config=tmp_path / "shoal.toml")
+    assert "n/a" in str(result)
+    assert "run_services" in str(result)
+    (fault,) = result.faults
+    assert fault.unmeasured == ("stale_lookups", "failed_lookups", "empty_lookups")
+    with pytest.warns(RuntimeWarning, match="not measured"):
+        assert fault.stale_lookups == 0
+    assert type(asdict(fault)["stale_lookups"]) is float
+
+
+def test_services_of_the_file_run_after_restarts_and_on_new_machines(tmp_path):
+    async def script(sim):
+        await sim.run_services()
+        await sim.power_off("b")
+        await trio.sleep(20)
+        await sim.start("b")
+        await sim.add(zone="a")
+        await trio.sleep(10)
+        return await sim["a1"].dig("web.service.consul")
+
+    (tmp_path / "shoal.toml").write_text(WEB)
+    result = simulate(script, {"a": 3, "b": 1}, config=tmp_path / "shoal.toml")
+    assert len(result.value.records) == 5
+    assert result.faults[0].stale_lookups > 4
+    assert not any(fault.unmeasured or fault.ongoing for fault in result.faults)
+
+
+@pytest.mark.parametrize("wait_s", [0, 20])
+def test_effect_that_outlasts_the_script_is_marked(wait_s):
+    async def script(sim):
+        await offer_web(sim)
+        await sim.power_off("n1")
+        await trio.sleep(wait_s)
+
+    result = simulate(script, 4, profile="wan")
+    (fault,) = result.faults
+    with pytest.warns(RuntimeWarning, match="script ended"):
+        assert fault.stale_lookups < 30
+    assert {"stale_lookups", "empty_lookups", "last_noticed"} <= set(fault.ongoing)
+    assert f"{fault.stale_lookups:.1f}+ s" in str(result)
+
+
+@pytest.mark.parametrize("failover", [["dc2"], ["dc1"]])
+def test_time_without_an_instance_agrees_with_dns(failover):
+    async def script(sim):
+        for name in ("a1", "b1"):
+            await sim[name].node.register("db", 5432)
+        await trio.sleep(2)
+        times = []
+        for step, duration_s in ((lambda: sim.power_off("a1"), 20), (lambda: sim.split("b"), 90)):
+            await step()
+            times.append(Counter())
+            for _ in range(round(duration_s / STEP_S)):
+                await trio.sleep(STEP_S)
+                running = [machine for machine in sim.machines() if machine.is_running]
+                for rcode in {(await machine.dig("db.query.consul")).rcode for machine in running}:
+                    times[-1][rcode] += STEP_S
+        return times
+
+    settings = {"a": {"failover_datacenters": failover}, "b": {"datacenter": "dc2"}}
+    result = simulate(script, {"a": 4, "b": 2}, zone_settings=settings)
+    for fault, seconds in zip(result.faults, result.value, strict=True):
+        assert fault.failed_lookups == pytest.approx(seconds["SERVFAIL"], abs=2 * STEP_S)
+        assert float(fault.empty_lookups) == pytest.approx(seconds["NXDOMAIN"], abs=2 * STEP_S)
+    assert "empty_lookups" in result.faults[1].ongoing
+    assert result.outages["db"] > 80
+
+
+def test_outages_without_a_fault_are_reported():
+    async def script(sim):
+        await sim["n1"].node.register("db", 5432)
+        await sim["n1"].node.register("never", 80, check={"ttl": "5s"})
+        await trio.sleep(2)
+        await sim["n1"].node.set_maintenance(True)
+        await trio.sleep(7)
+
+    result = simulate(script, latency="100ms")
+    with pytest.warns(RuntimeWarning, match="script ended"):
+        assert 7 - STEP_S < result.outages["db"] < 7 + STEP_S
+    assert "never were not measured" in str(result)
+
+
+def test_page_draws_the_truth_and_what_clients_were_told(tmp_path):
+    async def script(sim):
+        await offer_web(sim)
+        await sim.power_off("n1")
+        await trio.sleep(18)
+
+    result = simulate(script)
+    result.save_html(tmp_path / "page.html")
+    page = (tmp_path / "page.html").read_text()
+    lanes = {
+        lane.partition('"')[0]: re.findall(r'is-(\w+)".*?: ([\d.]+) s to ([\d.]+) s', lane)
+        for lane in page.split('data-lane="')[1:]
+    }
+    assert lanes["n2"] == [("good", "0.0", "20.0")]
+    for name, style in (("n1", "dead"), ("web", "partial")):
+        _, (truth, *times), (told, *told_times) = lanes[name]
+        assert (truth, told) == (style, "wrong")
+        assert list(map(float, times)) == pytest.approx([2, 20], abs=2 * STEP_S)
+        assert list(map(float, told_times)) == pytest.approx([2, 2 + result.faults[0].last_noticed], abs=2 * STEP_S)
+    assert page.count("<table") == 1
+
+
+def test_log_lines_name_their_machine_and_the_simulated_time(caplog):
+    async def program(_):
+        logging.getLogger("app").warning("at %d%%", 100)
+
+    async def script(sim):
+        await trio.sleep(2)
+        await sim["n1"].node.register("web", 80)
+        sim.run(program, "n2")
+        await sim.crash("n3")
+        await trio.sleep(10)
+
+    caplog.set_level(logging.INFO, "shoal")
+    result = simulate(script)
+    logging.getLogger("app").warning("outside")
+    assert "[2.000 s n1] service-registered" in caplog.text
+    assert {"[2.000 s n2] at 100%", "outside"} <= set(caplog.messages)
+    assert re.search(rf"\[{2 + result.faults[0].first_noticed:.3f} s n[12]\] member-failed name=n3", caplog.text)
