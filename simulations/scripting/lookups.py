@@ -68,10 +68,11 @@ class Lookups:
 
     def _compare(self, answers: Answers, reachable: frozenset[str]) -> None:
         services = self._offers.providers.keys()
-        answers.misjudged = answers.live ^ reachable
+        answers.misjudged = set()
         answers.failing = set()
         answers.empty = set()
         if answers.node.completeness.is_readable:
+            answers.misjudged = answers.live ^ reachable
             for service in sorted(services - answers.local_services):
                 _fail_over(answers, service)
         else:

@@ -47,6 +47,7 @@ class Observer:
             self.watch(machine)
         self._reach = find_reach(self._machines, cluster.links)
         self._tallies = [Tally(0, 0.0, "before the first fault")]
+        self._taken_down_by: dict[str, Tally] = {}
         self._lost_by: dict[Pair, Tally] = {}
         self._changed_by: dict[Pair, Tally] = {}
         self._affected_by = dict.fromkeys(self._machines, self._tallies[0])
@@ -101,6 +102,7 @@ class Observer:
         tally = Tally(len(self._tallies), self.now, description)
         self._tallies.append(tally)
         self._affected_by |= dict.fromkeys(linked, tally)
+        self._taken_down_by |= dict.fromkeys(down, tally)
 
         before = self._reach
         working = [name for name in self._machines if name in up or (name in before and name not in down)]
@@ -209,7 +211,8 @@ class Observer:
         for name, answers in self._lookups.answers.items():
             for service in answers.failing:
                 self._effects.add((self._affected_by[name], FAILED))
-                self._outages.setdefault(service, set())
+                if answers.node.completeness.is_readable:  # otherwise the lookup waits for the first sync
+                    self._outages.setdefault(service, set())
             for service in answers.empty:
                 self._outages.setdefault(service, set()).add((self._explain_empty(name, service), EMPTY))
         self.timeline.record_lookups(self.now, self._reach, self.offers, self._lookups.answers)
@@ -243,7 +246,9 @@ class Observer:
         causes = []
         for instance in self.offers.providers[service]:
             pair = (name, instance.machine)
-            if instance.machine not in self._reach[name] or pair in self._unsettled:
+            if instance.machine not in self._reach:
+                causes.append(self._taken_down_by[instance.machine])
+            elif instance.machine not in self._reach[name] or pair in self._unsettled:
                 causes.append(self._changed_by.get(pair, self._affected_by[name]))
             elif instance in self.offers.broken or (name, instance) in self._unaware_of_check:
                 causes.append(self._checked_by[instance])

@@ -101,7 +101,7 @@ class Timeline:
 
 def _describe_service(working_by_side: list[int], registered: int) -> State:
     fewest = min(working_by_side)
-    where = "" if fewest == max(working_by_side) else " for some machines"
+    where = "" if fewest == max(working_by_side) else " on one side"
     if not fewest:
         return State("dead", f"no instance{where}")
     if fewest < registered:

@@ -307,3 +307,16 @@ def test_log_lines_name_their_machine_and_the_simulated_time(caplog):
     assert "[2.000 s n1] service-registered" in caplog.text
     assert {"[2.000 s n2] at 100%", "outside"} <= set(caplog.messages)
     assert re.search(rf"\[{2 + result.faults[0].first_noticed:.3f} s n[12]\] member-failed name=n3", caplog.text)
+
+
+def test_newcomers_do_not_shift_an_outage_to_later_steps():
+    async def script(sim):
+        await sim["n1"].node.register("db", 5432)
+        await offer_web(sim)
+        for step in (lambda: sim.crash("n1"), sim.add, lambda: sim.restart("n2")):
+            await step()
+            await trio.sleep(10)
+
+    result = simulate(script, 4, latency="40ms")
+    assert [fault.empty_lookups > 0 for fault in result.faults] == [True, False, False, False]
+    assert result.outages["web"] == 0
