@@ -36,7 +36,7 @@ from shoal.node.transport.resolver import advertise_address, default_bind_host
 from shoal.node.transport.udp import DatagramSocket, bind_pair
 from shoal.node.version import VERSION
 from shoal.protocol.address import Address
-from shoal.protocol.error import InvalidRequest
+from shoal.protocol.error import InvalidRequest, lone_error
 from shoal.protocol.license.license import License
 from shoal.protocol.security.datagram import DatagramCipher
 from shoal.protocol.security.identity import Identity, StatementSigner
@@ -106,9 +106,7 @@ async def run_node(
                 nursery.cancel_scope.cancel()
         return
     except BaseExceptionGroup as group:
-        only = group.split(_is_result_of_crash)[1] or group
-        while isinstance(only, BaseExceptionGroup) and len(only.exceptions) == 1:
-            only = only.exceptions[0]
+        only = lone_error(group.split(_is_result_of_crash)[1] or group)
     raise only
 
 

@@ -32,3 +32,10 @@ class Backpressure(Exception):
 def first_error(error: BaseException) -> BaseException:
     """Return the first exception in nested groups, or the exception itself if it is not a group."""
     return first_error(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error
+
+
+def lone_error(error: BaseException) -> BaseException:
+    """Like `first_error`, but keep a group of several exceptions, so that none is lost."""
+    while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
+        error = error.exceptions[0]
+    return error

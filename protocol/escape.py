@@ -16,6 +16,11 @@ def escape(text: str) -> str:
     return "".join(char if char != "\\" and char.isprintable() else repr(char)[1:-1] for char in text)
 
 
+def truncate(text: str, length_max: int) -> str:
+    """Shorten the input that a message quotes, and mark the cut with three dots."""
+    return text if len(text) <= length_max else text[:length_max] + "..."
+
+
 def quote(text: str) -> str:
     """Escape a log field's value, and quote it if it is empty or contains a space or a quote."""
     shown = escape(text)

@@ -33,6 +33,7 @@ from shoal.api.http.request import Request
 from shoal.api.http.responses import INTERNAL_ERROR, Problem, Response, StreamingResponse, quote_input
 from shoal.node.runtime.scheduler import Abandoned, Steps, Trigger, cancel_when, run_job, yield_if_busy
 from shoal.protocol.distribution import Distribution
+from shoal.protocol.error import lone_error
 
 GET: Final = ("GET",)
 GET_HEAD: Final = ("GET", "HEAD")
@@ -201,8 +202,7 @@ class HandlerRunner:
 
 def error_response(request: Request, error: BaseException) -> Response:
     """Map an exception to a response in the format of the request's API. An unexpected one is logged."""
-    while isinstance(error, ExceptionGroup) and len(error.exceptions) == 1:
-        error = error.exceptions[0]
+    error = lone_error(error)
     if problem := as_problem(error):
         return problem.response(request.path)
     _log.error("HTTP request failed: %s %s", request.method, quote_input(request.path), exc_info=error)

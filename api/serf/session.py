@@ -21,7 +21,7 @@ from shoal.api.serf.framing import Fields, Record
 from shoal.api.serf.monitor import follow_log, parse_level
 from shoal.api.serf.query import run_query
 from shoal.api.serf.streams import EventStream, PendingQueries, Replays
-from shoal.protocol.error import MalformedMessage
+from shoal.protocol.error import MalformedMessage, first_error
 
 VERSION: Final = 1
 LOGIN_TIMEOUT_S: Final = 30.0
@@ -84,16 +84,13 @@ async def serve_session(shared: Shared, stream: trio.abc.HalfCloseableStream) ->
             except* EOFError:
                 pass
             except* MalformedMessage as group:
-                _log.warning("closing an RPC connection: %s", group.exceptions[0])
+                _log.warning("closing an RPC connection: %s", first_error(group))
             await connection.finish()
             writer.cancel_scope.cancel()
     except* trio.BrokenResourceError:
         pass
     except* Disconnect as disconnects:
-        reason: BaseException = disconnects
-        while isinstance(reason, BaseExceptionGroup):
-            reason = reason.exceptions[0]
-        _log.warning("closing an RPC connection: %s", reason)
+        _log.warning("closing an RPC connection: %s", first_error(disconnects))
     except* Exception:
         _log.exception("an RPC connection failed")
 

@@ -41,6 +41,7 @@ from shoal.node.config.text import (
 from shoal.protocol.address import Address, AddressList, canonical_host, each_address, join_addresses, split_host_port
 from shoal.protocol.catalog.duration import parse_seconds
 from shoal.protocol.error import InvalidRequest, MalformedMessage
+from shoal.protocol.escape import truncate
 from shoal.protocol.version import PROTOCOL
 from shoal.protocol.wire.statement import NAME_PATTERN, TAG_COUNT_MAX, check_display_name, check_name, check_tags
 
@@ -224,7 +225,7 @@ def _explain_tags_shape(tags: Any) -> str:
 
 
 def _quote_double(text: str) -> str:
-    shown = text if len(text) <= FOUND_LENGTH_MAX else text[:FOUND_LENGTH_MAX] + "..."
+    shown = truncate(text, FOUND_LENGTH_MAX)
     return '"..."' if resembles_secret(text) else f'"{shown}"'
 
 

@@ -3,6 +3,8 @@
 import re
 from collections.abc import Iterable
 
+from shoal.protocol.escape import truncate
+
 SIMILARITY_MIN = 0.75
 """A difflib ratio that allows one wrong ("joim") or missing ("nme") letter in four."""
 TYPO_SIMILARITY_MIN = 0.82
@@ -15,7 +17,7 @@ SUGGESTIONS_MAX = 2
 
 def describe_unknown(what: str, word: str, known: Iterable[str]) -> str:
     """Return the error message for an unknown word, with a suggestion if there is one."""
-    shown = word if len(word) <= WORD_LENGTH_MAX else word[:WORD_LENGTH_MAX] + "..."
+    shown = truncate(word, WORD_LENGTH_MAX)
     return f"unknown {what} {shown!r}{suggest(word, known)}"
 
 

@@ -12,6 +12,7 @@ from datetime import date, time
 from pathlib import Path
 
 from shoal.node.config.secret_text import guard_path, resembles_secret
+from shoal.protocol.escape import truncate
 
 PATH_LENGTH_MAX = 4096
 FILE_NAME_LENGTH_MAX = 255
@@ -40,7 +41,7 @@ def quote_value(value: object) -> str:
         return "a huge number"
     if resembles_secret(shown.lstrip("[b'\"")):
         return "a value that looks like a secret"
-    return shown if len(shown) <= FOUND_LENGTH_MAX else shown[:FOUND_LENGTH_MAX] + "..."
+    return truncate(shown, FOUND_LENGTH_MAX)
 
 
 def unquote(text: str) -> str:

@@ -12,6 +12,7 @@ from shoal.node.runtime.host import current_host
 from shoal.node.runtime.sockets import family_of, is_dual_stack, needs_zone, socket_address
 from shoal.protocol.address import Address, canonical_host, each_address, is_loopback, split_host_port
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.escape import truncate
 
 RESOLVED_MAX = 4_096
 """Addresses used per name: about as many as fit in a DNS response."""
@@ -184,7 +185,7 @@ class Resolver:
             raise InvalidRequest(str(error)) from None
         with suppress(ValueError):
             return [Address(canonical_host(host), port)]
-        shown = host if len(host) <= HOST_SHOWN_MAX else host[:HOST_SHOWN_MAX] + "..."
+        shown = truncate(host, HOST_SHOWN_MAX)
         if len(host) > HOST_LENGTH_MAX:
             raise InvalidRequest(f"the name {shown!r} cannot be resolved: not a host name")
         ask = partial(socket.getaddrinfo, host, port, type=socket.SOCK_DGRAM)

@@ -2,14 +2,14 @@
 
 from typing import Final
 
-from shoal.protocol.escape import escape
+from shoal.protocol.escape import escape, truncate
 
 QUOTED_LENGTH_MAX: Final = 80
 
 
 def shorten(text: str) -> str:
     """Truncate input, and escape unprintable characters so that it fits on one line."""
-    return escape(text if len(text) <= QUOTED_LENGTH_MAX else text[:QUOTED_LENGTH_MAX] + "...")
+    return escape(truncate(text, QUOTED_LENGTH_MAX))
 
 
 def quote(text: str) -> str:

@@ -19,6 +19,7 @@ from hashlib import blake2b
 from typing import Any, Final
 
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.escape import truncate
 from shoal.protocol.license.signing_key import PUBLIC_KEY_SIZE, SigningKey, format_public_key
 from shoal.protocol.license.utc_time import format_utc, parse_utc
 from shoal.protocol.security.verifier import is_signed
@@ -233,4 +234,4 @@ def _read_time(value: object, noun: str) -> int:
 
 def _quote(value: object) -> str:
     shown = ascii(value)
-    return shown if len(shown) <= _SHOWN_MAX else shown[:_SHOWN_MAX] + "..."
+    return truncate(shown, _SHOWN_MAX)

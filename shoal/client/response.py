@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from shoal.client.error import ClientError, RefusedError
+from shoal.protocol.escape import truncate
 
 ERROR_TEXT_LENGTH_MAX = 400
 """An agent's messages are shorter. This truncates the HTML error pages of other servers."""
@@ -66,7 +67,7 @@ def _reason(body: bytes) -> str:
     """Return the message in a JSON or plain-text error body, on one line. Escape it before printing it."""
     text = _error_field(body, "error") or body[: 4 * ERROR_TEXT_LENGTH_MAX].decode(errors="replace")
     line = " ".join(text.split())
-    return line if len(line) <= ERROR_TEXT_LENGTH_MAX else line[:ERROR_TEXT_LENGTH_MAX] + "..."
+    return truncate(line, ERROR_TEXT_LENGTH_MAX)
 
 
 def find_cause(status: int, message: str, challenge: str = "") -> tuple[Cause | None, str]:

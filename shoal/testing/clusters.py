@@ -22,7 +22,7 @@ from shoal.node.config.config import Config, Given
 from shoal.node.node import NodeEnded
 from shoal.node.storage.key_file import write_key_file
 from shoal.node.storage.lock import LOCK_FILE_NAME
-from shoal.protocol.error import InvalidRequest
+from shoal.protocol.error import InvalidRequest, lone_error
 from shoal.protocol.status import Status
 from shoal.testing.switch import Port, Switch
 
@@ -423,7 +423,7 @@ async def trio_cluster(size: int = 3, **settings: Unpack[Given]) -> AsyncIterato
                 nursery.cancel_scope.cancel()
         return
     except BaseExceptionGroup as group:
-        error = group.exceptions[0] if len(group.exceptions) == 1 else group
+        error = lone_error(group)
     raise error  # test frameworks do not recognize a failed assertion or a skip inside a group
 
 

@@ -8,6 +8,7 @@ import trio
 import trio.testing
 
 from shoal.node.runtime.host import HOST, Host
+from shoal.protocol.error import lone_error
 
 T = TypeVar("T")
 
@@ -28,9 +29,7 @@ def run_virtually(main: Callable[[], Awaitable[T]], seed: int) -> T:
     try:
         return trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0), instruments=[_HostInheritance()])
     except BaseExceptionGroup as group:
-        only = group
-        while isinstance(only, BaseExceptionGroup) and len(only.exceptions) == 1:
-            only = only.exceptions[0]
+        only = lone_error(group)
     finally:
         gc.set_threshold(*thresholds)
         _internals._ALLOW_DETERMINISTIC_SCHEDULING = was_allowed

@@ -1,7 +1,10 @@
 """Recognizes a *load*: a sync that is delivering facts in bulk, as after a restart.
 
-Every other sync would fetch the same facts again, so none runs until the load has ended. A stream counts as a load only
-for as long as it keeps delivering new facts quickly. A slow or malicious peer therefore cannot hold up repairs.
+Other syncs would fetch the same facts again. During a load, this node therefore starts none whose policy is limited,
+rejects those that peers start, and closes any other that begins to deliver in bulk.
+
+A stream counts as a load only for as long as it keeps delivering new facts quickly. A slow or malicious peer therefore
+cannot hold up repairs.
 """
 
 from math import inf

@@ -1,7 +1,8 @@
 """Rate limits for the syncs that this node starts.
 
 An insider can report a different view hash at will and then drag out every sync. Concurrent syncs are therefore
-limited, slow peers get a backoff, and the periodic sync is exempt from both.
+limited in each pool, and the view hash of a slow peer is ignored for a while. `reasons.POLICIES` says which syncs are
+limited. Those also wait for a load or a heal; the others wait only for their pool's sync with the same peer.
 """
 
 from collections import OrderedDict
@@ -14,9 +15,9 @@ from shoal.protocol.swim.sync.reasons import POLICIES, Policy, Pool, SyncReason
 from shoal.protocol.ulid import MemberId
 
 SYNC_PAUSE_S = 1.0
-"""Minimum time between the starts of two syncs of one pool. It is longer on a saturated host."""
+"""Minimum time from the start of a sync to the next limited one of its pool. It is longer on a saturated host."""
 SYNCS_MAX = 3
-"""Concurrent syncs per pool, each with a different peer, so that one unresponsive peer cannot block repairs."""
+"""A limited sync does not start while its pool runs this many. With one, an unresponsive peer would block repairs."""
 SYNC_LONGEST_S = 30.0
 """A sync that runs longer continues, but no longer takes a slot. A peer can drag one out for two minutes."""
 BACKOFF_LONGEST_S = 64

@@ -8,6 +8,7 @@ from urllib.parse import unquote
 
 from shoal.node.transport.http.response_head import ResponseHead
 from shoal.node.transport.http.url import Url
+from shoal.protocol.escape import truncate
 
 FINAL_STATUSES = (410, 413, 414, 415, 422, 431, 451)
 """The endpoint is gone for good, or rejects the request itself.
@@ -58,8 +59,7 @@ def describe(status: int, raw: bytearray, url: Url) -> str:
     for secret in sorted(_secrets(url), key=len, reverse=True):
         body = body.replace(secret, "***")
     text = " ".join("".join(char if char.isprintable() else " " for char in body).split())
-    if len(text) > TEXT_LENGTH_MAX:
-        text = text[:TEXT_LENGTH_MAX] + "..."
+    text = truncate(text, TEXT_LENGTH_MAX)
     return f"HTTP {status}: {text}" if text else f"HTTP {status}"
 
 
